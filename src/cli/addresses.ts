@@ -1,7 +1,7 @@
 /** Parses the addresses on the command line, rejects unprotected public ports, and assigns ids to the nodes. */
 import { lookup } from 'node:dns/promises';
-import { codeOf } from '../lib/errors.ts';
-import { given } from '../lib/options.ts';
+import { getErrorCode } from '../lib/errors.ts';
+import { omitUndefined } from '../lib/options.ts';
 import { type Address, addressOf, addressText, isEverywhere } from '../net/address.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
@@ -26,7 +26,7 @@ export const CONNECTIONS_OPTION: Options = {
 };
 
 export function connectionsOf(args: Args): { readonly connectionsPerAddress?: number } {
-  return given({
+  return omitUndefined({
     connectionsPerAddress: args.integer('connections-per-address', { min: 1, max: 1024 }, undefined),
   });
 }
@@ -112,7 +112,7 @@ export function checkListen(
 /** Waits until a host name resolves, which takes a moment in a new container. Returns false if the command is stopped first. */
 export async function isKnownInTime(host: string, err: CliOutput, stopped: Promise<void>): Promise<boolean> {
   for (let attempt = 0; ; attempt++) {
-    const code = await lookup(host).then(() => undefined, codeOf);
+    const code = await lookup(host).then(() => undefined, getErrorCode);
     // The node reports any other error when it starts to listen.
     if (code !== 'ENOTFOUND' && code !== 'EAI_AGAIN') return true;
     if (attempt === 0)

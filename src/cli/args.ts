@@ -1,8 +1,8 @@
 /** Declares command-line options and parses them strictly. */
 import { parseArgs } from 'node:util';
-import { durationOf } from '../lib/duration.ts';
-import { nearest } from '../lib/nearest.ts';
-import { given } from '../lib/options.ts';
+import { parseDuration } from '../lib/duration.ts';
+import { findNearestWord } from '../lib/nearest.ts';
+import { omitUndefined } from '../lib/options.ts';
 import { UsageError } from './failure.ts';
 
 /**
@@ -63,7 +63,7 @@ export class Args {
   time(name: string): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
-    const ms = durationOf(text);
+    const ms = parseDuration(text);
     if (ms !== undefined) return ms;
     throw new UsageError(`Option --${name} is "${text}", expected a time such as 500ms, 30s, 1h30m or 7d`);
   }
@@ -114,7 +114,7 @@ export function readArgs(syntax: Syntax, argv: readonly string[]): Args {
   const config = Object.fromEntries(
     specs.map(({ name, short, value }) => {
       const type: 'boolean' | 'string' = value === undefined ? 'boolean' : 'string';
-      return [name, { type, multiple: true, ...given({ short }) }];
+      return [name, { type, multiple: true, ...omitUndefined({ short }) }];
     }),
   );
   // Strict mode is off because the checks below give better messages.
@@ -174,7 +174,7 @@ function unknownOption(syntax: Syntax, rawName: string): UsageError {
   const names = specsOf(syntax.options).map(({ name }) => name);
   const word = rawName.replace(/^--/, '');
   const near = rawName.startsWith('--')
-    ? (nearest(word, names) ?? names.find((name) => name.split('-').includes(word)))
+    ? (findNearestWord(word, names) ?? names.find((name) => name.split('-').includes(word)))
     : undefined;
   if (near !== undefined) {
     return new UsageError(`Unknown option ${rawName} for "${syntax.name}"`, `Did you mean --${near}?`);

@@ -1,7 +1,7 @@
 /** Reads the TLS files that the command line names, for a client or for the client port of a node. */
 import { readFileSync } from 'node:fs';
-import { OxideError, messageOf } from '../lib/errors.ts';
-import { given } from '../lib/options.ts';
+import { OxideError, getErrorMessage } from '../lib/errors.ts';
+import { omitUndefined } from '../lib/options.ts';
 import { expiryProblem } from '../net/cert-expiry.ts';
 import { type Certificates, checkCertificates } from '../net/tls.ts';
 import type { Args, Options } from './args.ts';
@@ -33,7 +33,7 @@ export const SERVER_TLS_OPTIONS: Options = {
 export function serverTlsOf(args: Args): { readonly tls?: Certificates } {
   const files = { ca: args.text('client-ca'), cert: args.text('cert'), key: args.text('key') };
   if (files.cert !== undefined && files.key !== undefined) return { tls: readCertificates(files) };
-  if (Object.keys(given(files)).length === 0) return {};
+  if (Object.keys(omitUndefined(files)).length === 0) return {};
   throw new UsageError('TLS needs --cert and --key', 'Give the certificate of the nodes and its private key');
 }
 
@@ -56,15 +56,15 @@ export function readCertificates(files: {
   readonly [Name in keyof Certificates]: string | undefined;
 }): Certificates {
   try {
-    const certificates = given({ ca: load(files.ca), cert: load(files.cert), key: load(files.key) });
+    const certificates = omitUndefined({ ca: load(files.ca), cert: load(files.cert), key: load(files.key) });
     checkCertificates(certificates);
     return certificates;
   } catch (error) {
     if (error instanceof OxideError) {
-      const names = Object.values(given(files)).join(', ');
+      const names = Object.values(omitUndefined(files)).join(', ');
       throw new UsageError(`${error.message} (${names})`);
     }
-    throw new UsageError(`Cannot use TLS: ${messageOf(error)}`);
+    throw new UsageError(`Cannot use TLS: ${getErrorMessage(error)}`);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Reads keys and values from arguments, base64 and standard input, and formats them for terminals, pipes and JSON. */
 import type { SetOptions } from '../client/api.ts';
 import { LEASE_TTL_SECONDS_MAX } from '../kv/operation.ts';
-import { displayText, textOf, toBase64, utf8 } from '../lib/bytes.ts';
+import { decodeUtf8Lossy, decodeUtf8, toBase64, utf8 } from '../lib/bytes.ts';
 import { sanitize } from '../lib/text.ts';
 import { LIMITS } from '../net/protocol.ts';
 import type { Args } from './args.ts';
@@ -31,13 +31,13 @@ export async function readValue(
   if (!args.has('base64')) return context.readStdin(LIMITS.requestBytesMax);
   // Base64 takes four characters for three bytes, and may contain line breaks.
   const encoded = await context.readStdin(LIMITS.requestBytesMax * 2);
-  return fromBase64(displayText(encoded).replaceAll(/\s/g, ''), 'Standard input');
+  return fromBase64(decodeUtf8Lossy(encoded).replaceAll(/\s/g, ''), 'Standard input');
 }
 
 /** Prepares bytes for output. They are encoded as base64 if requested, sanitized for a terminal, and otherwise left unchanged. */
 export function shown(bytes: Uint8Array, options: ShowOptions): Uint8Array | string {
   if (options.base64) return toBase64(bytes);
-  return options.exact ? bytes : sanitize(displayText(bytes));
+  return options.exact ? bytes : sanitize(decodeUtf8Lossy(bytes));
 }
 
 export interface ShowOptions {
@@ -48,7 +48,7 @@ export interface ShowOptions {
 
 /** Returns `{ key: 'text' }`, or `{ keyBase64: '…' }` if base64 is requested or the bytes are not text. */
 export function jsonField(name: 'key' | 'value', bytes: Uint8Array, base64: boolean): Record<string, string> {
-  const text = base64 ? undefined : textOf(bytes);
+  const text = base64 ? undefined : decodeUtf8(bytes);
   if (text === undefined) return { [`${name}Base64`]: toBase64(bytes) };
   return { [name]: text };
 }

@@ -6,9 +6,9 @@ import { type Call, STATUS } from '../client/etcd/codec.ts';
 import { GrpcSocket } from '../client/grpc-socket.ts';
 import { defined } from '../lib/assert.ts';
 import { equalBytes } from '../lib/bytes.ts';
-import { protobufOf } from '../lib/codec/protobuf.ts';
-import { OxideError, messageOf } from '../lib/errors.ts';
-import { given } from '../lib/options.ts';
+import { createProtobufCodec } from '../lib/codec/protobuf.ts';
+import { OxideError, getErrorMessage } from '../lib/errors.ts';
+import { omitUndefined } from '../lib/options.ts';
 import { addressOf, connectFailure, splitEndpoint } from '../net/address.ts';
 import { RangeRequest, SnapshotResponse } from '../net/etcd-messages.ts';
 import { type Failure, failureIn, framed } from '../net/grpc-call.ts';
@@ -20,10 +20,11 @@ import { LIMITS } from '../net/protocol.ts';
  */
 const CATCH_UP: Call<undefined> = {
   path: '/etcdserverpb.KV/Range',
-  message: (reservedBytes) => protobufOf(RangeRequest).encode({ key: '\0', count_only: true }, reservedBytes),
+  message: (reservedBytes) =>
+    createProtobufCodec(RangeRequest).encode({ key: '\0', count_only: true }, reservedBytes),
   read: () => undefined,
 };
-const PART = protobufOf(SnapshotResponse);
+const PART = createProtobufCodec(SnapshotResponse);
 
 export interface DownloadedPart {
   readonly bytes: Uint8Array;
@@ -55,7 +56,9 @@ export async function* downloadBackup(
       }
       return;
     } catch (error) {
-      reasons.push(`${endpoint}: ${connectFailure(error) ?? messageOf(error).replace(/^etcdserver: /, '')}`);
+      reasons.push(
+        `${endpoint}: ${connectFailure(error) ?? getErrorMessage(error).replace(/^etcdserver: /, '')}`,
+      );
     } finally {
       connection.close();
     }
@@ -74,7 +77,7 @@ class BackupConnection {
 
   constructor(endpoint: string, { ca, cert, key, user, password = '', timeoutMs, signal }: Options) {
     const address = defined(addressOf(splitEndpoint(endpoint).place), 'address of an endpoint');
-    const certificates = (ca ?? cert ?? key) === undefined ? undefined : given({ ca, cert, key });
+    const certificates = (ca ?? cert ?? key) === undefined ? undefined : omitUndefined({ ca, cert, key });
     this.#socket = new GrpcSocket(
       { address, certificates, silenceMs: timeoutMs },
       {

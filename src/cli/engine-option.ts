@@ -1,5 +1,5 @@
 /** The storage options that all commands which start nodes share. */
-import { given } from '../lib/options.ts';
+import { omitUndefined } from '../lib/options.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 
@@ -32,7 +32,7 @@ export function clusterNameOf(args: Args): string | undefined {
 }
 
 export function historyOf(args: Args): { readonly historyRevisions?: number } {
-  return given({
+  return omitUndefined({
     historyRevisions: args.integer('history-revisions', { min: 1, max: HISTORY_MAX }, undefined),
   });
 }

@@ -1,5 +1,5 @@
 /** Defines the exit codes and the two errors that end a command, one for wrong usage and one for a failure. */
-import { type ErrorCode, CorruptionError, messageOf, OxideError, StorageError } from '../lib/errors.ts';
+import { type ErrorCode, CorruptionError, getErrorMessage, OxideError, StorageError } from '../lib/errors.ts';
 
 /** The codes from 64 to 75 come from BSD's sysexits.h. */
 export const EXIT = {
@@ -65,7 +65,7 @@ export function explain(error: unknown): Explanation {
   // An error of the operating system, such as a deleted directory or a full disk, is not a bug.
   if (error instanceof StorageError || (error instanceof Error && 'syscall' in error))
     return { exitCode: EXIT.failed, code: 'storage_failed', message: error.message };
-  const message = `Internal error: ${messageOf(error)} (OXIDE_KV_DEBUG=1 shows where)`;
+  const message = `Internal error: ${getErrorMessage(error)} (OXIDE_KV_DEBUG=1 shows where)`;
   return { exitCode: EXIT.internal, code: 'internal', message };
 }
 

@@ -1,6 +1,6 @@
 /** Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered. */
 import { createReadStream, statSync } from 'node:fs';
-import { messageOf } from '../lib/errors.ts';
+import { getErrorMessage } from '../lib/errors.ts';
 import type { Context } from './command.ts';
 import { readAll } from './context.ts';
 import { CommandError } from './failure.ts';
@@ -17,6 +17,6 @@ export async function readIfStream(
   try {
     return statSync(path).isFile() ? undefined : await readAll(createReadStream(path), STREAM_BYTES_MAX);
   } catch (error) {
-    throw new CommandError('bad_request', `Cannot ${action}: ${messageOf(error)}`, { cause: error });
+    throw new CommandError('bad_request', `Cannot ${action}: ${getErrorMessage(error)}`, { cause: error });
   }
 }

@@ -1,9 +1,9 @@
 /** Prints the report of cli/offline/inspect.ts about a data directory, as text or JSON. */
-import { displayText, fromLatin1 } from '../lib/bytes.ts';
-import { jsonOfBytes } from '../lib/codec/json-bytes.ts';
+import { decodeUtf8Lossy, fromLatin1 } from '../lib/bytes.ts';
+import { encodeJsonBytes } from '../lib/codec/json-bytes.ts';
 import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from './offline/report.ts';
 import { type Holder, holderText } from '../cluster/directory-lock.ts';
-import { bytesText, counted } from '../lib/units.ts';
+import { formatBytes, formatCount } from '../lib/units.ts';
 
 const KEY_CHARACTERS_MAX = 24;
 
@@ -43,8 +43,8 @@ export function inspectionJson(report: NodeReport, holder: Holder | undefined): 
   const { tree, ...rest } = report;
   const levels = tree?.levels.map(({ firstKey, lastKey, ...level }) => ({
     ...level,
-    firstKey: jsonOfBytes(firstKey),
-    lastKey: jsonOfBytes(lastKey),
+    firstKey: encodeJsonBytes(firstKey),
+    lastKey: encodeJsonBytes(lastKey),
   }));
   return {
     ...rest,
@@ -69,19 +69,19 @@ function logLines(log: LogReport | undefined, isRunning: boolean): readonly stri
       ? 'no entries'
       : `entries ${log.firstIndex} to ${log.lastIndex}, ${termsText(log.firstTerm, log.lastTerm)}`;
   return [
-    `  ${'log'.padEnd(12)}${held}, ${counted(log.segments.length, 'segment')}, ${bytesText(bytes)}`,
+    `  ${'log'.padEnd(12)}${held}, ${formatCount(log.segments.length, 'segment')}, ${formatBytes(bytes)}`,
     ...log.segments.flatMap((segment) => segmentLines(segment, isRunning)),
   ];
 }
 
 function segmentLines(segment: SegmentReport, isRunning: boolean): readonly string[] {
   const { name, bytes, records, entries, firstIndex, lastIndex, firstTerm, lastTerm, tornBytes } = segment;
-  const lines = [`    wal/${name}  ${bytesText(bytes)}, ${counted(records, 'record')}`];
+  const lines = [`    wal/${name}  ${formatBytes(bytes)}, ${formatCount(records, 'record')}`];
   const terms = termsText(firstTerm, lastTerm);
   if (entries > 0)
-    lines.push(`      ${counted(entries, 'entry', 'entries')}, ${firstIndex} to ${lastIndex}, ${terms}`);
+    lines.push(`      ${formatCount(entries, 'entry', 'entries')}, ${firstIndex} to ${lastIndex}, ${terms}`);
   const what = isRunning ? 'still being written' : 'never durable, removed at the next start';
-  if (tornBytes > 0) lines.push(`      ${counted(tornBytes, 'byte')} at the end: ${what}`);
+  if (tornBytes > 0) lines.push(`      ${formatCount(tornBytes, 'byte')} at the end: ${what}`);
   return lines;
 }
 
@@ -90,8 +90,8 @@ function termsText(first: number, last: number): string {
 }
 
 function snapshotText({ name, bytes, format, index, term, versions }: SnapshotReport): string {
-  const held = versions === undefined ? '' : `, ${counted(versions, 'version')}`;
-  return `${name}: index ${index}, term ${term}${held}, ${bytesText(bytes)}, format ${format}`;
+  const held = versions === undefined ? '' : `, ${formatCount(versions, 'version')}`;
+  return `${name}: index ${index}, term ${term}${held}, ${formatBytes(bytes)}, format ${format}`;
 }
 
 function treeLines(tree: TreeReport | undefined): readonly string[] {
@@ -100,12 +100,12 @@ function treeLines(tree: TreeReport | undefined): readonly string[] {
   const lines = [`  ${'tree'.padEnd(12)}lsm/${tree.manifest}${horizon}`];
   if (tree.checkpoint !== undefined) {
     const { name, index, term, bytes } = tree.checkpoint;
-    lines.push(`    checkpoint: index ${index}, term ${term}, ${name}, ${bytesText(bytes)}`);
+    lines.push(`    checkpoint: index ${index}, term ${term}, ${name}, ${formatBytes(bytes)}`);
   }
   for (const level of tree.levels) {
     const { tables, bytes, versions, revisionMin, revisionMax } = level;
     lines.push(
-      `    L${level.level}: ${counted(tables, 'table')}, ${bytesText(bytes)}, ${counted(versions, 'version')}, ` +
+      `    L${level.level}: ${formatCount(tables, 'table')}, ${formatBytes(bytes)}, ${formatCount(versions, 'version')}, ` +
         `keys ${keyText(level.firstKey)} to ${keyText(level.lastKey)}, revisions ${revisionMin} to ${revisionMax}`,
     );
   }
@@ -113,14 +113,14 @@ function treeLines(tree: TreeReport | undefined): readonly string[] {
 }
 
 function keyText(key: string): string {
-  const text = displayText(fromLatin1(key));
+  const text = decodeUtf8Lossy(fromLatin1(key));
   const short = text.slice(0, KEY_CHARACTERS_MAX);
   return `"${short}${short === text ? '' : '…'}"`;
 }
 
 function verdictText({ findings, verified, files, bytes }: NodeReport): string {
-  const size = `${counted(files, 'file')}, ${bytesText(bytes)}`;
-  if (findings.length > 0) return `Not valid: ${counted(findings.length, 'problem')} in ${size}`;
+  const size = `${formatCount(files, 'file')}, ${formatBytes(bytes)}`;
+  if (findings.length > 0) return `Not valid: ${formatCount(findings.length, 'problem')} in ${size}`;
   return verified
     ? `Valid: ${size}, every byte read`
     : `No damage seen in ${size}; --verify reads every byte`;

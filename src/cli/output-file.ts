@@ -18,7 +18,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
-import { codeOf, messageOf } from '../lib/errors.ts';
+import { getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import type { Context, StopSignal } from './command.ts';
 import { CommandError, UsageError } from './failure.ts';
 import { type CliOutput, writeAll } from './output.ts';
@@ -83,7 +83,7 @@ export function unfinished(path: string): () => void {
 
 function standardOutput({ out, err }: Context): OutputFile {
   const check = (): void => {
-    const why = out.isClosed ? 'the reader has closed the pipe' : out.failure && messageOf(out.failure);
+    const why = out.isClosed ? 'the reader has closed the pipe' : out.failure && getErrorMessage(out.failure);
     if (why !== undefined)
       throw new CommandError('storage_failed', `Cannot write to standard output: ${why}`, {
         cause: out.failure,
@@ -147,7 +147,7 @@ class StreamFile implements OutputFile {
       this.#descriptor ??= openSync(this.#path, O_WRONLY | O_APPEND | O_NONBLOCK);
       return writeSync(this.#descriptor, bytes);
     } catch (error) {
-      const code = codeOf(error);
+      const code = getErrorCode(error);
       const isLate = code === 'EAGAIN' || (code === 'ENXIO' && statSync(this.#path).isFIFO());
       if (isLate) return 0;
       throw error;
@@ -191,7 +191,7 @@ class PartFile implements OutputFile {
         renameSync(this.#part, this.#path);
       } catch (error) {
         // A file that is a mount point, as in a container, can be written but not replaced.
-        if (codeOf(error) !== 'EBUSY') throw error;
+        if (getErrorCode(error) !== 'EBUSY') throw error;
         copyFileSync(this.#part, this.#path);
       }
     });
@@ -218,7 +218,7 @@ function attempt<T>(action: string, path: string, call: () => T): T {
   try {
     return call();
   } catch (error) {
-    throw new CommandError('storage_failed', `Cannot ${action} "${path}": ${messageOf(error)}`, {
+    throw new CommandError('storage_failed', `Cannot ${action} "${path}": ${getErrorMessage(error)}`, {
       cause: error,
     });
   }

@@ -1,6 +1,6 @@
 /** Writes to the standard streams in order, and stops silently when the reader has closed the pipe (EPIPE). */
 import { writeSync } from 'node:fs';
-import { codeOf } from '../lib/errors.ts';
+import { getErrorCode } from '../lib/errors.ts';
 import { replaceUnsafe, sanitize } from '../lib/text.ts';
 
 const READER_GONE: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
@@ -70,7 +70,7 @@ export class CliOutput {
       this.#close = resolve;
     });
     sink.on('error', (error) => {
-      if (this.isTty || READER_GONE.has(codeOf(error))) {
+      if (this.isTty || READER_GONE.has(getErrorCode(error))) {
         this.#isClosed = true;
         this.#close();
       } else {

@@ -1,7 +1,7 @@
 /** Shows the progress of a long task in one line on standard error, which is overwritten and finally removed. */
 import type { Args } from './args.ts';
 import type { Context } from './command.ts';
-import { bytesText } from '../lib/units.ts';
+import { formatBytes } from '../lib/units.ts';
 
 const PROGRESS_MS = 200;
 const BAR_CELLS = 20;
@@ -42,5 +42,5 @@ export function progressBar(done: number, total: number, name: string): string {
   const cells = Math.floor(share * BAR_CELLS);
   const bar = '▓'.repeat(cells) + '░'.repeat(BAR_CELLS - cells);
   const percent = `${Math.floor(share * 100)}%`.padStart(4);
-  return `${bar} ${percent}  ${bytesText(done)} of ${bytesText(Math.max(done, total))}  ${name.slice(-NAME_CHARACTERS_MAX)}`;
+  return `${bar} ${percent}  ${formatBytes(done)} of ${formatBytes(Math.max(done, total))}  ${name.slice(-NAME_CHARACTERS_MAX)}`;
 }

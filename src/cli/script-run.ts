@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs';
 import type { ShownCluster } from '../sim/time-travel/api.ts';
 import { isWorthALine } from '../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../cluster/view.ts';
-import { messageOf } from '../lib/errors.ts';
+import { getErrorMessage } from '../lib/errors.ts';
 import { readScript, runScript, ScriptFailure, type ScriptLine } from '../sim/script/script.ts';
 import { jsonLine, plainLine } from '../demo/tui/plain.ts';
 import type { Context } from './command.ts';
@@ -37,7 +37,7 @@ export async function readSource<T>(
       : readAll(createReadStream(path), SCRIPT_BYTES_MAX));
     return read(new TextDecoder().decode(bytes));
   } catch (error) {
-    const why = error instanceof ScriptFailure ? `${path}, ${error.message}` : messageOf(error);
+    const why = error instanceof ScriptFailure ? `${path}, ${error.message}` : getErrorMessage(error);
     throw new UsageError(`Cannot read the ${what}: ${why}`);
   }
 }

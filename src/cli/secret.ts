@@ -1,6 +1,6 @@
 /** Reads the shared secret of a cluster's nodes from a file. */
 import { createReadStream } from 'node:fs';
-import { messageOf } from '../lib/errors.ts';
+import { getErrorMessage } from '../lib/errors.ts';
 import { SECRET_BYTES_MIN } from '../net/secret.ts';
 import type { Args, Options } from './args.ts';
 import { readAll } from './context.ts';
@@ -19,7 +19,7 @@ export async function readSecret(args: Args): Promise<Uint8Array | undefined> {
   if (path === undefined) return undefined;
   const remedy = `Make one with: (umask 077; head -c ${SECRET_BYTES_MIN} /dev/urandom > ${path}), and copy it to all nodes`;
   const secret = await readAll(createReadStream(path), SECRET_BYTES_MAX).catch((error: unknown) => {
-    throw new UsageError(`Cannot read the secret: ${messageOf(error)}`, remedy);
+    throw new UsageError(`Cannot read the secret: ${getErrorMessage(error)}`, remedy);
   });
   if (secret.length >= SECRET_BYTES_MIN) return secret;
   throw new UsageError(

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, realpathSync, renameSync, rmdirSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { ClusterIdentity } from '../cluster/identity.ts';
-import { shortageOf } from '../lib/errors.ts';
+import { getExhaustedResource } from '../lib/errors.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import type { ReadProgress } from './offline/report.ts';
 import { SnapshotToRestore } from './offline/restore.ts';
@@ -14,7 +14,7 @@ import { readIfStream } from './input-file.ts';
 import { linkTarget, openOutput, unfinished } from './output-file.ts';
 import { ProgressLine, progressBar } from './progress.ts';
 import { clusterOf, connectOptionsOf, timeoutOf, withCluster } from './store.ts';
-import { bytesText, counted } from '../lib/units.ts';
+import { formatBytes, formatCount } from '../lib/units.ts';
 
 const NODES_DEFAULT = 3;
 const HAD_USERS =
@@ -46,18 +46,18 @@ export async function save(args: Args, context: Context): Promise<number> {
       for await (const part of downloadBackup(endpoints, options)) {
         await file.write(part.bytes);
         bytes += part.bytes.length;
-        progress.show(progressBar(bytes, bytes + part.remainingBytes, bytesText(bytes)));
+        progress.show(progressBar(bytes, bytes + part.remainingBytes, formatBytes(bytes)));
       }
     });
     if (signal.isStopped) return EXIT.interrupted;
     await file.commit();
     progress.clear();
     if (args.has('json')) file.report.json({ ok: true, file: path, bytes });
-    else file.report.line(`Saved a backup (${bytesText(bytes)})${path === '-' ? '' : ` to ${path}`}`);
+    else file.report.line(`Saved a backup (${formatBytes(bytes)})${path === '-' ? '' : ` to ${path}`}`);
     return EXIT.ok;
   } catch (error) {
     if (signal.isStopped) return EXIT.interrupted;
-    if (!(error instanceof CommandError) || shortageOf(error.cause) !== 'space') throw error;
+    if (!(error instanceof CommandError) || getExhaustedResource(error.cause) !== 'space') throw error;
     throw new CommandError('storage_failed', `${error.message}. ${DISK_FULL}`, { cause: error });
   } finally {
     progress.clear();
@@ -153,8 +153,8 @@ function report(
   },
 ): void {
   const { directory, cluster, nodes, engine, keys, leases, revision } = restored;
-  const what = `${counted(keys, 'key')} and ${counted(leases, 'lease')} as of revision ${revision}`;
-  out.line(`Restored ${what} to ${directory}: cluster ${cluster} of ${counted(nodes, 'node')}`);
+  const what = `${formatCount(keys, 'key')} and ${formatCount(leases, 'lease')} as of revision ${revision}`;
+  out.line(`Restored ${what} to ${directory}: cluster ${cluster} of ${formatCount(nodes, 'node')}`);
   out.line(`Start it: oxide-kv serve --data ${shellWord(directory)}`);
   if (nodes === 1) return;
   const peers = Array.from({ length: nodes - 1 }, (_, i) => `${i + 2}=HOST:PORT`).join(' ');

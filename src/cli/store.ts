@@ -1,7 +1,7 @@
 /** Connects client commands to the store, and explains connection errors. */
 import type { ConnectOptions, RemoteCluster, RemoteShards } from '../client/connect.ts';
 import { assert } from '../lib/assert.ts';
-import { type ErrorCode, OxideError, messageOf } from '../lib/errors.ts';
+import { type ErrorCode, OxideError, getErrorMessage } from '../lib/errors.ts';
 import { sanitize } from '../lib/text.ts';
 import { ETCD, addressText, connectFailure, splitEndpoint } from '../net/address.ts';
 import { parseAddress } from './addresses.ts';
@@ -124,7 +124,7 @@ export async function unreadyAmong(
       await withNode(endpoint, options, (client) => client.ready());
       return [];
     } catch (error) {
-      return [sanitize(`${endpoint} is not ready: ${connectFailure(error) ?? messageOf(error)}`)];
+      return [sanitize(`${endpoint} is not ready: ${connectFailure(error) ?? getErrorMessage(error)}`)];
     }
   });
   return (await Promise.all(checks)).flat();

@@ -1,6 +1,6 @@
 /** Lets a caller's `AbortSignal` cancel a promise or an iteration. */
-import { unlessExpected } from '../lib/errors.ts';
-import { isAbortSignal, valueAt } from '../lib/validate.ts';
+import { ignoreExpectedError } from '../lib/errors.ts';
+import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
 
 /** The pending calls of one signal. They share a listener, because Node.js reports more than ten listeners as a leak. */
 class Ended {
@@ -44,7 +44,7 @@ export function unlessAborted<T>(signal: AbortSignal | undefined, run: () => Pro
 
 /** Yields `items` until `options.signal`, if given, is aborted. Then the iteration throws the signal's reason. */
 export function untilAborted<T>(options: object, items: AsyncIterableIterator<T>): AsyncIterableIterator<T> {
-  const signal = valueAt(options, 'signal');
+  const signal = getValueAtPath(options, 'signal');
   // The function that created the iterator rejects a `signal` option of any other type.
   if (!isAbortSignal(signal)) return items;
   const next = async (): Promise<IteratorResult<T, unknown>> => {
@@ -52,7 +52,7 @@ export function untilAborted<T>(options: object, items: AsyncIterableIterator<T>
       return await unlessAborted(signal, () => items.next());
     } catch (error) {
       // Ending the iterator is not awaited, because it may wait for a store that is unreachable.
-      items.return?.().catch(unlessExpected);
+      items.return?.().catch(ignoreExpectedError);
       throw error;
     }
   };

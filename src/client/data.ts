@@ -1,12 +1,12 @@
 /** Validates the keys and values that users pass in. They are copied at once, because the caller may change its buffers later. */
-import { isBytes, latin1, latin1OfText, textOf } from '../lib/bytes.ts';
-import { OxideError, messageOf } from '../lib/errors.ts';
-import { type OptionShapes, checkOptions } from '../lib/options.ts';
-import { number } from '../lib/validate.ts';
+import { isBytes, latin1, textToLatin1, decodeUtf8 } from '../lib/bytes.ts';
+import { OxideError, getErrorMessage } from '../lib/errors.ts';
+import { type OptionValidators, checkOptions } from '../lib/options.ts';
+import { expectNumber } from '../lib/validate.ts';
 import type { Data, SetOptions } from './api.ts';
 import { LEASE_TTL_SECONDS_MAX, type Put, casOf, leaseFor, putOf } from '../kv/operation.ts';
 
-const SET_RULES: OptionShapes<SetOptions> = { ttlMs: number(1, 1000 * LEASE_TTL_SECONDS_MAX) };
+const SET_RULES: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
 /** Returns the lease id for a key that is written with these options, or 0 if the key does not expire. */
 function leaseOf(options: SetOptions, call: string): bigint {
@@ -35,7 +35,7 @@ export function casFrom(
 
 /** Decodes a value as text. @throws OxideError `bad_request` if the value is not valid UTF-8 */
 export function textOfValue(value: Uint8Array): string {
-  const text = textOf(value);
+  const text = decodeUtf8(value);
   if (text !== undefined) return text;
   throw new OxideError('bad_request', 'The value is not UTF-8 text: get() gives its bytes');
 }
@@ -51,12 +51,14 @@ export function textOfValue(value: Uint8Array): string {
 export function latin1Of(data: unknown, what: string): string {
   let problem: string;
   try {
-    if (typeof data === 'string' && data.isWellFormed()) return latin1OfText(data);
+    if (typeof data === 'string' && data.isWellFormed()) return textToLatin1(data);
     if (isBytes(data)) return latin1(data);
     problem = described(data);
   } catch (error) {
     // Reading can fail for a proxy, for a getter that throws, or for a buffer that was transferred.
-    throw new OxideError('bad_request', `The ${what} cannot be read: ${messageOf(error)}`, { cause: error });
+    throw new OxideError('bad_request', `The ${what} cannot be read: ${getErrorMessage(error)}`, {
+      cause: error,
+    });
   }
   throw new OxideError('bad_request', `The ${what} is ${problem}`);
 }

@@ -1,6 +1,6 @@
 /** One connection to a node of this store. A single gRPC stream carries all requests and watches (see net/client-stream.ts). */
-import { textOf } from '../lib/bytes.ts';
-import { OxideError, codeOf, isErrorCode } from '../lib/errors.ts';
+import { decodeUtf8 } from '../lib/bytes.ts';
+import { OxideError, getErrorCode, isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from '../net/http2/frames.ts';
 import { isObject, parseJson } from '../lib/validate.ts';
 import {
@@ -115,7 +115,7 @@ export class TalkConnection implements NodeConnection {
    * Parses the line of JSON that a node with too many clients sends, whatever the protocol. Returns undefined for any other text.
    */
   #hearLine(said: Uint8Array): Error | undefined {
-    const reply = parseJson(textOf(said));
+    const reply = parseJson(decodeUtf8(said));
     const { code, message } = isObject(reply) ? reply : {};
     return isErrorCode(code) ? this.#refusedBy(failed(code, String(message))) : undefined;
   }
@@ -131,7 +131,7 @@ export class TalkConnection implements NodeConnection {
     this.#failure = reason;
     this.#options.closed(reason);
     const refusal = this.#refusal;
-    const isUntouched = reason instanceof ForeignError || codeOf(reason) === 'other_cluster';
+    const isUntouched = reason instanceof ForeignError || getErrorCode(reason) === 'other_cluster';
     this.#talk.lose(
       refusal === undefined
         ? { kind: isUntouched ? 'unsent' : 'lost', cause: reason }

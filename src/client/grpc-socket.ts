@@ -4,9 +4,9 @@
  */
 import type { Socket } from 'node:net';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
-import { displayText } from '../lib/bytes.ts';
-import { codeOf } from '../lib/errors.ts';
-import { shown } from '../lib/validate.ts';
+import { decodeUtf8Lossy } from '../lib/bytes.ts';
+import { getErrorCode } from '../lib/errors.ts';
+import { describeValue } from '../lib/validate.ts';
 import { Http2Connection } from '../net/http2/connection.ts';
 import { dial } from '../net/tls.ts';
 import { type ConnectionOptions, ForeignError, SilenceError } from './node-connection.ts';
@@ -59,7 +59,7 @@ export class GrpcSocket {
       listener.ready(new Http2Connection(this.#socket, { role: 'client' }));
     };
     const onError = (error: Error): void => {
-      const hungUp = this.#isReady && this.#beginning !== undefined && codeOf(error) === 'ECONNRESET';
+      const hungUp = this.#isReady && this.#beginning !== undefined && getErrorCode(error) === 'ECONNRESET';
       this.close(hungUp ? new Error(this.#silence, { cause: error }) : error);
     };
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.
@@ -110,7 +110,10 @@ export class GrpcSocket {
   };
 
   #closeForeign(said: Buffer): void {
-    const what = said[0] === TLS_ALERT ? 'speaks TLS' : `answers ${shown(displayText(said.subarray(0, 80)))}`;
+    const what =
+      said[0] === TLS_ALERT
+        ? 'speaks TLS'
+        : `answers ${describeValue(decodeUtf8Lossy(said.subarray(0, 80)))}`;
     this.close(
       this.#listener.foreign(said) ?? new ForeignError(`another program listens there, which ${what}`),
     );

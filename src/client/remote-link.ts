@@ -5,7 +5,7 @@
  */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { at, defined } from '../lib/assert.ts';
-import { OxideError, codeOf, messageOf } from '../lib/errors.ts';
+import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { addressFrom, addressOf, connectFailure } from '../net/address.ts';
 import { ENDED_WATCH, type WatchEvent, type WatchRequest, failed } from '../net/protocol.ts';
 import { WORLD_CLOCK, pause } from './clock.ts';
@@ -98,7 +98,7 @@ export class RemoteLink implements Link {
     for (;;) {
       const probes = await this.#probeAll();
       const failures = probes.flatMap((each) => ('failure' in each ? [each.failure] : []));
-      const mismatch = failures.find((failure) => codeOf(failure) === 'other_cluster');
+      const mismatch = failures.find((failure) => getErrorCode(failure) === 'other_cluster');
       if (mismatch !== undefined) throw mismatch;
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
       const isHopeless = failures.filter(isLasting).length === this.#given.length;
@@ -109,7 +109,7 @@ export class RemoteLink implements Link {
       if (isOver)
         throw new OxideError(
           'unavailable',
-          `Cannot reach ${this.#given.join(', ')}: ${connectFailure(cause) ?? messageOf(cause)}`,
+          `Cannot reach ${this.#given.join(', ')}: ${connectFailure(cause) ?? getErrorMessage(cause)}`,
           { cause },
         );
       await pause(WORLD_CLOCK, OPEN_PAUSE_MS);

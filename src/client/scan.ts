@@ -1,8 +1,8 @@
 /** A scan reads all keys with a prefix at one revision. It fetches them page by page, while writes continue. */
-import { fromLatin1, ownBytes, ownLatin1 } from '../lib/bytes.ts';
-import { keysWith } from '../lib/key-range.ts';
-import { type OptionShapes, checkOptions } from '../lib/options.ts';
-import { natural } from '../lib/validate.ts';
+import { fromLatin1, toOwnedBuffer, latin1ToOwnedBuffer } from '../lib/bytes.ts';
+import { createPrefixRange } from '../lib/key-range.ts';
+import { type OptionValidators, checkOptions } from '../lib/options.ts';
+import { expectNatural } from '../lib/validate.ts';
 import {
   type KeyValue as StoredKeyValue,
   PAGE_ROWS_MAX,
@@ -65,8 +65,8 @@ export async function* rowsOf(pages: AsyncIterable<StorePage>): AsyncGenerator<S
   for await (const { rows } of pages) yield* rows;
 }
 
-const SCAN_RULES: OptionShapes<ScanOptions> = {
-  limit: natural(1),
+const SCAN_RULES: OptionValidators<ScanOptions> = {
+  limit: expectNatural(1),
   after: (value) => fromLatin1(latin1Of(value, 'key to begin after')),
 };
 
@@ -80,7 +80,7 @@ export function scanned(
   try {
     const start = latin1Of(prefix, 'prefix');
     const { limit, after } = checkOptions('scan()', options, SCAN_RULES);
-    const given = { range: keysWith(start, after && latin1Of(after, 'key')), limit };
+    const given = { range: createPrefixRange(start, after && latin1Of(after, 'key')), limit };
     return () => given;
   } catch (error) {
     return () => {
@@ -91,7 +91,7 @@ export function scanned(
 
 /** Converts a key-value to its public type. The buffers of the result share no memory with others. */
 export function rowOf(row: StoredKeyValue): KeyValue {
-  return { key: ownLatin1(row.key), value: ownBytes(row.value), ...factsOf(row) };
+  return { key: latin1ToOwnedBuffer(row.key), value: toOwnedBuffer(row.value), ...factsOf(row) };
 }
 
 /** A lazy scan, which reads nothing until it is awaited or iterated. */

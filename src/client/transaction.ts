@@ -5,11 +5,24 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Data, KeyValue, SetOptions, Transaction } from './api.ts';
-import { displayText, fromLatin1, isBytes, latin1, ownBytes, ownLatin1 } from '../lib/bytes.ts';
+import {
+  decodeUtf8Lossy,
+  fromLatin1,
+  isBytes,
+  latin1,
+  toOwnedBuffer,
+  latin1ToOwnedBuffer,
+} from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
-import { contains, keyOnly, type KeyRange, keysWith } from '../lib/key-range.ts';
-import { type NoOptions, checkArgument, checkFunction, checkNoOptions, checked } from '../lib/options.ts';
-import { type Shape, misfit, shown } from '../lib/validate.ts';
+import { contains, createSingleKeyRange, type KeyRange, createPrefixRange } from '../lib/key-range.ts';
+import {
+  type NoOptions,
+  checkArgument,
+  checkFunction,
+  checkNoOptions,
+  runArgumentChecks,
+} from '../lib/options.ts';
+import { type Validator, throwValidationError, describeValue } from '../lib/validate.ts';
 import {
   ALL_ROWS,
   type Compare,
@@ -71,8 +84,8 @@ export class Conflict extends Error {}
 const ATTEMPTS_MAX = 100;
 const PAUSE_MS_MAX = 64;
 const WHOLE_NUMBER = /^-?\d+$/;
-const INTEGER: Shape<number> = (value, name) =>
-  Number.isSafeInteger(value) ? Number(value) : misfit(value, name, 'a whole number');
+const INTEGER: Validator<number> = (value, name) =>
+  Number.isSafeInteger(value) ? Number(value) : throwValidationError(value, name, 'a whole number');
 
 /** Creates a view in which all reads see the same revision as the first read. */
 export function snapshotOf(host: TransactionHost): View {
@@ -99,7 +112,7 @@ export function snapshotOf(host: TransactionHost): View {
       if (writes.size === 0) return revision;
       const compares: Compare[] = Array.from(reads, ([key, at]) => isAt(key, at));
       // The compares above cover the keys that existed. These detect keys that were created since.
-      for (const [prefix, at] of prefixes) compares.push(isOlder(keysWith(prefix), at));
+      for (const [prefix, at] of prefixes) compares.push(isOlder(createPrefixRange(prefix), at));
       const success = Array.from(writes, ([key, put]) => put ?? deletionOf(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
         const message = `A transaction reads ${compares.length} keys and writes ${success.length}, at most ${TXN_OPERATIONS_MAX} of each`;
@@ -174,7 +187,7 @@ export class Attempt implements Transaction {
     for (const answer of forgotten) answer.catch(() => undefined);
     const [pending] = this.#pending;
     const data = forgotten[0]?.data ?? (pending && fromLatin1(pending.start));
-    return data === undefined ? undefined : shown(isBytes(data) ? displayText(data) : data);
+    return data === undefined ? undefined : describeValue(isBytes(data) ? decodeUtf8Lossy(data) : data);
   }
 
   /**
@@ -184,8 +197,8 @@ export class Attempt implements Transaction {
    */
   demandApart(turns: Turns, range: KeyRange): void {
     if (this.#isOver || turns !== this.#turns) return;
-    for (const key of this.#reads.keys()) demandDisjoint(keyOnly(key), range);
-    for (const prefix of this.#prefixes.keys()) demandDisjoint(keysWith(prefix), range);
+    for (const key of this.#reads.keys()) demandDisjoint(createSingleKeyRange(key), range);
+    for (const prefix of this.#prefixes.keys()) demandDisjoint(createPrefixRange(prefix), range);
     if (this.#view.isFixed) this.#missed.push(range);
   }
 
@@ -194,7 +207,7 @@ export class Attempt implements Transaction {
     if (this.#isOver)
       throw new OxideError('bad_request', 'The transaction has ended: its function must await all its calls');
     const start = latin1Of(data, what);
-    this.#view.demand?.(what === 'key' ? keyOnly(start) : keysWith(start));
+    this.#view.demand?.(what === 'key' ? createSingleKeyRange(start) : createPrefixRange(start));
     return start;
   }
 
@@ -206,7 +219,7 @@ export class Attempt implements Transaction {
     read: (start: string) => Promise<T>,
   ): Promise<T> {
     const answer = new Answer<T>((resolve) => {
-      const start = checked(() => {
+      const start = runArgumentChecks(() => {
         checkNoOptions(call, options);
         return this.#taken(data, what);
       });
@@ -231,10 +244,10 @@ export class Attempt implements Transaction {
   async #valueOf(key: string): Promise<Buffer | undefined> {
     if (this.#writes.has(key)) {
       const put = this.#writes.get(key);
-      return put && ownLatin1(put.value);
+      return put && latin1ToOwnedBuffer(put.value);
     }
     const row = await this.#row(key);
-    return row && ownBytes(row.value);
+    return row && toOwnedBuffer(row.value);
   }
 
   /** Reads the revision at which a key was last modified, which is 0 for an absent key. */
@@ -248,24 +261,24 @@ export class Attempt implements Transaction {
 
   async #rowsWith(start: string): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
     const rows = new Map<string, Buffer>();
-    const { revision, rows: found } = await this.#look(keysWith(start));
+    const { revision, rows: found } = await this.#look(createPrefixRange(start));
     for (const row of found) {
       this.#see(row.key, row.modRevision);
-      rows.set(row.key, ownBytes(row.value));
+      rows.set(row.key, toOwnedBuffer(row.value));
     }
     if (!this.#prefixes.has(start)) this.#prefixes.set(start, revision);
     for (const [key, put] of this.#writes) {
       if (put === undefined) rows.delete(key);
-      else if (key.startsWith(start)) rows.set(key, ownLatin1(put.value));
+      else if (key.startsWith(start)) rows.set(key, latin1ToOwnedBuffer(put.value));
     }
     return [...rows]
       .toSorted(([a], [b]) => (a < b ? -1 : 1))
-      .map(([key, value]) => ({ key: ownLatin1(key), value }));
+      .map(([key, value]) => ({ key: latin1ToOwnedBuffer(key), value }));
   }
 
   set(key: Data, value: Data, options?: SetOptions): void {
     this.put(
-      checked(() => {
+      runArgumentChecks(() => {
         this.#taken(key, 'key');
         const put = putFrom(key, value, options);
         demandFit(limitExceeded(put));
@@ -286,7 +299,7 @@ export class Attempt implements Transaction {
     if (!WHOLE_NUMBER.test(text ?? '0') || !Number.isSafeInteger(sum))
       throw new OxideError(
         'bad_request',
-        `Cannot add ${by} to ${shown(text ?? '0')}: both and the sum must be whole numbers below 2^53`,
+        `Cannot add ${by} to ${describeValue(text ?? '0')}: both and the sum must be whole numbers below 2^53`,
       );
     this.put({ ...putOf(key, String(sum)), ignoreLease: text !== undefined });
     return sum;
@@ -301,7 +314,7 @@ export class Attempt implements Transaction {
   }
 
   delete(key: Data, options?: NoOptions): void {
-    const name = checked(() => {
+    const name = runArgumentChecks(() => {
       checkNoOptions('delete()', options);
       return this.#taken(key, 'key');
     });
@@ -316,7 +329,7 @@ export class Attempt implements Transaction {
   }
 
   async #row(key: string): Promise<StoredKeyValue | undefined> {
-    const [row] = (await this.#look(keyOnly(key))).rows;
+    const [row] = (await this.#look(createSingleKeyRange(key))).rows;
     this.#see(key, row?.modRevision ?? 0);
     return row;
   }
@@ -351,13 +364,13 @@ const AROUND = new AsyncLocalStorage<readonly Attempt[]>();
 export function demandApart(turns: Turns, write: Put | DeleteRange): void {
   const around = AROUND.getStore();
   if (around === undefined) return;
-  const range = write.kind === 'put' ? keyOnly(write.key) : write.range;
+  const range = write.kind === 'put' ? createSingleKeyRange(write.key) : write.range;
   for (const attempt of around) attempt.demandApart(turns, range);
 }
 
 function demandDisjoint(read: KeyRange, written: KeyRange): void {
   if (!contains(read, written.start) && !contains(written, read.start)) return;
-  const key = shown(displayText(fromLatin1(read.start)));
+  const key = describeValue(decodeUtf8Lossy(fromLatin1(read.start)));
   const message = `A transaction that reads ${key} cannot commit if its function also writes it through the client: use the transaction's own methods`;
   throw new OxideError('bad_request', message);
 }

@@ -2,8 +2,8 @@
 import { type Clock, pause } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { NEWEST_REVISION } from '../kv/operation.ts';
-import { OxideError, refuse } from '../lib/errors.ts';
-import { EVERYTHING } from '../lib/key-range.ts';
+import { OxideError, throwBadRequest } from '../lib/errors.ts';
+import { ALL_KEYS } from '../lib/key-range.ts';
 import { checkOptions } from '../lib/options.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
 import { WAIT_RULES } from './options.ts';
@@ -56,7 +56,7 @@ export async function resetCluster(
     await cluster.addNode({ learner: memberRole === 'learner' });
   }
   // `clear()` would not do, because it keeps the keys that mark a cluster as a shard.
-  await Promise.all([cleaner.deleteRange(EVERYTHING, { keepsMark: false }), cleaner.endLeases()]);
+  await Promise.all([cleaner.deleteRange(ALL_KEYS, { keepsMark: false }), cleaner.endLeases()]);
 }
 
 /**
@@ -70,7 +70,7 @@ export async function compactHistory(client: StoreClient, revision?: number): Pr
   const result = await client.operate({ kind: 'compact', revision: wanted });
   if (result.kind !== 'refused') return wanted;
   if (revision === undefined && result.reason === 'compacted') return result.compactedRevision;
-  return refuse(
+  return throwBadRequest(
     `Cannot compact to revision ${wanted}: the store is at revision ${result.revision}, and is compacted to ${result.compactedRevision}`,
   );
 }

@@ -13,7 +13,7 @@ import { assert, defined } from '../lib/assert.ts';
 import { OxideError } from '../lib/errors.ts';
 import { checkArgument, checkOptions } from '../lib/options.ts';
 import { Random } from '../lib/random.ts';
-import { natural } from '../lib/validate.ts';
+import { expectNatural } from '../lib/validate.ts';
 import { LinkTable, NODES_MAX } from '../net/faults.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
 import { NOTICE } from '../node/events.ts';
@@ -243,7 +243,7 @@ export class Cluster implements ClusterHandle {
    * @throws OxideError `bad_request` if `revision` is compacted already, or does not exist yet
    */
   async compactHistory(revision?: number): Promise<number> {
-    if (revision !== undefined) checkArgument('compactHistory()', 'revision', revision, natural(1));
+    if (revision !== undefined) checkArgument('compactHistory()', 'revision', revision, expectNatural(1));
     this.#cleaner ??= this.#storeClient();
     this.#compactedRevision = await compactHistory(this.#cleaner, revision);
     return this.#compactedRevision;

@@ -20,7 +20,7 @@ import { setTimeout } from 'node:timers';
 import { join } from 'node:path';
 import { utf8 } from '../lib/bytes.ts';
 import { crc32 } from '../lib/crc32.ts';
-import { StorageError, codeOf, messageOf } from '../lib/errors.ts';
+import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { LOCK_PREFIX, checkContents } from '../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX, removeQuietly } from '../storage/files.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
@@ -197,9 +197,9 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
       listenAt(`${path}/${unnamed}`, () => state.isHeld),
     );
   } catch (error) {
-    if (!NO_SOCKETS.has(codeOf(error))) {
+    if (!NO_SOCKETS.has(getErrorCode(error))) {
       // Node.js appends the socket's path, which may lead through a temporary symlink: "listen EACCES: permission denied /…".
-      const why = messageOf(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
+      const why = getErrorMessage(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
       throw new StorageError(`Cannot lock data directory "${directory}": ${why}`, { cause: error });
     }
     const name = nameFrom(NO_MOUNT);
@@ -212,7 +212,7 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
     return { name, server, state };
   } catch (error) {
     server.close();
-    if (error instanceof StorageError && codeOf(error.cause) === 'ENOENT') return undefined;
+    if (error instanceof StorageError && getErrorCode(error.cause) === 'ENOENT') return undefined;
     throw error;
   }
 }
@@ -273,7 +273,7 @@ async function contendForPipe(directory: string, untilMs: number): Promise<Claim
     try {
       return { name: undefined, server: await listenAt(pipe, () => state.isHeld), state };
     } catch (error) {
-      if (codeOf(error) !== 'EADDRINUSE') throw error;
+      if (getErrorCode(error) !== 'EADDRINUSE') throw error;
       if (performance.now() > untilMs) throw refusal(directory, undefined);
       await pause();
     }

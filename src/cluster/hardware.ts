@@ -1,7 +1,7 @@
 /** Defines the faults of a node's disk and clock for real and simulated nodes, and shares them between threads. */
 import { at } from '../lib/assert.ts';
 import { checkArgument } from '../lib/options.ts';
-import { oneOf } from '../lib/validate.ts';
+import { expectEnum } from '../lib/validate.ts';
 import type { Hardware } from './view.ts';
 
 /** A slow disk delays each sync for more than two heartbeats. */
@@ -21,12 +21,12 @@ const CLOCK_STATES = ['normal', 'fast', 'slow', 'gaining', 'losing'] as const;
 
 /** @throws OxideError `bad_request` unless the value is a valid disk state */
 export function checkDiskState(value: unknown): Hardware['disk'] {
-  return checkArgument('setDisk()', 'state', value, oneOf(...DISK_STATES));
+  return checkArgument('setDisk()', 'state', value, expectEnum(...DISK_STATES));
 }
 
 /** @throws OxideError `bad_request` unless the value is a valid clock state */
 export function checkClockState(value: unknown): Hardware['clock'] {
-  return checkArgument('setClock()', 'state', value, oneOf(...CLOCK_STATES));
+  return checkArgument('setClock()', 'state', value, expectEnum(...CLOCK_STATES));
 }
 
 /** The positions of the two states in shared memory. */

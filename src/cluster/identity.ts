@@ -6,7 +6,16 @@
  */
 import { utf8 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError, StorageError } from '../lib/errors.ts';
-import { ifValid, listOf, natural, object, oneOf, parseJson, objectOf, text } from '../lib/validate.ts';
+import {
+  tryValidate,
+  expectList,
+  expectNatural,
+  expectObject,
+  expectEnum,
+  parseJson,
+  expectFields,
+  expectText,
+} from '../lib/validate.ts';
 import { readIdentity } from '../storage/data-directory.ts';
 import { laterFormat, readTextFile, replaceFile } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
@@ -17,16 +26,16 @@ const FORMAT = 2;
 const NODE_DIRECTORY = /^node-([1-9][0-9]{0,5})$/;
 export const NODES_DEFAULT = 3;
 
-const CONTENTS = objectOf({
-  cluster: text(),
+const CONTENTS = expectFields({
+  cluster: expectText(),
   /** The initial members have the ids from 1 to this number. */
-  nodes: natural(1),
+  nodes: expectNatural(1),
   /** All ids from this one on are unused. */
-  nextId: natural(1),
+  nextId: expectNatural(1),
   /** The directories of removed nodes may still exist, but these nodes are not started. */
-  removed: listOf(natural(1)),
-  engine: oneOf('memory', 'lsm'),
-  runs: natural(),
+  removed: expectList(expectNatural(1)),
+  engine: expectEnum('memory', 'lsm'),
+  runs: expectNatural(),
 });
 type Contents = ReturnType<typeof CONTENTS>;
 
@@ -209,10 +218,10 @@ function readIdentityQuietly(fs: FileSystem, path: string): boolean {
 }
 
 function read(json: string, dataDir: string): Contents {
-  const { format, ...fields } = ifValid(object, parseJson(json)) ?? {};
+  const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format > FORMAT)
     throw new StorageError(`Cannot read "${dataDir}/${NAME}": ${laterFormat(format, FORMAT)}`);
-  const contents = format === FORMAT ? ifValid(CONTENTS, fields) : undefined;
+  const contents = format === FORMAT ? tryValidate(CONTENTS, fields) : undefined;
   if (contents === undefined || contents.nextId <= contents.nodes)
     throw new CorruptionError(`Cannot read "${dataDir}/${NAME}": it does not describe a cluster`);
   return contents;

@@ -1,7 +1,15 @@
 /** Validates the options of a cluster in this process, and supplies their defaults. */
 import { OxideError } from '../lib/errors.ts';
-import { type OptionShapes, checkOptions, given } from '../lib/options.ts';
-import { flag, misfit, natural, number, oneOf, shown, text } from '../lib/validate.ts';
+import { type OptionValidators, checkOptions, omitUndefined } from '../lib/options.ts';
+import {
+  expectBoolean,
+  throwValidationError,
+  expectNatural,
+  expectNumber,
+  expectEnum,
+  describeValue,
+  expectText,
+} from '../lib/validate.ts';
 import type {
   AddNodeOptions,
   MemberChangeOptions,
@@ -25,62 +33,68 @@ const ELECTION_MS = 250;
 const HEARTBEAT_MS_MAX = 50;
 /** The longest delay of a timer. A timer with a longer delay fires at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
-const filled = text(/[^]/);
-const TIMEOUT = number(1, TIMER_MS_MAX);
+const filled = expectText(/[^]/);
+const TIMEOUT = expectNumber(1, TIMER_MS_MAX);
 
 const portsShape = (value: unknown, name: string): boolean | ClientPortOptions =>
   typeof value === 'boolean' || (typeof value === 'object' && value !== null)
     ? value
-    : misfit(value, name, 'true, false or { basePort }');
+    : throwValidationError(value, name, 'true, false or { basePort }');
 
-const CLUSTER: OptionShapes<ClusterOptions> = {
-  nodes: natural(1, 9),
+const CLUSTER: OptionValidators<ClusterOptions> = {
+  nodes: expectNatural(1, 9),
   dataDir: filled,
-  seed: natural(0),
-  engine: oneOf('memory', 'lsm'),
-  transport: oneOf('channel', 'tcp'),
+  seed: expectNatural(0),
+  engine: expectEnum('memory', 'lsm'),
+  transport: expectEnum('channel', 'tcp'),
   clientPorts: portsShape,
-  electionMs: number(1, TIMER_MS_MAX),
-  heartbeatMs: number(1, TIMER_MS_MAX),
-  leaseReads: flag,
-  autoRestart: flag,
-  snapshotEntries: natural(1),
-  historyRevisions: natural(0),
+  electionMs: expectNumber(1, TIMER_MS_MAX),
+  heartbeatMs: expectNumber(1, TIMER_MS_MAX),
+  leaseReads: expectBoolean,
+  autoRestart: expectBoolean,
+  snapshotEntries: expectNatural(1),
+  historyRevisions: expectNatural(0),
 };
 
-const CERTIFICATES: OptionShapes<Certificates> = { ca: text(), cert: text(), key: text() };
+const CERTIFICATES: OptionValidators<Certificates> = {
+  ca: expectText(),
+  cert: expectText(),
+  key: expectText(),
+};
 
-const CLIENT_PORTS: OptionShapes<ClientPortOptions> = {
-  basePort: natural(0, 65_535),
+const CLIENT_PORTS: OptionValidators<ClientPortOptions> = {
+  basePort: expectNatural(0, 65_535),
   host: filled,
-  strict: flag,
-  forward: flag,
-  connectionsPerAddress: natural(1, 1024),
+  strict: expectBoolean,
+  forward: expectBoolean,
+  connectionsPerAddress: expectNatural(1, 1024),
   tls: (value, name) =>
     typeof value === 'object' && value !== null
       ? checkOptions(name, value, CERTIFICATES)
-      : misfit(value, name, '{ cert, key }'),
+      : throwValidationError(value, name, '{ cert, key }'),
   probes: (value, name) =>
-    typeof value === 'string' && addressOf(value) !== undefined ? value : misfit(value, name, 'host:port'),
+    typeof value === 'string' && addressOf(value) !== undefined
+      ? value
+      : throwValidationError(value, name, 'host:port'),
 };
 
-export const CLIENT_RULES: OptionShapes<ClientOptions> = {
+export const CLIENT_RULES: OptionValidators<ClientOptions> = {
   timeoutMs: TIMEOUT,
-  node: natural(1),
-  atMostOnce: flag,
+  node: expectNatural(1),
+  atMostOnce: expectBoolean,
 };
 
 /** The validators for methods whose only option is a timeout. */
-export const WAIT_RULES: OptionShapes<MemberChangeOptions> = { timeoutMs: TIMEOUT };
+export const WAIT_RULES: OptionValidators<MemberChangeOptions> = { timeoutMs: TIMEOUT };
 
-export const ADD_RULES: OptionShapes<AddNodeOptions> = { ...WAIT_RULES, learner: flag };
+export const ADD_RULES: OptionValidators<AddNodeOptions> = { ...WAIT_RULES, learner: expectBoolean };
 
-export const REMOVE_RULES: OptionShapes<RemoveNodeOptions> = { ...WAIT_RULES, keepData: flag };
+export const REMOVE_RULES: OptionValidators<RemoveNodeOptions> = { ...WAIT_RULES, keepData: expectBoolean };
 
-export const LINK_RULES: OptionShapes<LinkFaults> = {
-  loss: number(0, 1),
-  delayMs: number(0, 60_000),
-  blocked: flag,
+export const LINK_RULES: OptionValidators<LinkFaults> = {
+  loss: expectNumber(0, 1),
+  delayMs: expectNumber(0, 60_000),
+  blocked: expectBoolean,
 };
 
 /** Creates the error for an id that belongs to no node. */
@@ -88,7 +102,7 @@ export function noNode(id: unknown): OxideError {
   const isId = typeof id === 'number';
   return new OxideError(
     'bad_request',
-    isId ? `There is no node ${id}` : `A node id must be a number, not ${shown(id)}`,
+    isId ? `There is no node ${id}` : `A node id must be a number, not ${describeValue(id)}`,
   );
 }
 
@@ -98,7 +112,7 @@ export function checkClusterOptions(passed: ClusterOptions): ClusterOptions {
   const { clientPorts } = options;
   const copy = {
     ...options,
-    ...given({
+    ...omitUndefined({
       clientPorts:
         typeof clientPorts === 'object'
           ? checkOptions('clientPorts', clientPorts, CLIENT_PORTS)
@@ -122,7 +136,7 @@ export function settingsOf({
     raft: { ...timesOf(times), leaseReads },
     requestTimeoutMs: 10_000,
     snapshotEntries,
-    ...given({ historyRevisions }),
+    ...omitUndefined({ historyRevisions }),
   };
 }
 

@@ -1,7 +1,7 @@
 /** Finds files of this package, wherever it is installed. */
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
-import { codeOf } from '../lib/errors.ts';
+import { getErrorCode } from '../lib/errors.ts';
 
 /** Some CommonJS bundles have no `import.meta.url`. */
 const meta: Partial<ImportMeta> = import.meta;
@@ -17,7 +17,7 @@ function pathOf(name: string): string {
   try {
     return own.resolve(name);
   } catch (error) {
-    if (codeOf(error) !== 'MODULE_NOT_FOUND') throw error;
+    if (getErrorCode(error) !== 'MODULE_NOT_FOUND') throw error;
   }
   // A bundler has moved this code into another package, and the files are still in the package oxide-kv.
   try {

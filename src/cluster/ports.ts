@@ -1,6 +1,6 @@
 /** Reserves the client ports of a cluster, which are either consecutive or chosen by the system. */
 import { OxideError } from '../lib/errors.ts';
-import { given } from '../lib/options.ts';
+import { omitUndefined } from '../lib/options.ts';
 import { ListenError, addressOf, addressText } from '../net/address.ts';
 import { type Reservation, reservePort } from '../net/listen.ts';
 import type { ClientPortOptions } from './api.ts';
@@ -95,7 +95,7 @@ export class ClientPorts {
     const settings = { host, port, forward, patienceMs: HANDOVER_MS_MAX, client };
     const first = addressOf(this.#options.probes ?? '');
     const probes = first && { ...first, port: first.port + id - 1 };
-    this.#ports.set(id, { ...settings, ...given({ connectionsPerAddress, tls, probes }) });
+    this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, tls, probes }) });
     return undefined;
   }
 }

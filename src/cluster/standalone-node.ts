@@ -1,7 +1,7 @@
 /** Runs one node of a cluster that spans several processes. The node runs in a thread and connects to its peers over TCP. */
 import { performance } from 'node:perf_hooks';
 import { OxideError } from '../lib/errors.ts';
-import { given } from '../lib/options.ts';
+import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
 import { type Address, addressOf } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
@@ -129,7 +129,7 @@ function planOf(options: SingleNodeOptions): WorkerPlan {
       ...parseAddress(options.clientListen ?? clientAddr),
       forward: options.forward,
       client: clientAddr,
-      ...given({
+      ...omitUndefined({
         connectionsPerAddress: options.connectionsPerAddress,
         tls: options.tls,
         probes: options.probes === undefined ? undefined : parseAddress(options.probes),
@@ -139,7 +139,7 @@ function planOf(options: SingleNodeOptions): WorkerPlan {
       kind: 'sockets',
       listen: parseAddress(options.listen ?? addr),
       address: addr,
-      ...given({ secret: options.secret }),
+      ...omitUndefined({ secret: options.secret }),
       peers: peers.map((peer) => ({ id: peer.id, address: parseAddress(peer.addr) })),
     },
   };

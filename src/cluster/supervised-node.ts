@@ -2,7 +2,7 @@
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
-import { OxideError, StorageError, messageOf } from '../lib/errors.ts';
+import { OxideError, StorageError, getErrorMessage } from '../lib/errors.ts';
 import { NOTICE } from '../node/events.ts';
 import type { SocketPeer } from '../net/socket.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
@@ -331,8 +331,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
       // The node may have been stopped, wiped or restarted meanwhile.
       if (this.#isWanted && this.#worker === undefined) await this.start();
     } catch (error) {
-      this.#enter('crashed', messageOf(error));
-      this.#news(1, 'down', `cannot start again: ${messageOf(error)}`);
+      this.#enter('crashed', getErrorMessage(error));
+      this.#news(1, 'down', `cannot start again: ${getErrorMessage(error)}`);
       this.#options.onDown(false);
     }
   }
@@ -354,7 +354,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     const delayMs = Math.min(RESTART_MS_MIN * 2 ** (this.#earlyCrashes - 1), RESTART_MS_MAX);
     this.#restartTimer = setTimeout(() => {
       this.start().catch((error: unknown) =>
-        this.#news(1, 'down', `cannot start again: ${messageOf(error)}`),
+        this.#news(1, 'down', `cannot start again: ${getErrorMessage(error)}`),
       );
     }, delayMs);
     if (!this.#options.isServer) this.#restartTimer.unref();

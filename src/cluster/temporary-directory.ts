@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { StorageError, messageOf } from '../lib/errors.ts';
+import { StorageError, getErrorMessage } from '../lib/errors.ts';
 
 /** Any temporary directory whose name has this prefix may be deleted. */
 export const TEMPORARY_PREFIX = 'oxide-kv-tmp-';
@@ -20,7 +20,7 @@ export function makeTemporaryDirectory(): string {
   try {
     path = mkdtempSync(join(parent, TEMPORARY_PREFIX));
   } catch (error) {
-    const message = `Cannot create a temporary directory in "${parent}": ${messageOf(error)}; set TMPDIR, or choose a data directory`;
+    const message = `Cannot create a temporary directory in "${parent}": ${getErrorMessage(error)}; set TMPDIR, or choose a data directory`;
     throw new StorageError(message, { cause: error });
   }
   if (directories.size === 0) {

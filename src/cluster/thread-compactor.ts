@@ -3,7 +3,7 @@
  * together with the node's thread, so nothing writes to the directory afterwards.
  */
 import type { Piscina } from 'piscina';
-import { messageOf, shortageOf } from '../lib/errors.ts';
+import { getErrorMessage, getExhaustedResource } from '../lib/errors.ts';
 import type { CompactionJob, CompactionResult, Compactor } from '../storage/lsm/table-format.ts';
 import { openPool } from './thread-pool.ts';
 
@@ -46,8 +46,8 @@ export class ThreadCompactor implements Compactor {
       this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_MS });
       return await (await this.#pool).run({ job, hardware: this.#hardware });
     } catch (error) {
-      const message = `Cannot merge tables: ${messageOf(error)}`;
-      return { kind: 'failed', shortage: shortageOf(error), message };
+      const message = `Cannot merge tables: ${getErrorMessage(error)}`;
+      return { kind: 'failed', shortage: getExhaustedResource(error), message };
     }
   }
 }

@@ -2,7 +2,7 @@
 import * as comlink from 'comlink';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from 'node:worker_threads';
-import { OxideError, messageOf } from '../lib/errors.ts';
+import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import type { Control, NodeAddresses, Started, WorkerStart } from './control.ts';
 import type { Report } from './driver.ts';
 import { packageFile } from './package-files.ts';
@@ -62,7 +62,7 @@ export class WorkerHandle {
     this.threadId = this.#worker.threadId;
     this.#worker.on('error', (error) => {
       const trace = isDebug && error instanceof Error ? error.stack : undefined;
-      this.#reason = trace?.replaceAll(/\n\s*/g, ' ') ?? messageOf(error);
+      this.#reason = trace?.replaceAll(/\n\s*/g, ' ') ?? getErrorMessage(error);
     });
     this.exited = new Promise<string>((resolve) => {
       this.#worker.once('exit', (code) => {

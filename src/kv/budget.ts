@@ -7,7 +7,7 @@
  * because replicas drop tombstones and old versions at different times. gap-scanner.ts bounds the cost of skipping those
  * versions.
  */
-import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
+import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import type { Version } from '../storage/version-engine.ts';
 import type { Lease } from './leases.ts';
 import type { RefusalReason } from './operation.ts';
@@ -84,7 +84,7 @@ export class Meter implements RangeSource {
   }
 
   *scan(range: KeyRange, revision: number): IterableIterator<Version> {
-    const isNewPass = singleKeyOf(range) === undefined && !this.#revisions.includes(revision);
+    const isNewPass = getSingleKey(range) === undefined && !this.#revisions.includes(revision);
     if (isNewPass && this.#revisions.push(revision) > 1)
       this.visit(this.#budget.keysVisitedMax * REVISION_SHARE, 0);
     if (this.exceeded !== undefined) return;

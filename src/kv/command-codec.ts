@@ -13,19 +13,19 @@
  */
 import { assert } from '../lib/assert.ts';
 import type { BinaryReader } from '../lib/codec/reader-writer.ts';
-import { concatBytes, uint32At, writeUint64 } from '../lib/bytes.ts';
+import { concatBytes, readUint32At, writeUint64 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../lib/errors.ts';
-import { binaryFormOf } from '../lib/codec/binary.ts';
-import type { BinaryForm } from '../lib/codec/declaration.ts';
+import { compileBinaryEncoding } from '../lib/codec/binary.ts';
+import type { BinaryEncoding } from '../lib/codec/declaration.ts';
 import {
   type Codec,
-  type Layout,
+  type Schema,
   checked,
-  codecOfForm,
+  createCustomCodec,
   integer,
   natural,
-  objectOf,
-  possible,
+  struct,
+  maybe,
 } from '../lib/codec/schema.ts';
 import { BUDGET, type Budget } from './budget.ts';
 import type { Command, CommandSession } from './command.ts';
@@ -42,8 +42,8 @@ const FLAG_BUDGET = 8;
 const HEAD_BYTES = 2;
 const SESSION_BYTES = 24;
 
-const sessionTag: Layout<CommandSession> = checked(
-  objectOf({ id: integer, seq: integer, ackedBelow: integer }, ({ id, seq, ackedBelow }, reader) => ({
+const sessionTag: Schema<CommandSession> = checked(
+  struct({ id: integer, seq: integer, ackedBelow: integer }, ({ id, seq, ackedBelow }, reader) => ({
     id: id.read(reader),
     seq: seq.read(reader),
     ackedBelow: ackedBelow.read(reader),
@@ -51,24 +51,24 @@ const sessionTag: Layout<CommandSession> = checked(
   ({ id, seq, ackedBelow }) =>
     id >= 1 && seq >= 1 && ackedBelow >= 0 ? undefined : 'session numbers out of range',
 );
-const openedId: Layout<number | undefined> = possible(
+const openedId: Schema<number | undefined> = maybe(
   checked(integer, (id) => (id >= 1 ? undefined : 'session id out of range')),
 );
-const budgetLayout: Layout<Budget> = objectOf({
+const budgetLayout: Schema<Budget> = struct({
   keysVisitedMax: natural(),
   bytesVisitedMax: natural(),
   keysChangedMax: natural(),
   bytesChangedMax: natural(),
 });
 const forms = {
-  budget: binaryFormOf(budgetLayout),
-  sessionTag: binaryFormOf(sessionTag),
-  openedId: binaryFormOf(openedId),
-  operation: binaryFormOf(operation),
+  budget: compileBinaryEncoding(budgetLayout),
+  sessionTag: compileBinaryEncoding(sessionTag),
+  openedId: compileBinaryEncoding(openedId),
+  operation: compileBinaryEncoding(operation),
 };
 
 /** This is written by hand, because each replica decodes every command twice and a declared schema takes twice as long. */
-const form: BinaryForm<Command> = {
+const form: BinaryEncoding<Command> = {
   bytesMin: HEAD_BYTES,
   write(writer, of) {
     if (of.kind === 'openSession') {
@@ -94,7 +94,8 @@ const form: BinaryForm<Command> = {
   read(reader) {
     const code = reader.byte();
     if (code === CODE_OPEN_SESSION) return { kind: 'openSession', id: forms.openedId.read(reader) };
-    if (code !== CODE_PUT && code !== CODE_OPERATION) throw reader.refused(`kind is 0x${code.toString(16)}`);
+    if (code !== CODE_PUT && code !== CODE_OPERATION)
+      throw reader.createError(`kind is 0x${code.toString(16)}`);
     const flags = reader.flags(
       FLAG_SESSION | (code === CODE_PUT ? FLAG_EXPECTED | FLAG_ABSENT : FLAG_BUDGET),
     );
@@ -102,13 +103,13 @@ const form: BinaryForm<Command> = {
     if (code === CODE_PUT) return { kind: 'operation', operation: readPut(reader, flags), session };
     const budget = (flags & FLAG_BUDGET) === 0 ? undefined : forms.budget.read(reader);
     const it = forms.operation.read(reader);
-    if (it.kind === 'put' && isPlain(it)) throw reader.refused('a put is not in its shortest form');
+    if (it.kind === 'put' && isPlain(it)) throw reader.createError('a put is not in its shortest form');
     if (budget === undefined) return { kind: 'operation', operation: it, session };
     return { kind: 'operation', operation: it, session, budget };
   },
 };
-const COMMAND: Codec<Command> = codecOfForm('command', form);
-const ENCODED_BUDGET = codecOfForm('budget', forms.budget).encode(BUDGET);
+const COMMAND: Codec<Command> = createCustomCodec('command', form);
+const ENCODED_BUDGET = createCustomCodec('budget', forms.budget).encode(BUDGET);
 
 function readPut(reader: BinaryReader, flags: number): Put {
   const key = reader.latin1();
@@ -120,7 +121,7 @@ function readPut(reader: BinaryReader, flags: number): Put {
     case FLAG_ABSENT:
       return casOf(key, undefined, reader.characters());
     default:
-      throw reader.refused('a key is expected to be both absent and present');
+      throw reader.createError('a key is expected to be both absent and present');
   }
 }
 
@@ -170,7 +171,7 @@ export function hasSession(bytes: Uint8Array): boolean {
 /** Reads the session id from bytes that need not be a valid command. @returns undefined if they have no session */
 export function readSessionId(bytes: Uint8Array): number | undefined {
   if (!hasSession(bytes) || bytes.length < HEAD_BYTES + SESSION_BYTES) return undefined;
-  return uint32At(bytes, HEAD_BYTES) + uint32At(bytes, HEAD_BYTES + 4) * 2 ** 32;
+  return readUint32At(bytes, HEAD_BYTES) + readUint32At(bytes, HEAD_BYTES + 4) * 2 ** 32;
 }
 
 /** Whether {@link addSession} accepts these bytes, which need not be a valid command. */

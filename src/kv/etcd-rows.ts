@@ -3,9 +3,9 @@
  * which consists of `main` (eight bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. Its value is the message
  * `mvccpb.KeyValue`. A lease's key is its id, and its value is the message `leasepb.Lease`.
  */
-import { bigInteger, latin1, natural, nearestInteger, objectOf } from '../lib/codec/schema.ts';
-import { refuse } from '../lib/errors.ts';
-import { protobufOf } from '../lib/codec/protobuf.ts';
+import { bigInteger, latin1, natural, nearestInteger, struct } from '../lib/codec/schema.ts';
+import { throwBadRequest } from '../lib/errors.ts';
+import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import type { Version } from '../storage/version-engine.ts';
 import { KEY_LEASES_END } from './operation.ts';
 
@@ -22,8 +22,8 @@ export interface EtcdLease {
   readonly remainingSeconds: number;
 }
 
-const KEY_VALUE = protobufOf(
-  objectOf({
+const KEY_VALUE = createProtobufCodec(
+  struct({
     key: latin1,
     created: natural(),
     revision: natural(),
@@ -32,8 +32,8 @@ const KEY_VALUE = protobufOf(
     lease: bigInteger,
   }),
 );
-const LEASE = protobufOf(
-  objectOf({ id: bigInteger, ttlSeconds: nearestInteger, remainingSeconds: nearestInteger }),
+const LEASE = createProtobufCodec(
+  struct({ id: bigInteger, ttlSeconds: nearestInteger, remainingSeconds: nearestInteger }),
 );
 
 const UNDERSCORE = 0x5f;
@@ -87,15 +87,17 @@ export function bigEndian(integer: bigint | number): Uint8Array {
 export function versionOfRow({ key, value }: EtcdRow): Version {
   const isTombstone = key[17] === T;
   if (key[8] !== UNDERSCORE || key.length !== (isTombstone ? 18 : 17))
-    refuse('Cannot read row: its key is not a revision');
+    throwBadRequest('Cannot read row: its key is not a revision');
   const view = new DataView(key.buffer, key.byteOffset);
   const revision = Number(view.getBigUint64(0));
   const sub = Number(view.getBigUint64(9));
   const row = KEY_VALUE.decode(value);
   if ((row.version === 0) !== isTombstone)
-    refuse(`Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`);
+    throwBadRequest(
+      `Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`,
+    );
   if (!isTombstone && row.revision !== revision)
-    refuse(`Cannot read row ${revision}: its value has the revision ${row.revision}`);
+    throwBadRequest(`Cannot read row ${revision}: its value has the revision ${row.revision}`);
   return { ...row, revision, sub };
 }
 

@@ -6,7 +6,7 @@
  * affect only the duration of a scan, and never its result.
  */
 import { at } from '../lib/assert.ts';
-import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
+import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import type { Version } from '../storage/version-engine.ts';
 import type { RangeSource } from './range.ts';
 import type { Store } from './store.ts';
@@ -33,7 +33,7 @@ export class GapScanner implements RangeSource {
 
   /** Like {@link Store.scan}. A scan must end before the next one begins. */
   scan(range: KeyRange, revision: number): IterableIterator<Version> {
-    if (singleKeyOf(range) !== undefined) return this.#store.scan(range, revision);
+    if (getSingleKey(range) !== undefined) return this.#store.scan(range, revision);
     this.#gaps ??= new Map();
     const gaps = this.#gaps.get(revision) ?? [];
     this.#gaps.set(revision, gaps);

@@ -4,7 +4,7 @@
  */
 import { utf8 } from '../lib/bytes.ts';
 import { crc32c } from '../lib/crc32.ts';
-import { EVERYTHING } from '../lib/key-range.ts';
+import { ALL_KEYS } from '../lib/key-range.ts';
 import type { Version } from '../storage/version-engine.ts';
 import { rowOfVersion } from './etcd-rows.ts';
 import type { Store } from './store.ts';
@@ -23,15 +23,15 @@ export function hashHistory(store: Store, revision: number): number | undefined 
     bytes += ROW_BYTES + version.key.length + version.value.length;
     if (bytes <= HASH_BYTES_MAX) versions.push(version);
   };
-  for (const version of store.changes(EVERYTHING, compactedRevision, revision)) take(version);
+  for (const version of store.changes(ALL_KEYS, compactedRevision, revision)) take(version);
   // Of the versions that survived the compaction, etcd hashes only those of keys that still exist, or all if no key does.
   let isEmpty = true;
-  for (const version of store.scan(EVERYTHING, revision)) {
+  for (const version of store.scan(ALL_KEYS, revision)) {
     isEmpty = false;
     if (version.revision <= compactedRevision) take(version);
   }
   if (isEmpty && compactedRevision > 0)
-    for (const version of store.scan(EVERYTHING, compactedRevision)) take(version);
+    for (const version of store.scan(ALL_KEYS, compactedRevision)) take(version);
   if (bytes > HASH_BYTES_MAX) return undefined;
   let hash = crc32c(utf8('key'));
   for (const version of versions.toSorted((a, b) => a.revision - b.revision || a.sub - b.sub)) {

@@ -1,6 +1,6 @@
 /** The multi-version store on top of a storage engine. It assigns revisions to changes, and counts keys and bytes. */
 import { assert } from '../lib/assert.ts';
-import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
+import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import type { Version, VersionEngine } from '../storage/version-engine.ts';
 import { RowSetHash } from './row-hash.ts';
 
@@ -93,7 +93,7 @@ export class Store {
 
   /** Iterates in key order over the keys that existed at `revision`. {@link VersionEngine} says how to end the iterator. */
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
-    const key = singleKeyOf(range);
+    const key = getSingleKey(range);
     if (key === undefined) return this.#engine.scan(range, revision, onSkip);
     const version = this.at(key, revision);
     return (version === undefined ? [] : [version]).values();

@@ -12,7 +12,7 @@ const encoder = new TextEncoder();
 const lossyDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** A byte array that occupies its whole ArrayBuffer. TypeScript before 5.7 does not support `Uint8Array<ArrayBuffer>`. */
-export type OwnBytes = Uint8Array & { readonly buffer: ArrayBuffer };
+export type OwnedBytes = Uint8Array & { readonly buffer: ArrayBuffer };
 
 /** Returns whether a value is a `Uint8Array`, even from another realm. For example, jsdom has its own class of that name. */
 export function isBytes(value: unknown): value is Uint8Array {
@@ -25,19 +25,19 @@ export function utf8(text: string): Uint8Array {
 }
 
 /** Decodes UTF-8. Returns undefined if the bytes are not valid UTF-8. */
-export function textOf(bytes: Uint8Array): string | undefined {
+export function decodeUtf8(bytes: Uint8Array): string | undefined {
   const text = lossyDecoder.decode(bytes);
   // A decoder that throws would be slower, because binary values are common and exceptions are expensive.
   return !text.includes('\ufffd') || equalBytes(utf8(text), bytes) ? text : undefined;
 }
 
 /** Removes the byte order mark (EF BB BF) that Windows editors and shells write at the start of a text file. */
-export function withoutByteOrderMark(bytes: Uint8Array): Uint8Array {
+export function stripByteOrderMark(bytes: Uint8Array): Uint8Array {
   return bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes;
 }
 
 /** Decodes UTF-8 for display, replacing invalid bytes with U+FFFD. The result must be sanitized before it reaches a terminal. */
-export function displayText(bytes: Uint8Array): string {
+export function decodeUtf8Lossy(bytes: Uint8Array): string {
   return lossyDecoder.decode(bytes);
 }
 
@@ -54,7 +54,7 @@ let lastRead: Uint8Array | undefined;
 let lastBuffer: Buffer | undefined;
 
 /** Returns `bytes[start..end)` as a latin-1 string. It is optimized for reading many strings from the same array. */
-export function latin1At(bytes: Uint8Array, start: number, end: number): string {
+export function readLatin1(bytes: Uint8Array, start: number, end: number): string {
   if (lastRead !== bytes || lastBuffer === undefined) {
     lastRead = bytes;
     lastBuffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -71,15 +71,15 @@ export function fromLatin1(text: string): Uint8Array {
 /**
  * Returns the bytes in an ArrayBuffer that holds nothing else, so that users can transfer it and it keeps no other data alive.
  */
-export function ownBytes(bytes: Uint8Array): Buffer {
+export function toOwnedBuffer(bytes: Uint8Array): Buffer {
   if (bytes.length === bytes.buffer.byteLength) return Buffer.from(bytes.buffer);
   const own = Buffer.allocUnsafeSlow(bytes.length);
   own.set(bytes);
   return own;
 }
 
-/** Like {@link ownBytes}, but takes a latin-1 string. */
-export function ownLatin1(text: string): Buffer {
+/** Like {@link toOwnedBuffer}, but takes a latin-1 string. */
+export function latin1ToOwnedBuffer(text: string): Buffer {
   const own = Buffer.allocUnsafeSlow(text.length);
   writeLatin1(text, own, 0);
   return own;
@@ -109,7 +109,7 @@ export function writeLatin1(text: string, bytes: Uint8Array, offset: number): vo
 }
 
 /** Encodes well-formed text as UTF-8, and returns the bytes as a latin-1 string. */
-export function latin1OfText(text: string): string {
+export function textToLatin1(text: string): string {
   return isAscii(text) ? text : latin1(utf8(text));
 }
 
@@ -126,7 +126,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /** Returns the smallest key that sorts after all keys with this prefix, or undefined if the prefix is empty or all 0xff. */
-export function prefixEnd(prefix: string): string | undefined {
+export function getPrefixEnd(prefix: string): string | undefined {
   for (let i = prefix.length - 1; i >= 0; i--) {
     const code = prefix.charCodeAt(i);
     if (code < 0xff) return prefix.slice(0, i) + String.fromCharCode(code + 1);
@@ -162,13 +162,13 @@ export function readUint64(view: DataView, offset: number): number {
 }
 
 /** Reads four bytes, little-endian. It avoids a DataView, which costs more to create than reading a few integers. */
-export function uint32At(bytes: Uint8Array, offset: number): number {
+export function readUint32At(bytes: Uint8Array, offset: number): number {
   assert(offset + 4 <= bytes.length, 'Four bytes are not there');
   const low = (bytes[offset] ?? 0) | ((bytes[offset + 1] ?? 0) << 8) | ((bytes[offset + 2] ?? 0) << 16);
   return (low | ((bytes[offset + 3] ?? 0) << 24)) >>> 0;
 }
 
 /** Like {@link readUint64}, but needs no DataView. */
-export function uint64At(bytes: Uint8Array, offset: number): number {
-  return uint32At(bytes, offset) + uint32At(bytes, offset + 4) * HIGH;
+export function readUint64At(bytes: Uint8Array, offset: number): number {
+  return readUint32At(bytes, offset) + readUint32At(bytes, offset + 4) * HIGH;
 }

@@ -5,7 +5,7 @@ import { at } from './assert.ts';
 export type Checksum = (bytes: Uint8Array, start?: number, end?: number, seed?: number) => number;
 
 /** @param polynomial is bit-reversed, with its highest power in the lowest bit */
-function checksumWith(polynomial: number): Checksum {
+function createChecksum(polynomial: number): Checksum {
   const [t0, t1, t2, t3, t4, t5, t6, t7] = buildTables(polynomial);
   return (bytes, start = 0, end = bytes.length, seed = 0) => {
     let crc = ~seed;
@@ -109,7 +109,7 @@ function buildTables(polynomial: number): Tables {
 }
 
 /** CRC-32 of zlib, gzip and Ethernet (IEEE 802.3). */
-export const crc32: Checksum = checksumWith(0xedb88320);
+export const crc32: Checksum = createChecksum(0xedb88320);
 
 /** CRC-32C (Castagnoli), as iSCSI and etcd use it. */
-export const crc32c: Checksum = checksumWith(0x82f63b78);
+export const crc32c: Checksum = createChecksum(0x82f63b78);

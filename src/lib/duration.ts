@@ -11,7 +11,7 @@ const UNITS_MS: ReadonlyMap<string, number> = new Map([
 const PART = /([0-9]{1,9}(?:\.[0-9]{1,9})?)(ms|[smhdw])/g;
 
 /** Parses `300ms`, `7d`, or Go's `1h30m` and `1.5s` to whole milliseconds. Returns undefined for invalid text. */
-export function durationOf(text: string): number | undefined {
+export function parseDuration(text: string): number | undefined {
   const parts = [...text.matchAll(PART)];
   if (parts.length === 0 || parts.map(([part]) => part).join('') !== text) return undefined;
   return Math.round(

@@ -64,12 +64,12 @@ export function hadNoEffect(error: unknown): boolean {
 }
 
 /** @throws OxideError `bad_request` */
-export function refuse(why: string): never {
+export function throwBadRequest(why: string): never {
   throw new OxideError('bad_request', why);
 }
 
 /** Ignores an expected failure, and rethrows any other error, which indicates a bug. */
-export function unlessExpected(error: unknown): void {
+export function ignoreExpectedError(error: unknown): void {
   if (!(error instanceof OxideError)) throw error;
 }
 
@@ -86,9 +86,9 @@ export class CorruptionError extends Error {
 export class DiskDamageError extends CorruptionError {}
 
 /** A resource that has run out. The disk is intact, and the operation may succeed later. */
-export type Shortage = 'space' | 'descriptors' | 'memory';
+export type ExhaustedResource = 'space' | 'descriptors' | 'memory';
 
-const SHORTAGES: ReadonlyMap<unknown, Shortage> = new Map([
+const RESOURCE_BY_ERROR_CODE: ReadonlyMap<unknown, ExhaustedResource> = new Map([
   ['ENOSPC', 'space'],
   ['EDQUOT', 'space'],
   ['EMFILE', 'descriptors'],
@@ -102,19 +102,26 @@ const SHORTAGES: ReadonlyMap<unknown, Shortage> = new Map([
 ]);
 
 /** Returns the exhausted resource that caused an error, or undefined for any other failure. */
-export function shortageOf(error: unknown): Shortage | undefined {
-  return error instanceof StorageError ? shortageOf(error.cause) : SHORTAGES.get(codeOf(error));
+export function getExhaustedResource(error: unknown): ExhaustedResource | undefined {
+  return error instanceof StorageError
+    ? getExhaustedResource(error.cause)
+    : RESOURCE_BY_ERROR_CODE.get(getErrorCode(error));
 }
 
 /** The error codes of file systems that do not support syncing a directory. Any other code means that the sync has failed. */
-export const CANNOT_SYNC: ReadonlySet<unknown> = new Set(['EINVAL', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS']);
+export const SYNC_UNSUPPORTED_CODES: ReadonlySet<unknown> = new Set([
+  'EINVAL',
+  'ENOTSUP',
+  'EOPNOTSUPP',
+  'ENOSYS',
+]);
 
 /** A file system operation failed. If a resource was exhausted, a retry may succeed. Any other failure is final. */
 export class StorageError extends Error {
   override readonly name = 'StorageError';
 
-  get isShortage(): boolean {
-    return shortageOf(this) !== undefined;
+  get isResourceExhausted(): boolean {
+    return getExhaustedResource(this) !== undefined;
   }
 }
 
@@ -132,7 +139,7 @@ export class ContradictionError extends Error {
 /**
  * Runs an operation that must not be retried. Any {@link StorageError} becomes final, even one caused by an exhausted resource.
  */
-export function onlyOnce<T>(run: () => T): T {
+export function runWithoutRetry<T>(run: () => T): T {
   try {
     return run();
   } catch (error) {
@@ -145,11 +152,11 @@ export function onlyOnce<T>(run: () => T): T {
  */
 
 /** Returns the `code` of any thrown value, such as `ENOENT`. */
-export function codeOf(error: unknown): unknown {
+export function getErrorCode(error: unknown): unknown {
   return typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined;
 }
 
-export function messageOf(error: unknown): string {
+export function getErrorMessage(error: unknown): string {
   const hasMessage = typeof error === 'object' && error !== null && 'message' in error;
   return hasMessage ? String(error.message) : String(error);
 }

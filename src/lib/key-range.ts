@@ -1,5 +1,5 @@
 /** Ranges of keys. Keys are latin-1 strings (see bytes.ts), which sort in the same order as their bytes. */
-import { prefixEnd } from './bytes.ts';
+import { getPrefixEnd } from './bytes.ts';
 
 /** The keys with `start <= key < end`. If `end` is undefined, the range has no upper bound. */
 export interface KeyRange {
@@ -7,22 +7,22 @@ export interface KeyRange {
   readonly end: string | undefined;
 }
 
-export const EVERYTHING: KeyRange = { start: '', end: undefined };
+export const ALL_KEYS: KeyRange = { start: '', end: undefined };
 
-export function keyOnly(key: string): KeyRange {
+export function createSingleKeyRange(key: string): KeyRange {
   return { start: key, end: `${key}\0` };
 }
 
 /** Returns the range of the keys with a prefix. If `after` is given, the range starts after that key. */
-export function keysWith(prefix: string, after?: string): KeyRange {
-  const end = prefixEnd(prefix);
+export function createPrefixRange(prefix: string, after?: string): KeyRange {
+  const end = getPrefixEnd(prefix);
   if (after === undefined || after < prefix) return { start: prefix, end };
   const start = `${after}\0`;
   return { start: end !== undefined && start > end ? end : start, end };
 }
 
 /** Returns the key of a single-key range, or undefined for any other range. */
-export function singleKeyOf(range: KeyRange): string | undefined {
+export function getSingleKey(range: KeyRange): string | undefined {
   const { start, end } = range;
   if (end === undefined || end.length !== start.length + 1) return undefined;
   return end.endsWith('\0') && end.startsWith(start) ? start : undefined;

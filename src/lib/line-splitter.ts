@@ -55,7 +55,7 @@ export class LineSplitter {
     if (end >= 0 && this.#partialBytes === 0 && end - this.#offset <= this.#lineBytesMax) {
       const line = this.#chunk.subarray(this.#offset, end);
       this.#offset = end + 1;
-      return withoutReturn(line);
+      return stripCarriageReturn(line);
     }
     this.#keep(end < 0 ? this.#chunk.length : end);
     if (end < 0 || this.#overflowed) return undefined;
@@ -63,7 +63,7 @@ export class LineSplitter {
     const line = this.unfinished;
     this.#partialBytes = 0;
     if (this.#partial.length > KEEP_BYTES_MAX) this.#partial = EMPTY;
-    return withoutReturn(line);
+    return stripCarriageReturn(line);
   }
 
   /** Moves the chunk's bytes up to `end` to the unfinished line. */
@@ -99,6 +99,6 @@ export class LineSplitter {
   }
 }
 
-function withoutReturn(line: Uint8Array): Uint8Array {
+function stripCarriageReturn(line: Uint8Array): Uint8Array {
   return line.at(-1) === CR ? line.subarray(0, -1) : line;
 }

@@ -5,7 +5,7 @@ import { at } from './assert.ts';
  * Returns the only known word that starts with `typed`. Otherwise returns the nearest word whose edit distance is at most a third
  * of its length, or undefined if there is none.
  */
-export function nearest(typed: string, known: readonly string[]): string | undefined {
+export function findNearestWord(typed: string, known: readonly string[]): string | undefined {
   const completions = known.filter((word) => typed.length > 0 && word.startsWith(typed));
   if (completions.length === 1) return completions[0];
   let best: string | undefined;
@@ -14,7 +14,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
     const distanceMax = Math.max(1, Math.floor(word.length / 3));
     // Skips the slow comparison for long input.
     if (Math.abs(typed.length - word.length) > distanceMax) continue;
-    const distance = editDistance(typed, word);
+    const distance = computeEditDistance(typed, word);
     if (distance > distanceMax || distance >= bestDistance) continue;
     best = word;
     bestDistance = distance;
@@ -23,7 +23,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
 }
 
 /** Counts the edits between two words. Swapping two adjacent letters is one edit (optimal string alignment). */
-export function editDistance(a: string, b: string): number {
+export function computeEditDistance(a: string, b: string): number {
   let beforePrevious: number[] = [];
   let previous = Array.from({ length: b.length + 1 }, (_, j) => j);
   for (let i = 1; i <= a.length; i++) {

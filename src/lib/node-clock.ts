@@ -32,7 +32,7 @@ export class NodeClock {
   }
 
   /** Returns the true time at which the clock shows `ownMs`, up to rounding. Infinity maps to Infinity. */
-  whenItShows(ownMs: number): number {
+  toTrueTime(ownMs: number): number {
     return this.#trueMs + (ownMs - this.#ownMs) / this.#rate;
   }
 }

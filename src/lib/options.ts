@@ -1,25 +1,25 @@
 /** Checks arguments and options of the public API, and reports the first mistake in one sentence. */
-import { OxideError, messageOf } from './errors.ts';
-import { nearest } from './nearest.ts';
-import { type Shape, shown } from './validate.ts';
+import { OxideError, getErrorMessage } from './errors.ts';
+import { findNearestWord } from './nearest.ts';
+import { type Validator, describeValue } from './validate.ts';
 
 /** A validator for each option of `T`. The compiler requires all of them. */
-export type OptionShapes<T> = { readonly [Name in keyof T]-?: Shape<Exclude<T[Name], undefined>> };
+export type OptionValidators<T> = { readonly [Name in keyof T]-?: Validator<Exclude<T[Name], undefined>> };
 
 /** Returns a copy of the options without those that are undefined. */
-export function given<T extends object>(
+export function omitUndefined<T extends object>(
   options: T,
 ): { readonly [Name in keyof T]?: Exclude<T[Name], undefined> };
-export function given(options: object): object {
+export function omitUndefined(options: object): object {
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }
 
 /** Checks one argument of a call. @throws OxideError `bad_request` */
-export function checkArgument<T>(call: string, name: string, value: unknown, shape: Shape<T>): T {
+export function checkArgument<T>(call: string, name: string, value: unknown, validator: Validator<T>): T {
   try {
-    return shape(value, name);
+    return validator(value, name);
   } catch (error) {
-    throw new OxideError('bad_request', `${call}: ${messageOf(error)}`);
+    throw new OxideError('bad_request', `${call}: ${getErrorMessage(error)}`);
   }
 }
 
@@ -35,11 +35,11 @@ export function checkNoOptions(call: string, options: NoOptions | undefined): vo
  * Runs the argument checks of a call, and makes the stack of an error begin at the caller. V8 keeps only ten frames, which the
  * checks themselves could fill.
  */
-export function checked<T>(check: () => T): T {
+export function runArgumentChecks<T>(check: () => T): T {
   try {
     return check();
   } catch (error) {
-    if (error instanceof OxideError) Error.captureStackTrace(error, checked);
+    if (error instanceof OxideError) Error.captureStackTrace(error, runArgumentChecks);
     throw error;
   }
 }
@@ -47,7 +47,7 @@ export function checked<T>(check: () => T): T {
 /** @throws OxideError `bad_request` if `run` is not a function */
 export function checkFunction(call: string, run: unknown): void {
   if (typeof run !== 'function')
-    throw new OxideError('bad_request', `${call} takes a function, and got ${shown(run)}`);
+    throw new OxideError('bad_request', `${call} takes a function, and got ${describeValue(run)}`);
 }
 
 /**
@@ -55,27 +55,30 @@ export function checkFunction(call: string, run: unknown): void {
  *
  * @throws OxideError `bad_request` for the first option that is invalid or unknown
  */
-export function checkOptions<T extends object>(call: string, options: T, shapes: OptionShapes<T>): T;
+export function checkOptions<T extends object>(call: string, options: T, validators: OptionValidators<T>): T;
 export function checkOptions(
   call: string,
   options: object,
-  shapes: Readonly<Record<string, Shape<unknown>>>,
+  validators: Readonly<Record<string, Validator<unknown>>>,
 ): object {
   if (typeof options !== 'object' || options === null || Array.isArray(options))
-    throw new OxideError('bad_request', `${call} takes its options as an object, and got ${shown(options)}`);
-  const known = Object.keys(shapes);
+    throw new OxideError(
+      'bad_request',
+      `${call} takes its options as an object, and got ${describeValue(options)}`,
+    );
+  const known = Object.keys(validators);
   const found: Record<string, unknown> = {};
   // Inherited properties are checked too, because the options may be an instance of a class.
   for (const name of new Set([...Object.keys(options), ...known])) {
     const value: unknown = Reflect.get(options, name);
     if (value === undefined) continue;
-    const shape = Object.hasOwn(shapes, name) ? shapes[name] : undefined;
-    if (shape === undefined) {
-      const near = nearest(name, known);
+    const validator = Object.hasOwn(validators, name) ? validators[name] : undefined;
+    if (validator === undefined) {
+      const near = findNearestWord(name, known);
       const hint = near === undefined ? `it knows ${known.join(', ') || 'none'}` : `did you mean ${near}?`;
       throw new OxideError('bad_request', `${call} has no option ${name}: ${hint}`);
     }
-    found[name] = checkArgument(call, name, value, shape);
+    found[name] = checkArgument(call, name, value, validator);
   }
   return found;
 }

@@ -5,13 +5,13 @@
 import { at } from './assert.ts';
 
 /** Randomness for delays and timeouts. Users can repeat its seed across runs, so it must not be used to generate ids. */
-export type Delays = Pick<Random, 'ratio'>;
+export type DelaySource = Pick<Random, 'ratio'>;
 
 /**
  * Randomness for boot ids and request ids, which must never repeat. It does not depend on a user's seed, except in virtual time,
  * where it is derived from the seed of the simulation and the number of times that the node has started.
  */
-export type Ids = Pick<Random, 'uint32' | 'next32'>;
+export type IdSource = Pick<Random, 'uint32' | 'next32'>;
 
 /** A stream of pseudo-random numbers. It is not cryptographically secure. */
 export class Random {
@@ -72,7 +72,7 @@ export class Random {
     return at(list, this.int(0, list.length - 1));
   }
 
-  shuffled<T>(list: readonly T[]): readonly T[] {
+  toShuffled<T>(list: readonly T[]): readonly T[] {
     const result = [...list];
     for (let i = result.length - 1; i > 0; i--) {
       const j = this.int(0, i);

@@ -6,16 +6,16 @@ import { CorruptionError } from './errors.ts';
 import { sanitize } from './text.ts';
 
 /** Returns the value if it is valid, and otherwise throws a CorruptionError that refers to it as `name`. */
-export type Shape<T> = (value: unknown, name: string) => T;
+export type Validator<T> = (value: unknown, name: string) => T;
 
 interface Optional<T> {
-  readonly optional: Shape<T>;
+  readonly allowMissing: Validator<T>;
 }
 
-type Fields = Readonly<Record<string, Shape<unknown> | Optional<unknown>>>;
+type Fields = Readonly<Record<string, Validator<unknown> | Optional<unknown>>>;
 type OptionalName<F extends Fields> = { [K in keyof F]: F[K] extends Optional<unknown> ? K : never }[keyof F];
 type RecordOf<F extends Fields> = {
-  readonly [K in Exclude<keyof F, OptionalName<F>>]: F[K] extends Shape<infer T> ? T : never;
+  readonly [K in Exclude<keyof F, OptionalName<F>>]: F[K] extends Validator<infer T> ? T : never;
 } & { readonly [K in OptionalName<F>]?: F[K] extends Optional<infer T> ? T : never };
 
 /** Returns whether a value is a non-negative safe integer. */
@@ -24,88 +24,97 @@ export function isNatural(value: unknown): value is number {
 }
 
 /** Accepts a whole number between `min` and `max`, inclusive. */
-export function natural(min = 0, max: number = Number.MAX_SAFE_INTEGER): Shape<number> {
+export function expectNatural(min = 0, max: number = Number.MAX_SAFE_INTEGER): Validator<number> {
   const limits = max === Number.MAX_SAFE_INTEGER ? `, ${min} or more` : ` from ${min} to ${max}`;
   return (value, name) =>
-    isNatural(value) && value >= min && value <= max ? value : misfit(value, name, `a whole number${limits}`);
+    isNatural(value) && value >= min && value <= max
+      ? value
+      : throwValidationError(value, name, `a whole number${limits}`);
 }
 
-export function number(min: number, max: number): Shape<number> {
+export function expectNumber(min: number, max: number): Validator<number> {
   return (value, name) =>
     typeof value === 'number' && value >= min && value <= max
       ? value
-      : misfit(value, name, `a number from ${min} to ${max}`);
+      : throwValidationError(value, name, `a number from ${min} to ${max}`);
 }
 
-export function text(pattern: RegExp = /(?:)/): Shape<string> {
+export function expectText(pattern: RegExp = /(?:)/): Validator<string> {
   return (value, name) =>
-    typeof value === 'string' && pattern.test(value) ? value : misfit(value, name, 'text');
+    typeof value === 'string' && pattern.test(value) ? value : throwValidationError(value, name, 'text');
 }
 
-export const flag: Shape<boolean> = (value, name) =>
-  typeof value === 'boolean' ? value : misfit(value, name, 'true or false');
+export const expectBoolean: Validator<boolean> = (value, name) =>
+  typeof value === 'boolean' ? value : throwValidationError(value, name, 'true or false');
 
 /** Returns whether a value is an `AbortSignal`, even from another realm. For example, jsdom has its own class of that name. */
 export function isAbortSignal(value: unknown): value is AbortSignal {
   return Object.prototype.toString.call(value) === '[object AbortSignal]';
 }
 
-export const abortSignal: Shape<AbortSignal> = (value, name) =>
-  isAbortSignal(value) ? value : misfit(value, name, 'an AbortSignal');
+export const expectAbortSignal: Validator<AbortSignal> = (value, name) =>
+  isAbortSignal(value) ? value : throwValidationError(value, name, 'an AbortSignal');
 
-export function oneOf<const T extends string>(...names: readonly T[]): Shape<T> {
+export function expectEnum<const T extends string>(...names: readonly T[]): Validator<T> {
   const list = names.map((each) => `"${each}"`).join(', ');
   const expected = list.replace(/, ("[^"]*")$/, ' or $1');
-  return (value, name) => names.find((each) => each === value) ?? misfit(value, name, expected);
+  return (value, name) => names.find((each) => each === value) ?? throwValidationError(value, name, expected);
 }
 
-export function listOf<T>(item: Shape<T>, max: number = Number.MAX_SAFE_INTEGER): Shape<readonly T[]> {
+export function expectList<T>(
+  item: Validator<T>,
+  max: number = Number.MAX_SAFE_INTEGER,
+): Validator<readonly T[]> {
   return (value, name) => {
     if (!Array.isArray(value) || value.length > max)
-      return misfit(value, name, max === Number.MAX_SAFE_INTEGER ? 'a list' : `a list of at most ${max}`);
+      return throwValidationError(
+        value,
+        name,
+        max === Number.MAX_SAFE_INTEGER ? 'a list' : `a list of at most ${max}`,
+      );
     return value.map((each: unknown, i) => item(each, `${name}[${i}]`));
   };
 }
 
-export function pairOf<A, B>(first: Shape<A>, second: Shape<B>): Shape<readonly [A, B]> {
+export function expectPair<A, B>(first: Validator<A>, second: Validator<B>): Validator<readonly [A, B]> {
   return (value, name) => {
-    const [a, b, ...others] = listOf((each) => each)(value, name);
+    const [a, b, ...others] = expectList((each) => each)(value, name);
     return others.length === 0
       ? [first(a, `${name}[0]`), second(b, `${name}[1]`)]
-      : misfit(value, name, 'a list of two');
+      : throwValidationError(value, name, 'a list of two');
   };
 }
 
-/** Marks a property of {@link objectOf} as optional. */
-export function optional<T>(shape: Shape<T>): Optional<T> {
-  return { optional: shape };
+/** Marks a property of {@link expectFields} as optional. */
+export function allowMissing<T>(validator: Validator<T>): Optional<T> {
+  return { allowMissing: validator };
 }
 
 /** Accepts any object except an array. */
-export const object: Shape<Readonly<Record<string, unknown>>> = (value, name) =>
-  isObject(value) ? value : misfit(value, name, 'an object');
+export const expectObject: Validator<Readonly<Record<string, unknown>>> = (value, name) =>
+  isObject(value) ? value : throwValidationError(value, name, 'an object');
 
 export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** Returns the value at a path of property names, or undefined if there is none. */
-export function valueAt(value: unknown, ...path: readonly string[]): unknown {
+export function getValueAtPath(value: unknown, ...path: readonly string[]): unknown {
   return path.reduce((of: unknown, name) => (isObject(of) ? of[name] : undefined), value);
 }
 
 /** Accepts an object with these properties and no others. */
-export function objectOf<F extends Fields>(fields: F): Shape<RecordOf<F>>;
-export function objectOf(fields: Fields): Shape<object> {
-  const shapes = Object.entries(fields).map(([name, field]) => {
+export function expectFields<F extends Fields>(fields: F): Validator<RecordOf<F>>;
+export function expectFields(fields: Fields): Validator<object> {
+  const validators = Object.entries(fields).map(([name, field]) => {
     const isOptional = typeof field !== 'function';
-    return { name, isOptional, shape: isOptional ? field.optional : field };
+    return { name, isOptional, shape: isOptional ? field.allowMissing : field };
   });
   return (value, what) => {
-    const given = object(value, what);
+    const given = expectObject(value, what);
     const found: Record<string, unknown> = {};
     let count = 0;
-    for (const { name, isOptional, shape } of shapes) {
+    for (const { name, isOptional, shape } of validators) {
       const of = given[name];
       if (isOptional && of === undefined) continue;
       found[name] = shape(of, name);
@@ -120,8 +129,8 @@ export function objectOf(fields: Fields): Shape<object> {
 }
 
 /** Converts a value after validating it. `back` returns undefined to reject the value. */
-export function via<T, U>(shape: Shape<U>, back: (form: U) => T | undefined): Shape<T> {
-  return (value, name) => back(shape(value, name)) ?? misfit(value, name, 'a valid value');
+export function mapValidator<T, U>(validator: Validator<U>, back: (form: U) => T | undefined): Validator<T> {
+  return (value, name) => back(validator(value, name)) ?? throwValidationError(value, name, 'a valid value');
 }
 
 /** Returns undefined if the text is not valid JSON. */
@@ -134,9 +143,9 @@ export function parseJson(json: string | undefined): unknown {
 }
 
 /** Returns the validated value, or undefined if it is invalid. */
-export function ifValid<T>(shape: Shape<T>, value: unknown): T | undefined {
+export function tryValidate<T>(validator: Validator<T>, value: unknown): T | undefined {
   try {
-    return shape(value, 'it');
+    return validator(value, 'it');
   } catch (error) {
     if (error instanceof CorruptionError) return undefined;
     throw error;
@@ -145,14 +154,14 @@ export function ifValid<T>(shape: Shape<T>, value: unknown): T | undefined {
 
 const SHOWN_CHARS_MAX = 40;
 
-export function misfit(value: unknown, name: string, expected: string): never {
+export function throwValidationError(value: unknown, name: string, expected: string): never {
   throw new CorruptionError(
-    `${name} is ${value === undefined ? 'missing' : shown(value)}, expected ${expected}`,
+    `${name} is ${value === undefined ? 'missing' : describeValue(value)}, expected ${expected}`,
   );
 }
 
 /** Describes any value briefly, for use in error messages. */
-export function shown(value: unknown): string {
+export function describeValue(value: unknown): string {
   if (typeof value === 'string')
     return JSON.stringify(
       sanitize(value.length > SHOWN_CHARS_MAX ? `${value.slice(0, SHOWN_CHARS_MAX)}…` : value),

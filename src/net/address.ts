@@ -1,5 +1,5 @@
 /** Parses and formats node addresses (`host:port`), and describes why listening or connecting failed. */
-import { codeOf, messageOf } from '../lib/errors.ts';
+import { getErrorCode, getErrorMessage } from '../lib/errors.ts';
 
 /** An IPv6 host is held without its brackets. */
 export interface Address {
@@ -63,8 +63,10 @@ export class ListenError extends Error {
   readonly code: string;
 
   constructor(address: Address, cause: unknown) {
-    const code = codeOf(cause);
-    super(`Cannot listen on ${addressText(address)}: ${REASONS.get(code) ?? messageOf(cause)}`, { cause });
+    const code = getErrorCode(cause);
+    super(`Cannot listen on ${addressText(address)}: ${REASONS.get(code) ?? getErrorMessage(cause)}`, {
+      cause,
+    });
     this.code = String(code);
   }
 }

@@ -2,7 +2,7 @@
  * The messages between clients and nodes, which are lists of requests, replies and watch events. codec.ts encodes them between
  * threads, and client-stream.ts between processes. Client-only programs load this file, so it must not import Raft.
  */
-import { type Layout, bytes, listOf, mark, natural, optional, text, variants } from '../lib/codec/schema.ts';
+import { type Schema, bytes, array, mark, natural, optional, text, variants } from '../lib/codec/schema.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import {
@@ -32,21 +32,21 @@ const any = natural();
 const id = natural(1);
 const node = natural(1, LIMITS.nodeIdMax);
 /** The `host:port` of a member. */
-export const address: Layout<string> = text(LIMITS.addressCharsMax);
-const change: Layout<MemberChange> = variants({
+export const address: Schema<string> = text(LIMITS.addressCharsMax);
+const change: Schema<MemberChange> = variants({
   add: [1, { node, address }],
   addLearner: [2, { node, address }],
   promote: [3, { node }],
   remove: [4, { node }],
 });
 /** The schema of client requests. Recordings of simulation runs use it too. */
-export const request: Layout<Request> = variants(
+export const request: Schema<Request> = variants(
   {
     write: [1, { command: bytes(COMMAND_BYTES_MAX) }],
     query: [3, { query, serializable: optional(mark) }],
     status: [4, {}],
     compact: [5, {}],
-    changeMembers: [6, { changes: listOf(change, LIMITS.memberChangesMax) }],
+    changeMembers: [6, { changes: array(change, LIMITS.memberChangesMax) }],
     transferLeader: [7, { to: natural(0, LIMITS.nodeIdMax) }],
     ready: [8, {}],
   },
@@ -54,7 +54,7 @@ export const request: Layout<Request> = variants(
 );
 
 /** The schema of all replies except `status`, whose schema would import Raft. */
-export const answer: Layout<Exclude<Reply, { readonly kind: 'status' }>> = variants(
+export const answer: Schema<Exclude<Reply, { readonly kind: 'status' }>> = variants(
   {
     ok: [1, { index: any }],
     session: [3, { id }],
@@ -77,7 +77,7 @@ export const answer: Layout<Exclude<Reply, { readonly kind: 'status' }>> = varia
   },
 );
 
-export const clientItem: Layout<ClientItem> = variants(
+export const clientItem: Schema<ClientItem> = variants(
   {
     request: [1, { id: any, request }],
     watch: [2, { id: any, watch }],
@@ -92,6 +92,6 @@ export const clientItem: Layout<ClientItem> = variants(
     }),
   },
 );
-export const eventItem: Layout<Extract<NodeItem, { readonly kind: 'event' }>> = variants({
+export const eventItem: Schema<Extract<NodeItem, { readonly kind: 'event' }>> = variants({
   event: [1, { id: any, event }],
 });

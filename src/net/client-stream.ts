@@ -4,8 +4,8 @@
  */
 import { isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from './http2/frames.ts';
-import { type Layout, natural, orOneOf, text, via } from '../lib/codec/schema.ts';
-import { type ProtobufListCodec, protobufListOf } from '../lib/codec/protobuf.ts';
+import { type Schema, natural, extendVariants, text, via } from '../lib/codec/schema.ts';
+import { type ProtobufListCodec, createProtobufListCodec } from '../lib/codec/protobuf.ts';
 import { isObject, parseJson } from '../lib/validate.ts';
 import { type ClientItem, type NodeItem, answer, clientItem, eventItem } from './client-messages.ts';
 import { PREFIX_BYTES, endFields, endIn, setPrefix, encodeRequestHeaders } from './grpc-frames.ts';
@@ -36,13 +36,16 @@ export interface DocumentReply {
 /** A reply as a client in another process receives it. */
 export type RemoteReply = Exclude<Reply, { readonly kind: 'status' }> | DocumentReply;
 
-const document: Layout<DocumentReply['document']> = via(text(STATUS_CHARS_MAX), JSON.stringify, (json) => {
+const document: Schema<DocumentReply['document']> = via(text(STATUS_CHARS_MAX), JSON.stringify, (json) => {
   const read = parseJson(json);
   return isObject(read) ? read : undefined;
 });
-const reply: Layout<RemoteReply> = orOneOf(answer, { document: [10, { document }] });
-const CLIENT_ITEMS = protobufListOf(clientItem, ITEMS_MAX);
-const NODE_ITEMS = protobufListOf(orOneOf(eventItem, { reply: [2, { id: natural(), reply }] }), ITEMS_MAX);
+const reply: Schema<RemoteReply> = extendVariants(answer, { document: [10, { document }] });
+const CLIENT_ITEMS = createProtobufListCodec(clientItem, ITEMS_MAX);
+const NODE_ITEMS = createProtobufListCodec(
+  extendVariants(eventItem, { reply: [2, { id: natural(), reply }] }),
+  ITEMS_MAX,
+);
 
 /** Encodes a client's items as gRPC messages, each with its length prefix. */
 export function encodeClientItems(items: readonly ClientItem[]): readonly Uint8Array[] {

@@ -3,7 +3,7 @@
  * `v3lock.proto` and `v3election.proto`). Requests or responses with identical fields share one message.
  */
 import {
-  type Layout,
+  type Schema,
   type RecordOf,
   type TypeOf,
   bigInteger as id64,
@@ -11,13 +11,13 @@ import {
   bytes,
   flag,
   latin1,
-  listOf,
+  array,
   natural,
   nearestInteger as int64,
   nested,
   numbered,
-  objectOf,
-  oneOfOpen as oneOf,
+  struct,
+  openEnumeration as oneOf,
   orUndefined,
   text,
 } from '../lib/codec/schema.ts';
@@ -64,7 +64,7 @@ export const RangeRequest = message({
   min_create_revision: int64,
   max_create_revision: int64,
 });
-export const RangeResponse = message({ header, kvs: listOf(KeyValue), more: flag, count: int64 });
+export const RangeResponse = message({ header, kvs: array(KeyValue), more: flag, count: int64 });
 export const PutRequest = message({
   key,
   value: latin1,
@@ -75,7 +75,7 @@ export const PutRequest = message({
 });
 export const PutResponse = message({ header, prev_kv: orUndefined(KeyValue) });
 export const DeleteRangeRequest = message({ key, range_end: key, prev_kv: flag });
-export const DeleteRangeResponse = message({ header, deleted: int64, prev_kvs: listOf(KeyValue) });
+export const DeleteRangeResponse = message({ header, deleted: int64, prev_kvs: array(KeyValue) });
 
 export const Compare = message({
   result: oneOf('EQUAL', 'GREATER', 'LESS', 'NOT_EQUAL'),
@@ -118,18 +118,18 @@ export interface TxnResponseOf {
 export interface ResponseOpOf extends RecordOf<typeof responses> {
   readonly response_txn: TxnResponseOf | undefined;
 }
-const nestedRequest = nested((): Layout<TxnRequestOf> => TxnRequest, 1, TXN_OPERATIONS_MAX);
-const nestedResponse = nested((): Layout<TxnResponseOf> => TxnResponse, 1, TXN_OPERATIONS_MAX);
-const RequestOp: Layout<RequestOpOf> = objectOf({ ...requests, request_txn: orUndefined(nestedRequest) });
-const ResponseOp: Layout<ResponseOpOf> = objectOf({
+const nestedRequest = nested((): Schema<TxnRequestOf> => TxnRequest, 1, TXN_OPERATIONS_MAX);
+const nestedResponse = nested((): Schema<TxnResponseOf> => TxnResponse, 1, TXN_OPERATIONS_MAX);
+const RequestOp: Schema<RequestOpOf> = struct({ ...requests, request_txn: orUndefined(nestedRequest) });
+const ResponseOp: Schema<ResponseOpOf> = struct({
   ...responses,
   response_txn: orUndefined(nestedResponse),
 });
-const steps = listOf(RequestOp, ITEMS_MAX);
+const steps = array(RequestOp, ITEMS_MAX);
 
 /** Runs `success` if all comparisons hold, and `failure` otherwise. */
-export const TxnRequest = message({ compare: listOf(Compare, ITEMS_MAX), success: steps, failure: steps });
-export const TxnResponse = message({ header, succeeded: flag, responses: listOf(ResponseOp) });
+export const TxnRequest = message({ compare: array(Compare, ITEMS_MAX), success: steps, failure: steps });
+export const TxnResponse = message({ header, succeeded: flag, responses: array(ResponseOp) });
 export const CompactionRequest = message({ revision: int64, physical: flag });
 
 export const WatchCreateRequest = message({
@@ -137,7 +137,7 @@ export const WatchCreateRequest = message({
   range_end: key,
   start_revision: int64,
   progress_notify: flag,
-  filters: listOf(oneOf('NOPUT', 'NODELETE'), ITEMS_MAX),
+  filters: array(oneOf('NOPUT', 'NODELETE'), ITEMS_MAX),
   prev_kv: flag,
   watch_id: int64,
   fragment: flag,
@@ -145,8 +145,8 @@ export const WatchCreateRequest = message({
 /** Exactly one field is set. */
 export const WatchRequest = message({
   create_request: orUndefined(WatchCreateRequest),
-  cancel_request: orUndefined(objectOf({ watch_id: int64 })),
-  progress_request: orUndefined(objectOf({})),
+  cancel_request: orUndefined(struct({ watch_id: int64 })),
+  progress_request: orUndefined(struct({})),
 });
 export const WatchResponse = message({
   header,
@@ -156,7 +156,7 @@ export const WatchResponse = message({
   compact_revision: int64,
   cancel_reason: line,
   fragment: flag,
-  events: numbered(11, listOf(Event)),
+  events: numbered(11, array(Event)),
 });
 
 /** `LeaseRequest` stands for all requests that carry only a lease id. */
@@ -171,23 +171,23 @@ export const LeaseTimeToLiveResponse = message({
   ID: id64,
   TTL: int64,
   grantedTTL: int64,
-  keys: listOf(key),
+  keys: array(key),
 });
-export const LeaseLeasesResponse = message({ header, leases: listOf(LeaseRequest) });
+export const LeaseLeasesResponse = message({ header, leases: array(LeaseRequest) });
 
 export const Member = message({
   ID: uid64,
   name: line,
-  peerURLs: listOf(line),
-  clientURLs: listOf(line),
+  peerURLs: array(line),
+  clientURLs: array(line),
   isLearner: flag,
 });
-export const MembersResponse = message({ header, members: listOf(Member) });
+export const MembersResponse = message({ header, members: array(Member) });
 /** `MemberRequest` stands for all requests that carry only a member id. */
-export const MemberAddRequest = message({ peerURLs: listOf(line, ITEMS_MAX), isLearner: flag });
-export const MemberAddResponse = message({ header, member: orUndefined(Member), members: listOf(Member) });
+export const MemberAddRequest = message({ peerURLs: array(line, ITEMS_MAX), isLearner: flag });
+export const MemberAddResponse = message({ header, member: orUndefined(Member), members: array(Member) });
 export const MemberRequest = message({ ID: uid64 });
-export const MemberUpdateRequest = message({ ID: uid64, peerURLs: listOf(line, ITEMS_MAX) });
+export const MemberUpdateRequest = message({ ID: uid64, peerURLs: array(line, ITEMS_MAX) });
 
 const alarm = oneOf('NONE', 'NOSPACE', 'CORRUPT');
 export const AlarmRequest = message({
@@ -195,7 +195,7 @@ export const AlarmRequest = message({
   memberID: uid64,
   alarm,
 });
-export const AlarmResponse = message({ header, alarms: listOf(objectOf({ memberID: uid64, alarm })) });
+export const AlarmResponse = message({ header, alarms: array(struct({ memberID: uid64, alarm })) });
 export const StatusResponse = message({
   header,
   version: line,
@@ -204,7 +204,7 @@ export const StatusResponse = message({
   raftIndex: int64,
   raftTerm: int64,
   raftAppliedIndex: int64,
-  errors: listOf(line),
+  errors: array(line),
   dbSizeInUse: int64,
   isLearner: flag,
 });
@@ -220,7 +220,7 @@ export const LockResponse = message({ header, key });
 export const UnlockRequest = message({ key });
 
 /** The leader of an election. `rev` is the revision at which the leader's key was created. */
-const leader = orUndefined(objectOf({ name: key, key, rev: int64, lease: id64 }));
+const leader = orUndefined(struct({ name: key, key, rev: int64, lease: id64 }));
 export const CampaignRequest = message({ name: key, lease: id64, value: latin1 });
 export const CampaignResponse = message({ header, leader });
 /** Lets the leader of an election announce a new value. */

@@ -1,5 +1,5 @@
 /** Sends frames over a MessagePort. */
-import type { OwnBytes } from '../lib/bytes.ts';
+import type { OwnedBytes } from '../lib/bytes.ts';
 
 /** The subset of MessagePort that is needed to exchange frames. */
 export interface FramePort {
@@ -15,7 +15,7 @@ export interface FramePort {
 const TRANSFERRED_BYTES_MIN = 16 * 1024;
 
 /** Sends a frame, which must fill its whole ArrayBuffer. The receiver then owns it, so the caller must not read it again. */
-export function postFrame(port: Pick<FramePort, 'postMessage'>, frame: OwnBytes): void {
+export function postFrame(port: Pick<FramePort, 'postMessage'>, frame: OwnedBytes): void {
   if (frame.length < TRANSFERRED_BYTES_MIN) port.postMessage(frame);
   else port.postMessage(frame, [frame.buffer]);
 }

@@ -1,7 +1,7 @@
 /** Checks requests against the limits. Clients check a request before sending it, and nodes before processing it. */
 import { unreachable } from '../lib/assert.ts';
 import { CorruptionError } from '../lib/errors.ts';
-import { type KeyRange, singleKeyOf } from '../lib/key-range.ts';
+import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import { decodeCommand } from '../kv/command-codec.ts';
 import type { Operation, Put, TxnStep } from '../kv/operation.ts';
 import { COMMAND_BYTES_MAX, type ErrorReply, LIMITS, type Request, failed } from './protocol.ts';
@@ -76,7 +76,7 @@ function putExceeds({ key, value, onlyIf }: Put): string | undefined {
 
 function rangeExceeds(range: KeyRange): string | undefined {
   // A range may begin right after the longest key, so its start may be one byte longer than a key.
-  return over('Key', singleKeyOf(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
+  return over('Key', getSingleKey(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
 }
 
 function over(what: string, bytes: number, max: number): string | undefined {

@@ -4,7 +4,7 @@ import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { lstatSync, rmSync } from 'node:fs';
 import { type ListenOptions, type Server, connect, createServer } from 'node:net';
-import { codeOf } from '../lib/errors.ts';
+import { getErrorCode } from '../lib/errors.ts';
 import { type Address, ListenError, isSocketPath } from './address.ts';
 
 /**
@@ -41,7 +41,7 @@ export async function listenOn(
 /** A killed server leaves its socket file behind. A socket that still accepts connections stays, and so does any other file. */
 async function removeStaleSocket(path: string): Promise<void> {
   const socket = connect(path);
-  const code = await once(socket, 'connect').then(() => undefined, codeOf);
+  const code = await once(socket, 'connect').then(() => undefined, getErrorCode);
   socket.destroy();
   if (code === 'ECONNREFUSED' && lstatSync(path).isSocket()) rmSync(path);
 }

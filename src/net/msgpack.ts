@@ -4,9 +4,9 @@
  */
 // Unlike the package's main entry point, this one does not look for a native add-on.
 import { Packr, RESET_BUFFER_MODE } from 'msgpackr/pack';
-import { type OwnBytes, isBytes } from '../lib/bytes.ts';
-import { listOf } from '../lib/codec/schema.ts';
-import { compileTupleForm } from '../lib/codec/tuples.ts';
+import { type OwnedBytes, isBytes } from '../lib/bytes.ts';
+import { array } from '../lib/codec/schema.ts';
+import { compileTupleEncoding } from '../lib/codec/tuples.ts';
 import { OxideError } from '../lib/errors.ts';
 import { envelope } from './codec.ts';
 import type { Envelope } from './protocol.ts';
@@ -15,11 +15,11 @@ import type { Envelope } from './protocol.ts';
 const KEPT_FRAME_BYTES_MAX = 1024 * 1024;
 const BUFFER_BYTES = 8192;
 
-const FRAME = compileTupleForm(listOf(envelope));
+const FRAME = compileTupleEncoding(array(envelope));
 const packr = new Packr({ useRecords: false });
 
 /** Encodes a frame into an ArrayBuffer of its own. Posting a view of msgpackr's reused buffer would copy that whole buffer. */
-export function packFrame(envelopes: readonly Envelope[]): OwnBytes {
+export function packFrame(envelopes: readonly Envelope[]): OwnedBytes {
   const frame = new Uint8Array(packr.pack(FRAME.write(envelopes), RESET_BUFFER_MODE));
   if (frame.length > KEPT_FRAME_BYTES_MAX) packr.useBuffer(Buffer.allocUnsafeSlow(BUFFER_BYTES));
   return frame;

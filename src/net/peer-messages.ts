@@ -4,8 +4,8 @@
  */
 import { crc32 } from '../storage/checksum.ts';
 import { OxideError } from '../lib/errors.ts';
-import { type Layout, listOf, named, natural, objectOf } from '../lib/codec/schema.ts';
-import { protobufOf } from '../lib/codec/protobuf.ts';
+import { type Schema, array, named, natural, struct } from '../lib/codec/schema.ts';
+import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import { envelope } from './codec.ts';
 import { PREFIX_BYTES, setPrefix } from './grpc-frames.ts';
 import type { Envelope } from './protocol.ts';
@@ -17,11 +17,11 @@ interface Batch {
 }
 
 /** The message between nodes. `envelopes` is a repeated field. */
-export const batch: Layout<Batch> = named(
+export const batch: Schema<Batch> = named(
   'Batch',
-  objectOf({ crc32: natural(0, 0xffff_ffff), envelopes: listOf(envelope) }),
+  struct({ crc32: natural(0, 0xffff_ffff), envelopes: array(envelope) }),
 );
-const BATCH = protobufOf(batch);
+const BATCH = createProtobufCodec(batch);
 /** The field number and wire type of the checksum. */
 const CHECKSUM_TAG = 0x08;
 /** The checksum is a tag and a varint padded to five bytes, so that its space can be reserved before its value is known. */

@@ -8,7 +8,7 @@ import { constants, createHash } from 'node:crypto';
 import { type Socket, connect } from 'node:net';
 import { type SecureContext, TLSSocket, connect as connectSafely, createSecureContext } from 'node:tls';
 import { assert } from '../lib/assert.ts';
-import { codeOf } from '../lib/errors.ts';
+import { getErrorCode } from '../lib/errors.ts';
 import type { Address } from './address.ts';
 
 /** A shorter secret might be guessed, because an attacker that poses as a node can test keys offline against a response. */
@@ -61,7 +61,7 @@ export function dial(place: Address, secret: Secret | undefined, ready: () => vo
 
 /** Tells from a connection error what is wrong with the other end's secret. Returns undefined if the error has another cause. */
 export function secretProblem(error: unknown): 'no secret' | 'another secret' | undefined {
-  const code = String(codeOf(error));
+  const code = String(getErrorCode(error));
   if (!code.startsWith('ERR_SSL_')) return undefined;
   return /_MAC|DECRYPT|DIGEST/.test(code) ? 'another secret' : 'no secret';
 }

@@ -2,8 +2,8 @@
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { type Socket, connect, isIP } from 'node:net';
 import { connect as connectSecurely, createSecureContext } from 'node:tls';
-import { OxideError, codeOf, messageOf } from '../lib/errors.ts';
-import { given } from '../lib/options.ts';
+import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
+import { omitUndefined } from '../lib/options.ts';
 import type { Address } from './address.ts';
 
 /** The certificates and the key of one end, each as the text of a PEM file. */
@@ -56,9 +56,9 @@ function check(
     // OpenSSL would treat text without a certificate as an empty list of authorities.
     if (!texts.every((text) => text.includes('-----BEGIN CERTIFICATE-----')))
       throw new Error('none found in PEM format');
-    createSecureContext(given({ ca, cert, key }));
+    createSecureContext(omitUndefined({ ca, cert, key }));
   } catch (cause) {
-    const why = FAILURES.get(codeOf(cause)) ?? messageOf(cause);
+    const why = FAILURES.get(getErrorCode(cause)) ?? getErrorMessage(cause);
     throw new OxideError('bad_request', `Cannot use the ${what}: ${why}`, { cause });
   }
 }
@@ -129,7 +129,7 @@ export function dial(
 }
 
 function inWords(error: Error, certificates: Certificates | undefined): Error {
-  const why = FAILURES.get(codeOf(error));
+  const why = FAILURES.get(getErrorCode(error));
   if (why !== undefined)
     return new TlsError(why === REFUSED && certificates?.cert === undefined ? WANTED : why, { cause: error });
   // A Go server without TLS closes the connection at this point. So does a server that is stopping, so another attempt may

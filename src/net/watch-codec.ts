@@ -1,11 +1,11 @@
 /** The schemas of watches and their events, and of the parts that other messages share with them. */
 import {
-  type Layout,
+  type Schema,
   flag,
   named,
   natural,
-  objectOf,
-  oneOfOpen,
+  struct,
+  openEnumeration,
   optional,
   orUndefined,
   text,
@@ -19,27 +19,27 @@ import type { LeaderHint, WatchEvent, WatchRequest } from './protocol.ts';
 const TEXT_CHARS_MAX = 1_024;
 
 /** Machine-readable text, which is never truncated. */
-export const line: Layout<string> = text(TEXT_CHARS_MAX);
+export const line: Schema<string> = text(TEXT_CHARS_MAX);
 /** Human-readable text, which is truncated if it is too long. */
-export const words: Layout<string> = via(
+export const words: Schema<string> = via(
   line,
   (whole) => whole.slice(0, TEXT_CHARS_MAX),
   (cut) => cut,
 );
-export const leader: Layout<LeaderHint> = named('LeaderHint', objectOf({ id: natural(1), client: line }));
+export const leader: Schema<LeaderHint> = named('LeaderHint', struct({ id: natural(1), client: line }));
 /** In Protobuf, an error code from a later version is decoded as `unknown`, because it may not mean "certainly no effect". */
-export const errorCode: Layout<ErrorCode> = via(
-  oneOfOpen(...ERROR_CODES),
+export const errorCode: Schema<ErrorCode> = via(
+  openEnumeration(...ERROR_CODES),
   (code) => code,
   (code) => (typeof code === 'number' ? 'unknown' : code),
 );
-export const watch: Layout<WatchRequest> = objectOf({
+export const watch: Schema<WatchRequest> = struct({
   range,
   after: orUndefined(natural()),
   skip: optional(natural()),
   prevKv: flag,
 });
-export const event: Layout<WatchEvent> = via(
+export const event: Schema<WatchEvent> = via(
   variants({
     begun: [1, { revision: natural() }],
     read: [2, { changes }],

@@ -4,7 +4,7 @@
  */
 import { assert } from '../lib/assert.ts';
 import { utf8 } from '../lib/bytes.ts';
-import { OxideError, StorageError, shortageOf } from '../lib/errors.ts';
+import { OxideError, StorageError, getExhaustedResource } from '../lib/errors.ts';
 import {
   type EtcdLease,
   bigEndian,
@@ -128,8 +128,8 @@ class OpenBackup implements Backup {
       return value ?? undefined;
     } catch (error) {
       if (error instanceof OxideError) this.end(failed(error.code, error.message));
-      else if (error instanceof StorageError && error.isShortage)
-        this.end(failed('unavailable', shortageOf(error) === 'space' ? DISK_FULL : error.message));
+      else if (error instanceof StorageError && error.isResourceExhausted)
+        this.end(failed('unavailable', getExhaustedResource(error) === 'space' ? DISK_FULL : error.message));
       else this.#node.failStorage(error);
       return undefined;
     }

@@ -77,7 +77,7 @@ export class Lives {
       this.#fs.open(this.#pathOf(life), 'create').close();
       return true;
     } catch (error) {
-      if (isNeeded || !(error instanceof StorageError && error.isShortage)) throw error;
+      if (isNeeded || !(error instanceof StorageError && error.isResourceExhausted)) throw error;
       return false;
     }
   }

@@ -6,7 +6,7 @@
  *   contradiction.json   {why}
  */
 import { ContradictionError } from '../lib/errors.ts';
-import { objectOf, text } from '../lib/validate.ts';
+import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 
@@ -20,7 +20,7 @@ export function noteContradiction(fs: FileSystem, directory: string, why: string
 /** Returns the reason of the recorded alarm, or undefined if there is none. */
 export function notedContradiction(fs: FileSystem, directory: string): string | undefined {
   const path = `${directory}/${NOTE}`;
-  return fs.exists(path) ? readSealedJson(fs, path, objectOf({ why: text() })).why : undefined;
+  return fs.exists(path) ? readSealedJson(fs, path, expectFields({ why: expectText() })).why : undefined;
 }
 
 /** @throws ContradictionError if an alarm is recorded; the message names the remedy */

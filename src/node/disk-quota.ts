@@ -8,11 +8,11 @@
  */
 import {
   InterruptedError,
-  type Shortage,
+  type ExhaustedResource,
   StorageError,
-  codeOf,
-  messageOf,
-  shortageOf,
+  getErrorCode,
+  getErrorMessage,
+  getExhaustedResource,
 } from '../lib/errors.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { NodeStatus } from '../net/protocol.ts';
@@ -52,7 +52,7 @@ const SEGMENTS_MIN = 8;
 const SEGMENT_BYTES_MIN = 2 ** 20;
 
 /** The reason why a node cannot write for now. `directory` means that its data directory was deleted or replaced. */
-export type WriteObstacle = Shortage | 'directory';
+export type WriteObstacle = ExhaustedResource | 'directory';
 
 export const SHORTAGES: Readonly<Record<WriteObstacle, { readonly what: string; readonly remedy: string }>> =
   {
@@ -95,7 +95,7 @@ export class DiskRoom {
   /** The reason why the waiting writes cannot be written. */
   #obstacle: WriteObstacle = 'space';
   /** The exhausted resource that stopped background work. It is reset to undefined when such work succeeds again. */
-  #pausedFor: Shortage | undefined;
+  #pausedFor: ExhaustedResource | undefined;
   #isLow = false;
   /** Whether the data directory was deleted or replaced. */
   #isGone = false;
@@ -148,7 +148,7 @@ export class DiskRoom {
     try {
       return !handshakes.lives.isPresent || !store.isInPlace;
     } catch (error) {
-      const code = error instanceof StorageError ? codeOf(error.cause) : undefined;
+      const code = error instanceof StorageError ? getErrorCode(error.cause) : undefined;
       if (code === undefined) throw error;
       // Any other error, such as a lack of file descriptors, says nothing about the directory.
       return this.#isGone || code === 'ENOENT';
@@ -326,8 +326,8 @@ export class DiskRoom {
       if (!this.#isObstacle(error)) throw error;
       this.#resumeAtMs = this.#node.nowMs + PAUSE_MS;
       if (this.#pausedFor === undefined)
-        this.#logEvent(`gives up ${what} and tries again later: ${messageOf(error)}`);
-      this.#pausedFor = shortageOf(error);
+        this.#logEvent(`gives up ${what} and tries again later: ${getErrorMessage(error)}`);
+      this.#pausedFor = getExhaustedResource(error);
       return false;
     }
   }
@@ -355,7 +355,7 @@ export class DiskRoom {
     } catch (error) {
       if (error instanceof InterruptedError || !this.#isObstacle(error)) throw error;
       this.#retryAtMs = nowMs + RETRY_MS;
-      this.#obstacle = shortageOf(error) ?? 'directory';
+      this.#obstacle = getExhaustedResource(error) ?? 'directory';
       return false;
     }
     const begunMs = env.nowMs();

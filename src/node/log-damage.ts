@@ -7,8 +7,8 @@
  *   lost.json   {index?, term, vote, segment?, offset?}   no `index`: the end is unknown; `segment`: truncation is in progress
  *   damaged/    the segments that were cut, as they were found
  */
-import { DiskDamageError, messageOf } from '../lib/errors.ts';
-import { natural, optional, objectOf } from '../lib/validate.ts';
+import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
+import { expectNatural, allowMissing, expectFields } from '../lib/validate.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { type Config, decodeConfig } from '../raft/membership.ts';
 import type { HardState, LogPosition, LostLog } from '../raft/messages.ts';
@@ -30,12 +30,12 @@ import {
 } from './log-replay.ts';
 
 const NOTE = 'lost.json';
-const FIELDS = objectOf({
-  index: optional(natural()),
-  term: natural(),
-  vote: natural(),
-  segment: optional(natural()),
-  offset: optional(natural()),
+const FIELDS = expectFields({
+  index: allowMissing(expectNatural()),
+  term: expectNatural(),
+  vote: expectNatural(),
+  segment: allowMissing(expectNatural()),
+  offset: allowMissing(expectNatural()),
 });
 
 /** The lost part of a log. */
@@ -88,7 +88,7 @@ export function openLog(options: LogOptions): LogOpening {
     if (found === undefined || loss === undefined || !mayLose(membersBefore(found))) throw error;
     writeNote(fs, directory, { ...loss, cutting: found.place });
     note = cut(fs, directory, loss, found.place);
-    return { ...Wal.open(wal), loss: note, damage: messageOf(error) };
+    return { ...Wal.open(wal), loss: note, damage: getErrorMessage(error) };
   }
 }
 

@@ -7,7 +7,7 @@
  *                    write in the next record, and is ignored: after a crash that record may be missing with its entries
  */
 import { CorruptionError } from '../lib/errors.ts';
-import { type Layout, codecOf, flag, integer, objectOf } from '../lib/codec/schema.ts';
+import { type Schema, createCodec, flag, integer, struct } from '../lib/codec/schema.ts';
 import { type Entry, type LogIndex, decodeEntries, encodeEntries } from '../raft/entry.ts';
 import type { HardState, LogPosition, Write } from '../raft/messages.ts';
 import type { WalRecord } from '../storage/wal/segment.ts';
@@ -17,13 +17,13 @@ export const WRITE = 1;
 /** The type of a record after which the log restarts, or continues in a new segment. */
 export const RESTART = 2;
 
-const hard: Layout<HardState> = objectOf({ term: integer, vote: integer, commit: integer });
+const hard: Schema<HardState> = struct({ term: integer, vote: integer, commit: integer });
 /** The header of a write. If the write has entries, `after` is the index before the first one. */
-const HEAD = codecOf('write', objectOf({ hard, hasAppend: flag, after: integer }));
+const HEAD = createCodec('write', struct({ hard, hasAppend: flag, after: integer }));
 const HEAD_BYTES = 33;
-const RESTART_FORM = codecOf(
+const RESTART_FORM = createCodec(
   'restart',
-  objectOf({ hard, base: objectOf({ index: integer, term: integer }), keep: flag }),
+  struct({ hard, base: struct({ index: integer, term: integer }), keep: flag }),
 );
 
 export function encodeWrite(state: HardState, append: Write['append']): readonly Uint8Array[] {

@@ -8,7 +8,7 @@
 import type { Life } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { StorageError } from '../lib/errors.ts';
-import { type Shape, listOf, natural, objectOf, text } from '../lib/validate.ts';
+import { type Validator, expectList, expectNatural, expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 
@@ -22,19 +22,19 @@ export interface Pin extends Life {
   readonly incarnation: string;
 }
 
-export const BOOK: Shape<{
+export const BOOK: Validator<{
   readonly founders: readonly NodeId[];
   readonly peers: readonly (Pin & { readonly id: NodeId })[];
-}> = objectOf({
-  founders: listOf(natural(1)),
-  peers: listOf(
-    objectOf({
-      id: natural(1),
-      since: natural(),
-      incarnation: text(),
-      generation: natural(1),
-      age: natural(),
-      run: natural(),
+}> = expectFields({
+  founders: expectList(expectNatural(1)),
+  peers: expectList(
+    expectFields({
+      id: expectNatural(1),
+      since: expectNatural(),
+      incarnation: expectText(),
+      generation: expectNatural(1),
+      age: expectNatural(),
+      run: expectNatural(),
     }),
     PEERS_MAX,
   ),
@@ -93,7 +93,7 @@ export class PeerBook {
     try {
       this.#write();
     } catch (error) {
-      if (!(error instanceof StorageError && error.isShortage)) throw error;
+      if (!(error instanceof StorageError && error.isResourceExhausted)) throw error;
     }
   }
 

@@ -2,7 +2,7 @@
  * Recovers a node from its directory: the newest checkpoint, the log after it, and the state machine. If the data are damaged and
  * peers can restore them, the node sets them aside and starts without data.
  */
-import { DiskDamageError, messageOf } from '../lib/errors.ts';
+import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
 import { StateMachine } from '../kv/state-machine.ts';
 import type { CheckpointStore } from '../storage/checkpoint.ts';
 import { Checkpoints } from './snapshot/checkpoints.ts';
@@ -43,7 +43,7 @@ export function openDirectory(options: OpeningOptions): Opened {
       return open(options);
     } catch (error) {
       if (!(error instanceof DiskDamageError)) throw error;
-      damage = messageOf(error);
+      damage = getErrorMessage(error);
       if (!setDataAside(options, damage)) throw error;
     }
   } else setDataAside(options, damage);

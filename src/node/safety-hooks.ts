@@ -51,7 +51,7 @@ export const DUTIES: Duties = {
   snapshotState: (lines) => lines,
   fileSystem: (fs) => fs,
   stopsAfter: (error) => error instanceof StorageError,
-  waitsAfter: (error) => error.isShortage,
+  waitsAfter: (error) => error.isResourceExhausted,
   endAfterReplay: (written) => written,
   isSameDirectory: (known, shown) => known === shown,
   remembers: (lives, known) =>

@@ -9,7 +9,7 @@
  *   damaged-data/   the data files of the most recent damage
  *   damaged/        the log, see log-damage.ts
  */
-import { objectOf, text } from '../lib/validate.ts';
+import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 import { type LogOptions, giveUpLog } from './log-damage.ts';
@@ -23,7 +23,7 @@ const DATA = ['snapshots', 'lsm'] as const;
 export function notedDamage(fs: FileSystem, directory: string): string | undefined {
   const path = `${directory}/${NOTE}`;
   if (!fs.exists(path)) return undefined;
-  return readSealedJson(fs, path, objectOf({ why: text() })).why;
+  return readSealedJson(fs, path, expectFields({ why: expectText() })).why;
 }
 
 /** Records damage durably, so that the next start sets the data aside. */

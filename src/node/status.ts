@@ -1,5 +1,5 @@
 /** The status of a node, for clients and for display. */
-import { displayText, fromLatin1, isAscii } from '../lib/bytes.ts';
+import { decodeUtf8Lossy, fromLatin1, isAscii } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
@@ -141,6 +141,6 @@ export function summaryOf(entry: Entry): string {
 /** Returns the beginning of a key or a value, as text for display. */
 export function shorten(bytes: string): string {
   const start = bytes.slice(0, 4 * VALUE_CHARACTERS_MAX);
-  const text = isAscii(start) ? start : displayText(fromLatin1(start));
+  const text = isAscii(start) ? start : decodeUtf8Lossy(fromLatin1(start));
   return text.length > VALUE_CHARACTERS_MAX ? `${text.slice(0, VALUE_CHARACTERS_MAX - 1)}…` : text;
 }

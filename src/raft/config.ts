@@ -1,5 +1,5 @@
 /** The initial state of a replica, its settings and their defaults. */
-import type { Delays, Ids } from '../lib/random.ts';
+import type { DelaySource, IdSource } from '../lib/random.ts';
 import type { Entry, NodeId } from './entry.ts';
 import type { Config } from './membership.ts';
 import type { HardState, LogPosition, LostLog } from './messages.ts';
@@ -21,8 +21,8 @@ export interface RaftOptions {
   /** The lost entries that this node may have acknowledged. It abstains from elections until they are restored. */
   readonly abstainBelow?: LostLog | undefined;
   /** The source of election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
-  readonly random: Delays;
-  readonly ids: Ids;
+  readonly random: DelaySource;
+  readonly ids: IdSource;
   readonly config?: Partial<RaftConfig> | undefined;
   /** Only lessons and tests replace the rules. */
   readonly rules?: Rules | undefined;

@@ -3,7 +3,7 @@
  * message that depends on a write is held back until that write is durable.
  */
 import { assert, unreachable } from '../lib/assert.ts';
-import type { Delays, Ids } from '../lib/random.ts';
+import type { DelaySource, IdSource } from '../lib/random.ts';
 import { LeaderStickiness } from './leader-stickiness.ts';
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 import { type RaftConfig, type RaftOptions, raftConfigOf } from './config.ts';
@@ -89,8 +89,8 @@ export class Core {
    * only after it has stepped down, at `leftMs`.
    */
   handover: { readonly id: number; readonly to: NodeId; leftMs: number | undefined } | undefined;
-  readonly #random: Delays;
-  readonly #ids: Ids;
+  readonly #random: DelaySource;
+  readonly #ids: IdSource;
 
   nowMs: number;
   /** When the timer fires: the election timer of a follower or candidate, or the heartbeat timer of a leader. */

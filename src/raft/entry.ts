@@ -10,7 +10,7 @@
  *   21      n     payload (empty for a no-op)
  */
 import { at } from '../lib/assert.ts';
-import { concatBytes, readUint64, uint32At, uint64At, writeUint64 } from '../lib/bytes.ts';
+import { concatBytes, readUint64, readUint32At, readUint64At, writeUint64 } from '../lib/bytes.ts';
 
 /** Identifies a node of the cluster. Ids start at 1 and are never reused. 0 means no node. */
 export type NodeId = number;
@@ -112,19 +112,19 @@ function write(
 
 /** Reads the size in bytes of the valid entry that begins at `chunk[start]`. */
 export function sizeOfEntry(chunk: Uint8Array, start: number): number {
-  return ENTRY_HEADER_BYTES + uint32At(chunk, start);
+  return ENTRY_HEADER_BYTES + readUint32At(chunk, start);
 }
 
 /** Reads the term of the valid entry that begins at `chunk[start]`. */
 export function termOfEntry(chunk: Uint8Array, start: number): Term {
-  return uint64At(chunk, start + 5);
+  return readUint64At(chunk, start + 5);
 }
 
 /** Reads the valid entry that begins at `chunk[start]`. */
 export function entryAt(chunk: Uint8Array, start: number): Entry {
   const end = start + sizeOfEntry(chunk, start);
   const kind = at(KINDS, at(chunk, start + 4));
-  return new Entry(termOfEntry(chunk, start), uint64At(chunk, start + 13), kind, chunk, start, end);
+  return new Entry(termOfEntry(chunk, start), readUint64At(chunk, start + 13), kind, chunk, start, end);
 }
 
 /**

@@ -3,18 +3,18 @@
  * goes through a joint configuration, in which majorities of both the old and the new voters must agree. This file has only pure
  * functions. The leader and the rules decide when a change is allowed.
  */
-import { textOf, utf8 } from '../lib/bytes.ts';
+import { decodeUtf8, utf8 } from '../lib/bytes.ts';
 import {
-  type Shape,
-  ifValid,
-  listOf,
-  natural,
-  optional,
-  pairOf,
+  type Validator,
+  tryValidate,
+  expectList,
+  expectNatural,
+  allowMissing,
+  expectPair,
   parseJson,
-  objectOf,
-  text,
-  via,
+  expectFields,
+  expectText,
+  mapValidator,
 } from '../lib/validate.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 
@@ -189,29 +189,29 @@ export function encodeConfig(config: Config): Uint8Array {
 
 /** The inverse of {@link encodeConfig}. @returns undefined for an invalid payload */
 export function decodeConfig(payload: Uint8Array): Config | undefined {
-  return ifValid(CONFIG, parseJson(textOf(payload)));
+  return tryValidate(CONFIG, parseJson(decodeUtf8(payload)));
 }
 
-const IDS: Shape<readonly NodeId[]> = via(listOf(natural(1), 2 * MEMBERS_MAX), (ids) =>
+const IDS: Validator<readonly NodeId[]> = mapValidator(expectList(expectNatural(1), 2 * MEMBERS_MAX), (ids) =>
   ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined,
 );
 
-function mapOf<T>(shape: Shape<T>): Shape<ReadonlyMap<NodeId, T>> {
-  return via(listOf(pairOf(natural(1), shape)), (pairs) => new Map(pairs));
+function mapOf<T>(shape: Validator<T>): Validator<ReadonlyMap<NodeId, T>> {
+  return mapValidator(expectList(expectPair(expectNatural(1), shape)), (pairs) => new Map(pairs));
 }
 
 /** Validates and reads the result of {@link plainConfig}. */
-export const CONFIG: Shape<Config> = via(
-  objectOf({
+export const CONFIG: Validator<Config> = mapValidator(
+  expectFields({
     voters: IDS,
     outgoing: IDS,
     learners: IDS,
     promoting: IDS,
     // This field is ignored. An old log may have configurations from before its last witness was removed
     // (cluster/witness-check.ts).
-    witnesses: optional(IDS),
-    addresses: mapOf(text(ADDRESS)),
-    since: mapOf(natural(1)),
+    witnesses: allowMissing(IDS),
+    addresses: mapOf(expectText(ADDRESS)),
+    since: mapOf(expectNatural(1)),
   }),
   ({ voters, outgoing, learners, promoting, addresses, since }) => {
     const config = { voters, outgoing, learners, promoting, addresses, since };

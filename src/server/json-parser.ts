@@ -1,6 +1,6 @@
 /** A strict JSON parser (RFC 8259). It rejects duplicate names, deep nesting, lone surrogates, and numbers out of range. */
 import { OxideError } from '../lib/errors.ts';
-import { parseJson as parseJsonText, shown } from '../lib/validate.ts';
+import { parseJson as parseJsonText, describeValue } from '../lib/validate.ts';
 
 /** A JSON value. In objects `__proto__` is an ordinary name. */
 export type JsonValue =
@@ -92,7 +92,7 @@ class Parser {
       this.#skipSpace();
       const start = this.#position;
       const name = this.#string();
-      if (members.has(name)) this.#fail(`duplicate field ${shown(name)}`, start);
+      if (members.has(name)) this.#fail(`duplicate field ${describeValue(name)}`, start);
       if (!this.#take(':')) this.#fail('":" expected');
       members.set(name, this.#value());
     } while (this.#take(','));

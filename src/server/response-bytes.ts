@@ -1,5 +1,5 @@
 /** Estimates how much memory the keys and values of a response take on their way to a client. */
-import { singleKeyOf } from '../lib/key-range.ts';
+import { getSingleKey } from '../lib/key-range.ts';
 import {
   type Change,
   type KeyValue,
@@ -71,7 +71,7 @@ export function boundResult(operation: Operation | TxnStep): number {
   if (operation.kind !== 'range' && operation.kind !== 'deleteRange') return 0;
   if (operation.kind === 'range' ? operation.countOnly : !operation.prevKv) return 0;
   const limit = operation.kind === 'range' && operation.limit > 0 ? operation.limit : Infinity;
-  const rowsMax = singleKeyOf(operation.range) === undefined ? limit : 1;
+  const rowsMax = getSingleKey(operation.range) === undefined ? limit : 1;
   return Math.min(rowsMax * rowBytesMax, RANGE_BYTES_MAX);
 }
 

@@ -9,8 +9,15 @@
  *   snapshots/    checkpoints of the engine `memory`: memory-store.ts
  *   lsm/          the engine `lsm`: lsm/lsm-store.ts
  */
-import { StorageError, codeOf } from '../lib/errors.ts';
-import { flag, natural, oneOf, optional, objectOf, text } from '../lib/validate.ts';
+import { StorageError, getErrorCode } from '../lib/errors.ts';
+import {
+  expectBoolean,
+  expectNatural,
+  expectEnum,
+  allowMissing,
+  expectFields,
+  expectText,
+} from '../lib/validate.ts';
 import { TEMPORARY_SUFFIX, parentOf } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { readSealedJson, writeSealedJson } from './sealed-json.ts';
@@ -42,13 +49,13 @@ export interface DataDirectoryOptions {
 export const LOCK_PREFIX = 'LOCK.';
 
 const IDENTITY_NAME = 'node.json';
-const IDENTITY = objectOf({
-  cluster: optional(text()),
-  nodeId: natural(1),
-  incarnation: text(),
+const IDENTITY = expectFields({
+  cluster: allowMissing(expectText()),
+  nodeId: expectNatural(1),
+  incarnation: expectText(),
   // This field is only read in order to reject the directory of a witness.
-  witness: optional(flag),
-  engine: optional(oneOf('memory', 'lsm')),
+  witness: allowMissing(expectBoolean),
+  engine: allowMissing(expectEnum('memory', 'lsm')),
 });
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
@@ -166,5 +173,5 @@ function syncAncestors(fs: FileSystem, path: string): void {
 }
 
 function isDenied(error: unknown): boolean {
-  return error instanceof StorageError && codeOf(error.cause) === 'EACCES';
+  return error instanceof StorageError && getErrorCode(error.cause) === 'EACCES';
 }

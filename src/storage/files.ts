@@ -1,6 +1,6 @@
 /** Reads and durably replaces whole files. */
-import { textOf } from '../lib/bytes.ts';
-import { CorruptionError, StorageError, shortageOf } from '../lib/errors.ts';
+import { decodeUtf8 } from '../lib/bytes.ts';
+import { CorruptionError, StorageError, getExhaustedResource } from '../lib/errors.ts';
 import type { File, FileSystem } from './fs.ts';
 
 /** The name suffix of unfinished files, which may be removed at any start. */
@@ -31,7 +31,7 @@ export function fileBytes(fs: FileSystem, path: string): number {
 
 /** Reads a small text file. Throws {@link CorruptionError} if it is not UTF-8. */
 export function readTextFile(fs: FileSystem, path: string): string {
-  const text = textOf(readFile(fs, path));
+  const text = decodeUtf8(readFile(fs, path));
   if (text === undefined) throw new CorruptionError(`Cannot read "${path}": it is not UTF-8 text`);
   return text;
 }
@@ -114,7 +114,7 @@ export function syncNames(fs: FileSystem, directory: string): void {
   try {
     fs.syncDirectory(directory);
   } catch (error) {
-    const isFinal = error instanceof StorageError && shortageOf(error) !== 'descriptors';
+    const isFinal = error instanceof StorageError && getExhaustedResource(error) !== 'descriptors';
     throw isFinal ? new StorageError(error.message) : error;
   }
 }

@@ -23,7 +23,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
-import { CANNOT_SYNC, StorageError, codeOf, messageOf } from '../lib/errors.ts';
+import { SYNC_UNSUPPORTED_CODES, StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 
 /** An open file. Every method throws {@link StorageError} when the system call fails. */
 export interface File {
@@ -137,7 +137,7 @@ export function syncDirectory(path: string): boolean {
       fsyncSync(descriptor);
       return true;
     } catch (error) {
-      if (CANNOT_SYNC.has(codeOf(error))) return false;
+      if (SYNC_UNSUPPORTED_CODES.has(getErrorCode(error))) return false;
       throw error;
     } finally {
       closeSync(descriptor);
@@ -212,7 +212,7 @@ function attempt<T>(action: string, path: string, call: () => T): T {
     return call();
   } catch (error) {
     // Node.js appends the call and the path ("ENOENT: no such file or directory, open '…'"), which our message already has.
-    const reason = messageOf(error).replace(/^(E[A-Z0-9]+: [^,]+),.*$/s, '$1');
+    const reason = getErrorMessage(error).replace(/^(E[A-Z0-9]+: [^,]+),.*$/s, '$1');
     throw new StorageError(`Cannot ${action} "${path}": ${reason}`, { cause: error });
   }
 }
@@ -223,7 +223,7 @@ function uninterrupted<T>(call: () => T): T {
     try {
       return call();
     } catch (error) {
-      if (codeOf(error) !== 'EINTR') throw error;
+      if (getErrorCode(error) !== 'EINTR') throw error;
     }
   }
 }

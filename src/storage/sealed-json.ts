@@ -4,10 +4,10 @@
  *
  *   {"format":3,…,"crc32":"1a2b3c4d"}
  */
-import { latin1, textOf, utf8 } from '../lib/bytes.ts';
+import { latin1, decodeUtf8, utf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
-import { type Shape, ifValid, object, parseJson } from '../lib/validate.ts';
+import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
 import { laterFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { hex32 } from './wal/record.ts';
@@ -33,7 +33,7 @@ export function writeSealedJson(
  *
  * @throws CorruptionError if the file is damaged, StorageError if it has a newer format
  */
-export function readSealedJson<T>(fs: FileSystem, path: string, shape: Shape<T>): T {
+export function readSealedJson<T>(fs: FileSystem, path: string, shape: Validator<T>): T {
   const bytes = readFile(fs, path);
   const end = bytes.length - SEAL_CHARACTERS;
   const [, expected] = SEAL.exec(latin1(bytes.subarray(Math.max(0, end)))) ?? [];
@@ -42,9 +42,9 @@ export function readSealedJson<T>(fs: FileSystem, path: string, shape: Shape<T>)
     const actual = hex32(crc32(bytes.subarray(0, end)));
     if (actual !== expected) throw damaged(path, `checksum is ${actual}, expected ${expected}`);
   }
-  const text = textOf(bytes);
+  const text = decodeUtf8(bytes);
   if (text === undefined) throw damaged(path, 'it is not UTF-8 text');
-  const found = ifValid(object, parseJson(text));
+  const found = tryValidate(expectObject, parseJson(text));
   if (found === undefined) throw damaged(path, 'it is not a JSON object');
   const { format, crc32: _, ...fields } = found;
   if (typeof format === 'number' && format > SEALED_FORMAT)

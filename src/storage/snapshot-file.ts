@@ -11,10 +11,10 @@
  */
 import { laterFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
-import { concatBytes, textOf } from '../lib/bytes.ts';
+import { concatBytes, decodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../lib/errors.ts';
-import { ifValid, isNatural, object, parseJson } from '../lib/validate.ts';
+import { tryValidate, isNatural, expectObject, parseJson } from '../lib/validate.ts';
 import type { File } from './fs.ts';
 import { hex32 } from './wal/record.ts';
 
@@ -210,7 +210,7 @@ export class SnapshotFile {
   }
 
   #textOf(parts: readonly Uint8Array[], number: number): string {
-    const text = textOf(parts.length === 1 ? at(parts, 0) : concatBytes(parts));
+    const text = decodeUtf8(parts.length === 1 ? at(parts, 0) : concatBytes(parts));
     if (text === undefined) throw new CorruptionError(`${this.#action}: line ${number} is not UTF-8`);
     return text;
   }
@@ -275,7 +275,7 @@ function hasPosition(meta: Record<string, unknown>): meta is SnapshotMeta & Reco
 }
 
 function parseObject(bytes: Uint8Array): Readonly<Record<string, unknown>> | undefined {
-  return ifValid(object, parseJson(textOf(bytes)));
+  return tryValidate(expectObject, parseJson(decodeUtf8(bytes)));
 }
 
 function damaged(why: string): SnapshotVerdict {

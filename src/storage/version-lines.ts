@@ -9,7 +9,7 @@
  * to 2^53. Each version has exactly one valid form.
  */
 import { CorruptionError } from '../lib/errors.ts';
-import { bytesOfJson, jsonOfBytes } from '../lib/codec/json-bytes.ts';
+import { decodeJsonBytes, encodeJsonBytes } from '../lib/codec/json-bytes.ts';
 import { isNatural, isObject, parseJson } from '../lib/validate.ts';
 import { type Version, compareVersions } from './version-engine.ts';
 
@@ -21,12 +21,12 @@ const PLAIN = /^[ !#-[\]-~]*$/;
 
 /** Formats a version as a line, without a trailing newline. */
 export function versionLine({ key, value, revision, sub, created, version, lease }: Version): string {
-  if (version === 0) return JSON.stringify({ key: jsonOfBytes(key), deleted: true, revision, sub });
+  if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, sub });
   // Plain text takes a fast path, because a checkpoint has a line for every key.
   const texts =
     PLAIN.test(key) && PLAIN.test(value)
       ? `"key":"${key}","value":"${value}"`
-      : `"key":${JSON.stringify(jsonOfBytes(key))},"value":${JSON.stringify(jsonOfBytes(value))}`;
+      : `"key":${JSON.stringify(encodeJsonBytes(key))},"value":${JSON.stringify(encodeJsonBytes(value))}`;
   const numbers = `"revision":${revision},"sub":${sub},"created":${created},"version":${version}`;
   return `{${texts},${numbers}${lease === 0n ? '' : `,"lease":"${lease}"`}}`;
 }
@@ -65,9 +65,9 @@ export function* readVersions(
 export function parseVersion(line: string, number: number): Version {
   const fields = parseJson(line);
   if (!isObject(fields)) throw corrupt(number, 'it is not a JSON object');
-  const key = bytesOfJson(fields['key']);
+  const key = decodeJsonBytes(fields['key']);
   const { revision, sub, created = 0, version = 0, lease = '0' } = fields;
-  const value = version === 0 ? '' : bytesOfJson(fields['value']);
+  const value = version === 0 ? '' : decodeJsonBytes(fields['value']);
   const isWhole =
     isNatural(revision) && isNatural(sub) && isNatural(created) && isNatural(version) && isLease(lease);
   if (key === undefined || value === undefined || !isWhole) throw corrupt(number, 'it is not a version');

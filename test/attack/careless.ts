@@ -1,5 +1,5 @@
 /** A deliberately broken store, which proves that the attacks can detect the bugs that they look for. */
-import { textOf, utf8 } from '../../src/lib/bytes.ts';
+import { decodeUtf8, utf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readFile } from '../../src/storage/files.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
@@ -10,7 +10,7 @@ import type { Scenario } from './story.ts';
 const PATH = 'note';
 
 function read(fs: FileSystem): string {
-  return textOf(readFile(fs, PATH)) ?? 'no text';
+  return decodeUtf8(readFile(fs, PATH)) ?? 'no text';
 }
 
 /** Overwrites a file in place, never syncs, and acknowledges the write even if it failed. */

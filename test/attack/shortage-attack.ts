@@ -111,7 +111,7 @@ class ShortageAttack {
     try {
       this.#solo = start();
     } catch (error) {
-      if (!(error instanceof StorageError && error.isShortage)) throw error;
+      if (!(error instanceof StorageError && error.isResourceExhausted)) throw error;
       // The node reported the exhausted resource, and must start once that is available again.
       this.#fs.intercept = undefined;
       this.#solo = start();

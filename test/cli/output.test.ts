@@ -2,7 +2,7 @@
 import { closeSync, openSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
-import { editDistance, nearest } from '../../src/lib/nearest.ts';
+import { computeEditDistance, findNearestWord } from '../../src/lib/nearest.ts';
 import { CliOutput, FileSink, jsonText } from '../../src/cli/output.ts';
 import { MemorySink, fakeContext } from './fake-context.ts';
 
@@ -80,16 +80,16 @@ describe('nearest()', () => {
     ['xyzzy', undefined],
     ['', undefined],
   ])('%s → %s', (typed, word) => {
-    expect(nearest(typed, known)).toBe(word);
+    expect(findNearestWord(typed, known)).toBe(word);
   });
 
   test('a long text has no match, which is found quickly', () => {
-    expect(nearest('x'.repeat(50_000_000), known)).toBeUndefined();
+    expect(findNearestWord('x'.repeat(50_000_000), known)).toBeUndefined();
   });
 
-  test('editDistance() counts a swap as one', () => {
-    expect(editDistance('abcd', 'abdc')).toBe(1);
-    expect(editDistance('', 'abc')).toBe(3);
-    expect(editDistance('kitten', 'sitting')).toBe(3);
+  test('computeEditDistance() counts a swap as one', () => {
+    expect(computeEditDistance('abcd', 'abdc')).toBe(1);
+    expect(computeEditDistance('', 'abc')).toBe(3);
+    expect(computeEditDistance('kitten', 'sitting')).toBe(3);
   });
 });

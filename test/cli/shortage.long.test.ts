@@ -5,7 +5,7 @@ import { type Socket, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { messageOf } from '../../src/lib/errors.ts';
+import { getErrorMessage } from '../../src/lib/errors.ts';
 import { freePorts } from '../support/ports.ts';
 import { Cli } from './processes.ts';
 import { requireKernel } from '../support/requirements.ts';
@@ -105,7 +105,7 @@ function fill(path: string): void {
   try {
     for (;;) writeSync(file, block);
   } catch (error) {
-    expect(messageOf(error)).toContain('ENOSPC');
+    expect(getErrorMessage(error)).toContain('ENOSPC');
   } finally {
     closeSync(file);
   }

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { PagedScan, readPages } from '../../src/client/scan.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
-import { keysWith } from '../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { PageQuery, Query, QueryResult } from '../../src/kv/operation.ts';
 
 const FIELDS = { createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: new Uint8Array(1) };
@@ -20,7 +20,7 @@ class TwoAPage {
   };
 
   scan(limit?: number, after?: string): PagedScan {
-    return new PagedScan(() => readPages(this.ask, keysWith('k', after), limit));
+    return new PagedScan(() => readPages(this.ask, createPrefixRange('k', after), limit));
   }
 }
 
@@ -72,7 +72,7 @@ test('sends nothing until it is awaited, and reads once however often it is awai
 
 test('fails with the reason when its revision has been compacted', async () => {
   const refused = { kind: 'refused', reason: 'compacted', revision: 9, compactedRevision: 5 } as const;
-  const scan = new PagedScan(() => readPages(async () => refused, keysWith('k')));
+  const scan = new PagedScan(() => readPages(async () => refused, createPrefixRange('k')));
   await expect(scan).rejects.toMatchObject({
     code: 'unavailable',
     message: expect.stringContaining('revision 5'),

@@ -9,7 +9,7 @@ import type { StoreClient } from '../../src/client/store-client.ts';
 import { BUDGET, BUDGET_MESSAGES } from '../../src/kv/budget.ts';
 import { putOf, txnOf } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
-import { keysWith } from '../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { followersOf, started, storeClient } from './support.ts';
 
 /**
@@ -41,7 +41,7 @@ test('a forwarded deletion over the budget is rejected, and clear() deletes in b
     code: 3,
     message: `etcdserver: ${BUDGET_MESSAGES.tooManyChanges}`,
   });
-  const deletion = { kind: 'deleteRange', range: keysWith('k/'), prevKv: false } as const;
+  const deletion = { kind: 'deleteRange', range: createPrefixRange('k/'), prevKv: false } as const;
   expect(await store.operate(deletion)).toMatchObject({ reason: 'tooManyChanges' });
   const client = await connect(address);
   onTestFinished(() => client.close());

@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { inspect } from '../../src/cli/offline/inspect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { refuseWitnesses } from '../../src/cluster/witness-check.ts';
-import { listOf, pairOf, text } from '../../src/lib/validate.ts';
+import { expectList, expectPair, expectText } from '../../src/lib/validate.ts';
 import { ClusterDirectory } from '../../src/sim/time-travel/cluster-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { started, temporaryDirectory } from './support.ts';
@@ -14,7 +14,10 @@ import { started, temporaryDirectory } from './support.ts';
 /** Writes the files of a fixture into a new directory. */
 function unpack(name: string): string {
   const packed = readFileSync(new URL(`../fixtures/data/witness-${name}.json.gz`, import.meta.url));
-  const files = listOf(pairOf(text(), text()))(JSON.parse(gunzipSync(packed).toString()), 'files');
+  const files = expectList(expectPair(expectText(), expectText()))(
+    JSON.parse(gunzipSync(packed).toString()),
+    'files',
+  );
   const directory = temporaryDirectory();
   for (const [path, content] of files) {
     mkdirSync(dirname(join(directory, path)), { recursive: true });

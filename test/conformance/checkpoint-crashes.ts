@@ -136,7 +136,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
           };
           const refusal = refusalOf(() => store.install(incoming));
           isThrough = refusal === undefined;
-          const isFinal = refusal instanceof InterruptedError || refusal?.isShortage === false;
+          const isFinal = refusal instanceof InterruptedError || refusal?.isResourceExhausted === false;
           if (refusal !== undefined && !isFinal) {
             failures += 1;
             expect(() => store.install(incoming)).toThrow(StorageError);

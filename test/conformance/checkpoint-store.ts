@@ -27,7 +27,7 @@ import {
   transfer,
   verdictOf,
 } from '../support/checkpoints.ts';
-import { EVERYTHING } from '../../src/lib/key-range.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { NOW, VersionWriter, answersOf, workOut } from '../support/version-model.ts';
 import { checkpointCrashes } from './checkpoint-crashes.ts';
 import { nthCall } from '../support/disk-faults.ts';
@@ -129,7 +129,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         largest = Math.max(largest, fs.usedBytes - used);
       expect(count).toBeGreaterThan(10);
       expect(largest).toBeLessThan(3 * 2 ** 20);
-      expect(Array.from(reopened(fs).engine.scan(EVERYTHING, NOW)).length).toBe(15_000);
+      expect(Array.from(reopened(fs).engine.scan(ALL_KEYS, NOW)).length).toBe(15_000);
     });
 
     test('abort() keeps the previous checkpoint and all versions in the engine', () => {
@@ -238,7 +238,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         const random = new Random(seed);
         save(store, { index: 9, term: 2, config: ['x'] }, STATE);
         const { engine } = target;
-        const iterator = engine.scan(EVERYTHING, NOW);
+        const iterator = engine.scan(ALL_KEYS, NOW);
         iterator.next();
         const incoming = transfer(store, target, random);
         expect(incoming.meta).toEqual({ index: 9, term: 2, config: ['x'] });

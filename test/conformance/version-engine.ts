@@ -1,8 +1,8 @@
 /** The conformance suite for {@link VersionEngine}. The tests of each implementation call it. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
-import { fromLatin1, latin1, latin1OfText, utf8 } from '../../src/lib/bytes.ts';
-import { EVERYTHING, type KeyRange } from '../../src/lib/key-range.ts';
+import { fromLatin1, latin1, textToLatin1, utf8 } from '../../src/lib/bytes.ts';
+import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
 import {
@@ -47,7 +47,7 @@ function keys(versions: Iterable<Version>): readonly string[] {
 }
 
 function changed(engine: VersionEngine, after: number, upTo: number): string {
-  return Array.from(engine.changes(EVERYTHING, after, upTo), ({ key, revision }) => key + revision).join(' ');
+  return Array.from(engine.changes(ALL_KEYS, after, upTo), ({ key, revision }) => key + revision).join(' ');
 }
 
 /** @param make creates a new, empty engine */
@@ -89,8 +89,8 @@ export function versionEngineConformance(
     test('an empty engine returns no versions', () => {
       twice(() => {
         expect(engine.get('a', NOW)).toBeUndefined();
-        expect([...engine.scan(EVERYTHING, NOW)]).toEqual([]);
-        expect([...engine.changes(EVERYTHING, 0, NOW)]).toEqual([]);
+        expect([...engine.scan(ALL_KEYS, NOW)]).toEqual([]);
+        expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
         expect(workOut(engine)).toBeLessThan(10);
         expect(engine.pressurePercent).toSatisfy((percent: number) => percent >= 0 && percent <= 100);
       });
@@ -132,9 +132,9 @@ export function versionEngineConformance(
       for (const key of ODD_KEYS.toReversed()) put(key);
       const ordered = ODD_KEYS.toSorted((a, b) => Buffer.compare(fromLatin1(a), fromLatin1(b)));
       twice(() => {
-        expect(keys(engine.scan(EVERYTHING, NOW))).toEqual(ordered);
-        expect(keys(engine.changes(EVERYTHING, 0, NOW))).toEqual(ordered);
-        for (const key of ODD_KEYS) expect(engine.get(key, NOW)?.value).toBe(latin1OfText(key));
+        expect(keys(engine.scan(ALL_KEYS, NOW))).toEqual(ordered);
+        expect(keys(engine.changes(ALL_KEYS, 0, NOW))).toEqual(ordered);
+        for (const key of ODD_KEYS) expect(engine.get(key, NOW)?.value).toBe(textToLatin1(key));
         expect(engine.get('toString', NOW)).toBeUndefined();
       });
     });
@@ -143,7 +143,7 @@ export function versionEngineConformance(
       for (const key of ODD_KEYS) put(key);
       const bounds = ['', '\0', '\0\0\0', 'a', 'a\0', 'b', '\x80', '\xff', '\xff\xff', '\xff\xff\xff'];
       const all = new ModelEngine();
-      for (const version of engine.changes(EVERYTHING, 0, NOW)) all.put(version);
+      for (const version of engine.changes(ALL_KEYS, 0, NOW)) all.put(version);
       twice(() => {
         for (const start of bounds) {
           for (const end of [...bounds, undefined]) {
@@ -166,9 +166,9 @@ export function versionEngineConformance(
       remove('never'); // 7
       twice(() => {
         expect(
-          [0, 1, 2, 3, 4, 5, 6, 7, NOW].map((revision) => keys(engine.scan(EVERYTHING, revision)).join('')),
+          [0, 1, 2, 3, 4, 5, 6, 7, NOW].map((revision) => keys(engine.scan(ALL_KEYS, revision)).join('')),
         ).toEqual(['', 'a', 'ab', 'b', 'bc', 'abc', 'ab', 'ab', 'ab']);
-        expect(Array.from(engine.scan(EVERYTHING, 5), shown)).toEqual(
+        expect(Array.from(engine.scan(ALL_KEYS, 5), shown)).toEqual(
           ['a', 'b', 'c'].map((key) => shown(engine.get(key, 5))),
         );
       });
@@ -205,7 +205,7 @@ export function versionEngineConformance(
         expect(engine.get('empty', NOW)?.value.length).toBe(0);
         expect(engine.get('large', NOW)?.value === latin1(large)).toBe(true);
         expect(engine.get(longKey, NOW)?.value.length).toBe(99_995);
-        expect(keys(engine.scan(EVERYTHING, NOW))).toEqual(['empty', 'large', longKey]);
+        expect(keys(engine.scan(ALL_KEYS, NOW))).toEqual(['empty', 'large', longKey]);
       });
     });
 
@@ -303,8 +303,8 @@ export function versionEngineConformance(
 
     test('an iterator retains its versions from when it is created, even before the first next()', () => {
       for (const text of ['1', '2', '3']) put('a', text);
-      const scan = engine.scan(EVERYTHING, 1);
-      const changes = engine.changes(EVERYTHING, 1, 3);
+      const scan = engine.scan(ALL_KEYS, 1);
+      const changes = engine.changes(ALL_KEYS, 1, 3);
       engine.compact(3);
       twice(() => {});
       expect(Array.from(scan, shown)[0]).toMatch(/^61@1\./);
@@ -313,15 +313,15 @@ export function versionEngineConformance(
 
     test('an iterator ends on return(), whether started or not, and when the engine is closed', () => {
       for (const key of ['a', 'b', 'c']) put(key);
-      const begun = engine.scan(EVERYTHING, NOW);
+      const begun = engine.scan(ALL_KEYS, NOW);
       begun.next();
-      const fresh = engine.changes(EVERYTHING, 0, NOW);
+      const fresh = engine.changes(ALL_KEYS, 0, NOW);
       for (const iterator of [begun, fresh]) {
         iterator.return?.();
         iterator.return?.();
         expect(iterator.next()).toEqual({ done: true, value: undefined });
       }
-      const left = [engine.scan(EVERYTHING, 3), engine.changes(EVERYTHING, 0, 3)];
+      const left = [engine.scan(ALL_KEYS, 3), engine.changes(ALL_KEYS, 0, 3)];
       left[0]?.next();
       subject.close();
       for (const iterator of left) expect(iterator.next().done).toBe(true);
@@ -358,7 +358,7 @@ export function versionEngineConformance(
       ];
       for (const keyOf of orders) for (let i = 0; i < 3000; i++) put(keyOf(i), '');
       twice(() => {
-        const found = keys(engine.scan(EVERYTHING, NOW));
+        const found = keys(engine.scan(ALL_KEYS, NOW));
         expect(found.length).toBe(new Set(found).size);
         expect(found.length).toBe(9000);
         for (let i = 1; i < found.length; i++)
@@ -371,7 +371,7 @@ export function versionEngineConformance(
       twice(() => {
         for (let revision = 1; revision <= 5000; revision += 37)
           expect(engine.get('hot', revision)?.revision).toBe(revision);
-        expect(Array.from(engine.changes(EVERYTHING, 0, NOW)).length).toBe(5000);
+        expect(Array.from(engine.changes(ALL_KEYS, 0, NOW)).length).toBe(5000);
       });
       engine.compact(4990);
       twice(() => expect(engine.get('hot', 4990)?.revision).toBe(4990));

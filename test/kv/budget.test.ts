@@ -17,7 +17,7 @@ import {
   txnOf,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { EVERYTHING, type KeyRange, keyOnly, keysWith } from '../../src/lib/key-range.ts';
+import { ALL_KEYS, type KeyRange, createSingleKeyRange, createPrefixRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { refusalOf } from '../../src/net/limits.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
@@ -29,7 +29,7 @@ import { KvModel } from '../support/kv-model.ts';
 import { commandOf } from '../support/requests.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
-const ALL = keysWith('k');
+const ALL = createPrefixRange('k');
 
 /** A state machine that counts the versions that its engine skips. */
 class Replica {
@@ -109,11 +109,11 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['a range over own puts', steps(putOf('kk', ''), read({ countOnly: true })), 'keysVisitedMax', 12],
   [
     'a count of the store before a write',
-    steps(WRITE, read({ range: EVERYTHING, revision: 11, countOnly: true })),
+    steps(WRITE, read({ range: ALL_KEYS, revision: 11, countOnly: true })),
     'keysVisitedMax',
     11,
   ],
-  ['single keys', steps(WRITE, read({ range: keyOnly('k0001') })), 'bytesVisitedMax', 16],
+  ['single keys', steps(WRITE, read({ range: createSingleKeyRange('k0001') })), 'bytesVisitedMax', 16],
 ];
 
 describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {

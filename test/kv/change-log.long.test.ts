@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Change, type Operation, putOf } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { contains, EVERYTHING, type KeyRange } from '../../src/lib/key-range.ts';
+import { contains, ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { VersionEngine } from '../../src/storage/version-engine.ts';
@@ -23,7 +23,7 @@ function follow(machine: StateMachine, from: number): readonly (readonly number[
   const answers: number[][] = [];
   let skip = 0;
   for (let after = from; ;) {
-    const result = machine.changes({ range: EVERYTHING, after, skip, prevKv: false });
+    const result = machine.changes({ range: ALL_KEYS, after, skip, prevKv: false });
     if (result.kind !== 'changes' || result.changes.length === 0) return answers;
     answers.push(result.changes.map(({ modRevision }) => modRevision));
     ({ revision: after, skip = 0 } = result);
@@ -104,7 +104,7 @@ describe('ChangeLog', () => {
   it('splits a single revision that is far larger than a response', () => {
     const machine = new StateMachine(new MemoryEngine());
     for (let i = 0; i < 20_000; i++) apply(machine, putOf(`${i}`.padEnd(1000), ''));
-    apply(machine, { kind: 'deleteRange', range: EVERYTHING, prevKv: false });
+    apply(machine, { kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
     apply(machine, putOf('last', ''));
     const answers = follow(machine, 20_001);
     expect(answers.flat()).toEqual([...Array.from({ length: 20_000 }, () => 20_002), 20_003]);

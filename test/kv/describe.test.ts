@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
 import { describeCommand } from '../../src/kv/describe.ts';
-import { latin1, latin1OfText, utf8 } from '../../src/lib/bytes.ts';
+import { latin1, textToLatin1, utf8 } from '../../src/lib/bytes.ts';
 import { HOSTILE_BYTES, HOSTILE_KEYS } from './hostile.ts';
 
 function describeOf(command: Command): string {
@@ -19,7 +19,7 @@ describe('describeCommand()', () => {
     expect(describeOf(commandOf(casOf('x', '1', '2')))).toBe('cas x 1→2');
     expect(describeOf(commandOf(casOf('x', undefined, '2')))).toBe('cas x ∅→2');
     expect(describeOf({ kind: 'openSession', id: undefined })).toBe('open session');
-    expect(describeOf(commandOf(putOf(latin1OfText('größe'), latin1OfText('🦀'))))).toBe('größe=🦀');
+    expect(describeOf(commandOf(putOf(textToLatin1('größe'), textToLatin1('🦀'))))).toBe('größe=🦀');
   });
 
   it('shortens keys and values', () => {

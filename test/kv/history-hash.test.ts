@@ -2,8 +2,8 @@
 import { beforeEach, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Operation, putOf } from '../../src/kv/operation.ts';
-import { keyOnly } from '../../src/lib/key-range.ts';
-import { valueAt } from '../../src/lib/validate.ts';
+import { createSingleKeyRange } from '../../src/lib/key-range.ts';
+import { getValueAtPath } from '../../src/lib/validate.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
@@ -19,7 +19,7 @@ function apply(operation: Operation): void {
 
 const hash = (revision: number): unknown => machine.query({ kind: 'hash', revision });
 const hashes = (...revisions: readonly number[]): readonly unknown[] =>
-  revisions.map((revision) => valueAt(hash(revision), 'hash'));
+  revisions.map((revision) => getValueAtPath(hash(revision), 'hash'));
 
 test('the hash matches etcd at each revision and after compactions', () => {
   apply(putOf('a', '1'));
@@ -32,7 +32,7 @@ test('the hash matches etcd at each revision and after compactions', () => {
     success: [
       putOf('c', '3'),
       putOf('d', '\0'.repeat(300)),
-      { kind: 'deleteRange', range: keyOnly('b'), prevKv: false },
+      { kind: 'deleteRange', range: createSingleKeyRange('b'), prevKv: false },
     ],
     failure: [],
   });

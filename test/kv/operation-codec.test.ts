@@ -24,16 +24,16 @@ import {
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { concatBytes, equalBytes, utf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../src/lib/errors.ts';
-import { keyOnly, singleKeyOf } from '../../src/lib/key-range.ts';
-import { type Codec, codecOf } from '../../src/lib/codec/schema.ts';
+import { createSingleKeyRange, getSingleKey } from '../../src/lib/key-range.ts';
+import { type Codec, createCodec } from '../../src/lib/codec/schema.ts';
 import { Random } from '../../src/lib/random.ts';
 import { drawOperation, drawRangeQuery, drawTxn } from '../support/kv-draw.ts';
 import { ModelEngine } from '../support/model-engine.ts';
 import { stride } from '../support/often.ts';
 
-const OPERATION = codecOf('operation', operationLayout);
-const QUERY = codecOf('query', queryForm);
-const QUERY_RESULT = codecOf('result of a query', queryResult);
+const OPERATION = createCodec('operation', operationLayout);
+const QUERY = createCodec('query', queryForm);
+const QUERY_RESULT = createCodec('result of a query', queryResult);
 
 const PUT = putOf('k', 'v');
 
@@ -194,11 +194,11 @@ describe('the codecs of operations, queries and results', () => {
   });
 });
 
-describe('singleKeyOf()', () => {
+describe('getSingleKey()', () => {
   it('recognizes a range that can hold only one key', () => {
-    expect(singleKeyOf(keyOnly('a\0'))).toBe('a\0');
-    expect(singleKeyOf({ start: 'a', end: 'b\0' })).toBeUndefined();
-    expect(singleKeyOf({ start: 'a', end: 'a\0\0' })).toBeUndefined();
+    expect(getSingleKey(createSingleKeyRange('a\0'))).toBe('a\0');
+    expect(getSingleKey({ start: 'a', end: 'b\0' })).toBeUndefined();
+    expect(getSingleKey({ start: 'a', end: 'a\0\0' })).toBeUndefined();
   });
 });
 
@@ -219,7 +219,7 @@ describe('checkOperation()', () => {
     expect(checkOperation(txn([txn(puts(TXN_OPERATIONS_MAX))]))).toBe('tooManyOperations');
     const compares = Array.from({ length: TXN_OPERATIONS_MAX + 1 }, () => ({
       kind: 'version' as const,
-      range: keyOnly('a'),
+      range: createSingleKeyRange('a'),
       result: 'equal' as const,
       operand: 0,
     }));
@@ -238,7 +238,7 @@ describe('checkOperation()', () => {
     const child = txn(
       Array.from({ length: 64 }, (_, i) => ({
         kind: 'deleteRange',
-        range: keyOnly(String(i)),
+        range: createSingleKeyRange(String(i)),
         prevKv: false,
       })),
     );

@@ -4,13 +4,13 @@ import { describe, expect, test } from 'vitest';
 import { latin1, utf8 } from '../../src/lib/bytes.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { query as queryForm, queryResult } from '../../src/kv/operation-codec.ts';
-import { codecOf } from '../../src/lib/codec/schema.ts';
+import { createCodec } from '../../src/lib/codec/schema.ts';
 import { PAGE_BYTES_MAX, PAGE_ROWS_MAX, type PageResult, putOf } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
-const QUERY = codecOf('query', queryForm);
-const QUERY_RESULT = codecOf('result', queryResult);
+const QUERY = createCodec('query', queryForm);
+const QUERY_RESULT = createCodec('result', queryResult);
 
 class Script {
   readonly machine = new StateMachine(new MemoryEngine());

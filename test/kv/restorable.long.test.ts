@@ -14,7 +14,7 @@ import {
 } from '../../src/kv/operation.ts';
 import { SESSIONS_MAX, SESSION_ANSWERS_MAX } from '../../src/kv/sessions.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { EVERYTHING } from '../../src/lib/key-range.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -67,7 +67,7 @@ class Replica {
   /** Saves a checkpoint, continues from it, and checks that the state is the same. */
   expectRestorable(): void {
     const { machine: before } = this;
-    const page = { kind: 'page', range: EVERYTHING, revision: 0, limit: 100 } as const;
+    const page = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
     const rows = JSON.stringify(before.query(page), (_, value: unknown) => toText(value));
     const writer = this.#store.begin({ index: before.applied, term: 1 }, before.stateLines());
     while (!writer.advance());

@@ -15,7 +15,7 @@ import {
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
-import { EVERYTHING, keyOnly } from '../../src/lib/key-range.ts';
+import { ALL_KEYS, createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { drawOperation, drawRangeQuery } from '../support/kv-draw.ts';
@@ -261,7 +261,7 @@ describe('StateMachine', () => {
     const machine = new StateMachine(new MemoryEngine());
     const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
     for (const key of keys) apply(machine, put(key, 'v'.repeat(1_000_000)));
-    const reads = keys.map((key) => ({ ...ALL_ROWS, range: keyOnly(key) }));
+    const reads = keys.map((key) => ({ ...ALL_ROWS, range: createSingleKeyRange(key) }));
     const txn = { kind: 'txn', compares: [], success: [put('a', '1'), ...reads], failure: [] } as const;
     expect(apply(machine, txn)).toMatchObject({ kind: 'refused', reason: 'rangeTooLarge' });
     expect(machine.get('a')).toBeUndefined();
@@ -293,7 +293,7 @@ describe('StateMachine', () => {
 
     it('includes the values that it puts and then reads', () => {
       const machine = new StateMachine(new MemoryEngine());
-      const reads = keys.map(() => ({ ...ALL_ROWS, range: keyOnly('a') }));
+      const reads = keys.map(() => ({ ...ALL_ROWS, range: createSingleKeyRange('a') }));
       expect(apply(machine, txnOf([], [put('a', large), ...reads])).kind).toBe('refused');
       expect(machine.get('a')).toBeUndefined();
       expect(apply(machine, txnOf([], [put('a', large), ...reads.slice(2)])).kind).toBe('txn');
@@ -302,7 +302,7 @@ describe('StateMachine', () => {
     it('includes the keys that its deletions move into the limit of a read', () => {
       const machine = new StateMachine(new MemoryEngine());
       apply(machine, txnOf([], [put('a', '1'), put('b', large)]));
-      const reads = keys.map(() => ({ ...ALL_ROWS, range: EVERYTHING, limit: 1 }));
+      const reads = keys.map(() => ({ ...ALL_ROWS, range: ALL_KEYS, limit: 1 }));
       expect(apply(machine, txnOf([], [deletionOf('a'), ...reads])).kind).toBe('refused');
       expect(apply(machine, txnOf([], [deletionOf('a'), ...reads.slice(2)])).kind).toBe('txn');
     });

@@ -3,13 +3,13 @@ import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import {
   concatBytes,
-  displayText,
+  decodeUtf8Lossy,
   equalBytes,
   fromLatin1,
   latin1,
-  prefixEnd,
+  getPrefixEnd,
   readUint64,
-  textOf,
+  decodeUtf8,
   utf8,
   writeUint64,
 } from '../../src/lib/bytes.ts';
@@ -25,8 +25,8 @@ describe('text', () => {
   test.each(['', 'plain', 'é', '𝄞', '\u0000', '\ufeffmark', '\ufffd'])(
     '%j survives a round trip through UTF-8',
     (text) => {
-      expect(textOf(utf8(text))).toBe(text);
-      expect(displayText(utf8(text))).toBe(text);
+      expect(decodeUtf8(utf8(text))).toBe(text);
+      expect(decodeUtf8Lossy(utf8(text))).toBe(text);
     },
   );
 
@@ -40,8 +40,8 @@ describe('text', () => {
     [0xef, 0xbf, 0xbd, 0xff],
   ])('the bytes %j… are not UTF-8', (...values) => {
     const bytes = Uint8Array.from(values);
-    expect(textOf(bytes)).toBeUndefined();
-    expect(displayText(bytes)).toContain('\ufffd');
+    expect(decodeUtf8(bytes)).toBeUndefined();
+    expect(decodeUtf8Lossy(bytes)).toContain('\ufffd');
   });
 });
 
@@ -68,7 +68,7 @@ describe('latin1', () => {
   });
 });
 
-describe('prefixEnd', () => {
+describe('getPrefixEnd', () => {
   test.each([
     ['', undefined],
     ['a', 'b'],
@@ -80,7 +80,7 @@ describe('prefixEnd', () => {
     ['\u0000', '\u0001'],
     ['\u0000\u00ff', '\u0001'],
   ])('of %j is %j', (prefix, end) => {
-    expect(prefixEnd(prefix)).toBe(end);
+    expect(getPrefixEnd(prefix)).toBe(end);
   });
 
   test('separates the keys that have the prefix from all other keys', () => {
@@ -88,7 +88,7 @@ describe('prefixEnd', () => {
     for (let i = 0; i < 5000; i++) {
       const prefix = latin1(randomBytes(random));
       const key = latin1(randomBytes(random));
-      const end = prefixEnd(prefix);
+      const end = getPrefixEnd(prefix);
       const isInRange = key >= prefix && (end === undefined || key < end);
       expect(isInRange).toBe(key.startsWith(prefix));
     }

@@ -6,7 +6,7 @@ import { Random } from '../../src/lib/random.ts';
 const text = (value: string): Uint8Array => Uint8Array.from(value, (c) => c.charCodeAt(0));
 
 /** Computes the checksum bit by bit, directly from the polynomial. */
-function slow(bytes: Uint8Array): number {
+function computeReferenceCrc(bytes: Uint8Array): number {
   let crc = 0xffff_ffff;
   for (const byte of bytes) {
     crc ^= byte;
@@ -38,7 +38,7 @@ describe('crc32', () => {
     const buffer = randomBytes(random, 100);
     for (let start = 0; start < 9; start++) {
       for (let end = start; end <= start + 40; end++)
-        expect(crc32(buffer, start, end)).toBe(slow(buffer.subarray(start, end)));
+        expect(crc32(buffer, start, end)).toBe(computeReferenceCrc(buffer.subarray(start, end)));
     }
   });
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { durationOf } from '../../src/lib/duration.ts';
+import { parseDuration } from '../../src/lib/duration.ts';
 
 test.each([
   ['500ms', 500],
@@ -12,13 +12,13 @@ test.each([
   ['1.5s', 1500],
   ['2m0.25s', 120_250],
   ['0s', 0],
-])('durationOf() accepts %s', (text, ms) => {
-  expect(durationOf(text)).toBe(ms);
+])('parseDuration() accepts %s', (text, ms) => {
+  expect(parseDuration(text)).toBe(ms);
 });
 
 test.each(['', '30', 's', '-1s', '1y', '1h30', '30 s', '1,5s', '1.s', '.5s', '1S', '1s ', '1234567890s'])(
-  'durationOf() rejects "%s"',
+  'parseDuration() rejects "%s"',
   (text) => {
-    expect(durationOf(text)).toBeUndefined();
+    expect(parseDuration(text)).toBeUndefined();
   },
 );

@@ -61,17 +61,17 @@ describe('InFlight', () => {
     inFlight.set(0, []);
     // After these collections a Map would be in the old generation, and would retain many of the items that pass through it.
     for (let i = 0; i < 3; i++) collect();
-    const before = oldBytes();
+    const before = measureOldSpaceBytes();
     for (let i = 1; i < 300_000; i++) {
       inFlight.set(i, [i, i, i, i, i, i, i, i, i, i]);
       if (i % 256 === 0) for (let j = i - 255; j <= i; j++) inFlight.delete(j);
     }
-    expect(oldBytes() - before).toBeLessThan(2 ** 20);
+    expect(measureOldSpaceBytes() - before).toBeLessThan(2 ** 20);
   });
 });
 
 /** Returns the size of the objects that have survived young-generation collections. */
-function oldBytes(): number {
+function measureOldSpaceBytes(): number {
   const old = getHeapSpaceStatistics().find(({ space_name: name }) => name === 'old_space');
   return old?.space_used_size ?? NaN;
 }

@@ -32,7 +32,7 @@ function rotate(x: bigint, by: bigint): bigint {
 }
 
 /** Derives the initial state from a seed: FNV-1a of its text, spread by four steps of splitmix32. */
-function stateOf(seed: string): readonly bigint[] {
+function deriveState(seed: string): readonly bigint[] {
   let h = 0x811c9dc5n;
   for (let i = 0; i < seed.length; i++) h = u32((h ^ BigInt(seed.charCodeAt(i))) * 0x01000193n);
   const state: bigint[] = [];
@@ -60,7 +60,7 @@ describe('Random', () => {
   test.each(['', '0', '1', '42', 'a text', '-1', '4294967295'])(
     'equals the reference from seed "%s"',
     (seed) => {
-      const reference = new Reference(stateOf(seed));
+      const reference = new Reference(deriveState(seed));
       const random = new Random(seed);
       for (let i = 0; i < 500; i++) expect(random.uint32()).toBe(reference.next());
     },
@@ -96,7 +96,7 @@ describe('Random', () => {
 
   test('shuffled() gives every order of the same elements, and pick() every element', () => {
     const random = new Random(4);
-    const orders = Array.from({ length: 200 }, () => random.shuffled(['a', 'b', 'c']).join(''));
+    const orders = Array.from({ length: 200 }, () => random.toShuffled(['a', 'b', 'c']).join(''));
     expect([...new Set(orders)].toSorted()).toEqual(['abc', 'acb', 'bac', 'bca', 'cab', 'cba']);
     expect(new Set(Array.from({ length: 50 }, () => random.pick('abc'.split('')))).size).toBe(3);
   });

@@ -1,26 +1,26 @@
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import {
-  flag,
-  ifValid,
-  listOf,
-  natural,
-  number,
-  objectOf,
-  oneOf,
-  optional,
-  pairOf,
+  expectBoolean,
+  tryValidate,
+  expectList,
+  expectNatural,
+  expectNumber,
+  expectFields,
+  expectEnum,
+  allowMissing,
+  expectPair,
   parseJson,
-  text,
-  via,
+  expectText,
+  mapValidator,
 } from '../../src/lib/validate.ts';
 
-const THING = objectOf({
-  count: natural(1, 9),
-  ratio: number(0, 1),
-  name: optional(text(/^[a-z]+$/)),
-  pairs: listOf(pairOf(natural(), flag), 2),
-  order: oneOf('up', 'down'),
+const THING = expectFields({
+  count: expectNatural(1, 9),
+  ratio: expectNumber(0, 1),
+  name: allowMissing(expectText(/^[a-z]+$/)),
+  pairs: expectList(expectPair(expectNatural(), expectBoolean), 2),
+  order: expectEnum('up', 'down'),
 });
 const GOOD = { count: 3, ratio: 0.5, pairs: [[0, true]], order: 'up' };
 
@@ -47,11 +47,11 @@ describe('a validator', () => {
     [{ ...GOOD, other: 1 }, 'field other is unknown'],
   ])('rejects %j', (value, message) => {
     expect(() => THING(value, 'it')).toThrow(new CorruptionError(message));
-    expect(ifValid(THING, value)).toBeUndefined();
+    expect(tryValidate(THING, value)).toBeUndefined();
   });
 
   test('can be derived from another validator', () => {
-    const even = via(natural(), (value) => (value % 2 === 0 ? value / 2 : undefined));
+    const even = mapValidator(expectNatural(), (value) => (value % 2 === 0 ? value / 2 : undefined));
     expect(even(8, 'it')).toBe(4);
     expect(() => even(7, 'it')).toThrow('it is 7');
   });

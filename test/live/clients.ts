@@ -1,7 +1,7 @@
 /** Clients that run random operations on shared keys, and record them in a history. */
 import type { ClusterClient } from '../../src/client/api.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
-import { textOf } from '../../src/lib/bytes.ts';
+import { decodeUtf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Action, Step } from '../../src/sim/linearizability/history.ts';
@@ -167,7 +167,7 @@ function isWrite(action: Action): boolean {
 
 /** No client writes invalid UTF-8, so the checker will report such a value. */
 function read(bytes: Uint8Array): string {
-  return textOf(bytes) ?? `bytes ${Buffer.from(bytes).toString('hex')}`;
+  return decodeUtf8(bytes) ?? `bytes ${Buffer.from(bytes).toString('hex')}`;
 }
 
 /** Every error code except `unknown` and `closed` guarantees that the operation had no effect. */

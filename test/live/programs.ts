@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Random } from '../../src/lib/random.ts';
-import { messageOf } from '../../src/lib/errors.ts';
+import { getErrorMessage } from '../../src/lib/errors.ts';
 import { NodeProcesses } from './nodes.ts';
 import { KUBERNETES } from './programs/kubernetes.ts';
 import { ETCD3, KEYV } from './programs/npm-clients.ts';
@@ -33,7 +33,7 @@ for (const program of [ETCD3, KEYV, KUBERNETES, PATRONI]) {
     );
   } catch (error) {
     process.exitCode = 1;
-    progress(`FAILED    ${program.name}: ${messageOf(error)}`);
+    progress(`FAILED    ${program.name}: ${getErrorMessage(error)}`);
   } finally {
     await nodes.close();
     rmSync(directory, { recursive: true, force: true });

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
-import { textOf, utf8 } from '../../src/lib/bytes.ts';
+import { decodeUtf8, utf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { DamageCounter, type TortureTarget } from './target.ts';
 import { type TortureResult, torture } from './torture-campaign.ts';
@@ -78,7 +78,7 @@ class FakeStore implements TortureTarget {
 }
 
 function text(data: string | Uint8Array | undefined): string | undefined {
-  return typeof data === 'object' ? textOf(data) : data;
+  return typeof data === 'object' ? decodeUtf8(data) : data;
 }
 
 function name(data: string | Uint8Array): string {

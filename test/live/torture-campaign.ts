@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { at } from '../../src/lib/assert.ts';
-import { messageOf } from '../../src/lib/errors.ts';
+import { getErrorMessage } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { HistoryClients, readGroup } from './clients.ts';
 import { HistoryJudge } from './history-judge.ts';
@@ -279,7 +279,7 @@ class Campaign {
     try {
       await run();
     } catch (error) {
-      this.#found([`${what} (${this.#doing}) failed: ${messageOf(error)}`]);
+      this.#found([`${what} (${this.#doing}) failed: ${getErrorMessage(error)}`]);
     }
     this.#found(this.#target.deaths.filter((death) => !this.#violations.includes(death)));
   }

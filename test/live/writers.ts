@@ -2,7 +2,7 @@
  * Writers that keep a store busy and record their outcomes in a ledger, and a reader that checks the store against that ledger.
  */
 import type { ClusterClient } from '../../src/client/api.ts';
-import { textOf } from '../../src/lib/bytes.ts';
+import { decodeUtf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { type Ledger, type Outcome, valueOf } from './ledger.ts';
@@ -121,7 +121,7 @@ export async function audit(client: ClusterClient, ledger: Ledger): Promise<read
   const found = new Map<string | undefined, string | undefined>();
   for (const block of new Set(ledger.keys.map(blockOf))) {
     const rows = await client.scan(block, { limit: ROWS_MAX });
-    for (const row of rows) found.set(textOf(row.key), textOf(row.value));
+    for (const row of rows) found.set(decodeUtf8(row.key), decodeUtf8(row.value));
   }
   const wrong = [...floors].map(([key, floor]) => ledger.judge(key, found.get(key), floor));
   return wrong.filter((text) => text !== undefined);

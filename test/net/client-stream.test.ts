@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { ERROR_CODES } from '../../src/lib/errors.ts';
-import { keysWith } from '../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
 import {
   type RemoteReply,
   callFields,
@@ -30,7 +30,7 @@ test('the items of clients and nodes round-trip in one message', () => {
   const items: readonly ClientItem[] = [
     { kind: 'request', id: 0, request: getOf('a') },
     { kind: 'request', id: 1, request: { kind: 'status' } },
-    { kind: 'watch', id: 0, watch: { range: keysWith('a'), after: undefined, prevKv: false } },
+    { kind: 'watch', id: 0, watch: { range: createPrefixRange('a'), after: undefined, prevKv: false } },
     { kind: 'more', id: 2 ** 53 - 1 },
     { kind: 'cancel', id: 0 },
   ];

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { equalBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
 import type { ErrorCode } from '../../src/lib/errors.ts';
 import { BinaryWriter } from '../../src/lib/codec/reader-writer.ts';
-import { keysWith } from '../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { ClientItem, NodeItem } from '../../src/net/client-messages.ts';
 import { ENVELOPES, FROM_CLIENT, FROM_NODE } from '../../src/net/codec.ts';
@@ -52,7 +52,10 @@ const ASKED: readonly Request[] = [
     return [
       getOf(latin1(key)),
       { kind: 'write', command: key },
-      { kind: 'query', query: { kind: 'page', range: keysWith(latin1(key)), revision: 0, limit: 1 } },
+      {
+        kind: 'query',
+        query: { kind: 'page', range: createPrefixRange(latin1(key)), revision: 0, limit: 1 },
+      },
     ];
   }),
 ];

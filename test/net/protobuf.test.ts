@@ -4,16 +4,18 @@ import { describe, expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
-import { protobufOf } from '../../src/lib/codec/protobuf.ts';
-import { protobufText } from '../../src/lib/codec/protobuf-text.ts';
+import { createProtobufCodec } from '../../src/lib/codec/protobuf.ts';
+import { generateProtoFile } from '../../src/lib/codec/protobuf-text.ts';
 import { Random } from '../../src/lib/random.ts';
 import { ENVELOPES, envelope } from '../../src/net/codec.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { anyValueOf } from '../support/any-value.ts';
 import { often } from '../support/often.ts';
 
-const ours = protobufOf(envelope);
-const theirs = protobuf.parse(protobufText('oxide_kv', 'Envelope', envelope)).root.lookupType('Envelope');
+const ours = createProtobufCodec(envelope);
+const theirs = protobuf
+  .parse(generateProtoFile('oxide_kv', 'Envelope', envelope))
+  .root.lookupType('Envelope');
 
 describe('the .proto file of the messages between nodes', () => {
   test('lets protobufjs decode what we encode', () => {

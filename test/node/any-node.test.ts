@@ -4,7 +4,7 @@ import type { CommandSession } from '../../src/kv/command.ts';
 import { casOf, deletionOf, putOf } from '../../src/kv/operation.ts';
 import { at, defined } from '../../src/lib/assert.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
-import { keysWith } from '../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ErrorReply, LeaderHint, Reply, WriteRequest } from '../../src/net/protocol.ts';
 import { operationIn, writeOf } from '../../src/net/request-kinds.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
@@ -221,11 +221,15 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
       const changes: string[] = [];
       const watch = network
         .host(node)
-        .running.watch({ range: keysWith('w'), after: 0, prevKv: false }, { forward: true }, (event) => {
-          if (event.kind !== 'changes') return;
-          changes.push(...event.changes.map(({ key, value }) => `${key}=${latin1(value)}`));
-          todo.push(() => watch.more());
-        });
+        .running.watch(
+          { range: createPrefixRange('w'), after: 0, prevKv: false },
+          { forward: true },
+          (event) => {
+            if (event.kind !== 'changes') return;
+            changes.push(...event.changes.map(({ key, value }) => `${key}=${latin1(value)}`));
+            todo.push(() => watch.more());
+          },
+        );
       return changes;
     });
     const todo: (() => void)[] = [];

@@ -1,6 +1,6 @@
 /** Checks that a backup in etcd's format either contains exactly the state at its start or fails, whatever happens meanwhile. */
 import { describe, expect, test } from 'vitest';
-import { EVERYTHING } from '../../src/lib/key-range.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { concatBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
 import { crc32c } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -94,7 +94,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
       const file = fileOf(network.host(1).running.backup(), () => {
         count += 1;
         write(putOf(`key ${count % 100}`, 'later'));
-        if (count === 3) write({ kind: 'deleteRange', range: EVERYTHING, prevKv: false });
+        if (count === 3) write({ kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
         if (count % 4 === 0) write({ kind: 'compact', revision: expected.revision + count - 2 });
       });
       expect(hashOf(file, expected.compactedRevision)).toBe(expected.hash);

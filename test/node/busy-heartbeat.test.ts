@@ -1,5 +1,5 @@
 /** Tests what a node does while a long turn keeps its thread busy. */
-import { keysWith } from '../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
 import { putOf } from '../../src/kv/operation.ts';
@@ -39,7 +39,7 @@ test('a leader that deletes many keys keeps sending heartbeats, and gives its fo
   acknowledge();
   expect(solo.node.status().keys).toBe(KEYS);
 
-  solo.ask(writeOf({ kind: 'deleteRange', range: keysWith(''), prevKv: false }));
+  solo.ask(writeOf({ kind: 'deleteRange', range: createPrefixRange(''), prevKv: false }));
   const sent = acknowledge();
   const { commit } = solo.node.status().raft;
   const sign = { kind: 'raft', message: { kind: 'heartbeat', term, from: 1, to: 2, commit, round: 0 } };

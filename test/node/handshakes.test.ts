@@ -1,6 +1,6 @@
 /** Checks that a peer is accepted only if it belongs to this cluster and still has its original data directory. */
 import { describe, expect, test } from 'vitest';
-import { textOf } from '../../src/lib/bytes.ts';
+import { decodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Envelope, Life } from '../../src/net/protocol.ts';
@@ -348,7 +348,7 @@ describe('Handshakes', () => {
     const fs = durableDisk();
     open(fs).receive(2, helloOf(2, 'first'));
     const whole = fs.peek('data/peers.json');
-    expect(textOf(whole)).toContain('"first"');
+    expect(decodeUtf8(whole)).toContain('"first"');
     for (let bit = 0; bit < 8 * whole.length; bit += stride()) {
       const bytes = whole.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));

@@ -1,7 +1,7 @@
 /** Tests operations and queries on whole nodes, and the commands that a leader proposes by itself. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
-import { keyOnly } from '../../src/lib/key-range.ts';
+import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import {
   ALL_ROWS,
   type Operation,
@@ -53,7 +53,7 @@ function operate(network: NodeNetwork, node: number, operation: Operation): Oper
 }
 
 function read(network: NodeNetwork, node: number, key: string, revision = 0): QueryResult {
-  const query = { ...ALL_ROWS, range: keyOnly(key), revision };
+  const query = { ...ALL_ROWS, range: createSingleKeyRange(key), revision };
   const reply = network.ask(node, { kind: 'query', query });
   if (reply.kind !== 'read') throw new Error(`No result, but ${reply.kind}`);
   return reply.result;
@@ -187,11 +187,11 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
 });
 
 describe('a serializable read needs no leader, and may be stale', () => {
-  const range = { ...ALL_ROWS, range: keyOnly('k') };
+  const range = { ...ALL_ROWS, range: createSingleKeyRange('k') };
   const rows = [{ value: utf8('old') }];
   test.each<{ readonly query: Query; readonly result: object }>([
     { query: range, result: { rows } },
-    { query: { kind: 'page', range: keyOnly('k'), revision: 0, limit: 1 }, result: { rows } },
+    { query: { kind: 'page', range: createSingleKeyRange('k'), revision: 0, limit: 1 }, result: { rows } },
     {
       query: { kind: 'txn', compares: [], success: [range], failure: [] },
       result: { succeeded: true, responses: [{ rows }] },

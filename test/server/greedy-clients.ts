@@ -4,8 +4,8 @@ import { expect } from 'vitest';
 import { type Operation, putOf, rowsIn, txnOf } from '../../src/kv/operation.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { Flag, Frame, Setting } from '../../src/net/http2/frames.ts';
-import { keysWith } from '../../src/lib/key-range.ts';
-import { isObject, valueAt } from '../../src/lib/validate.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
+import { isObject, getValueAtPath } from '../../src/lib/validate.ts';
 import { TALK, encodeClientItems } from '../../src/net/client-stream.ts';
 import type { ClientItem } from '../../src/net/client-messages.ts';
 import { PREFIX_BYTES, setPrefix } from '../../src/net/grpc-frames.ts';
@@ -120,7 +120,7 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
   ['native transactions', talk((id) => ({ kind: 'request', id, request: writeOf(NATIVE_WRITE) }))],
   [
     'native watches',
-    talk((id) => ({ kind: 'watch', id, watch: { range: keysWith(''), after: 1, prevKv: false } })),
+    talk((id) => ({ kind: 'watch', id, watch: { range: createPrefixRange(''), after: 1, prevKv: false } })),
   ],
 ];
 
@@ -142,10 +142,10 @@ export async function expectToBeServed(port: number): Promise<void> {
       code: 0,
     });
     await expect
-      .poll(() => watch.answers.some((answer) => valueAt(answer, 'events') !== undefined))
+      .poll(() => watch.answers.some((answer) => getValueAtPath(answer, 'events') !== undefined))
       .toBe(true);
     const { code, answers } = await client.call('/etcdserverpb.KV/Range', ROW);
-    expect([code, valueAt(answers[0], 'count')]).toEqual([0, '1']);
+    expect([code, getValueAtPath(answers[0], 'count')]).toEqual([0, '1']);
   } finally {
     client.close();
   }

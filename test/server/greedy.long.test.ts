@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import { Random } from '../../src/lib/random.ts';
-import { valueAt } from '../../src/lib/validate.ts';
+import { getValueAtPath } from '../../src/lib/validate.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { pick } from '../support/kv-draw.ts';
 import { freePorts } from '../support/ports.ts';
@@ -30,7 +30,7 @@ test('greedy clients cost bounded memory, cause no election, and do not starve o
     ]);
   const readTerm = async (): Promise<unknown> => {
     const [line = ''] = await ask(port, '"Status"\n');
-    return valueAt(valueAt(valueAt(JSON.parse(line), 'data'), 'raft'), 'term');
+    return getValueAtPath(getValueAtPath(getValueAtPath(JSON.parse(line), 'data'), 'raft'), 'term');
   };
   const term = await readTerm();
   expect(term).toBeGreaterThan(0);

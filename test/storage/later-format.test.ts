@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { ClusterIdentity } from '../../src/cluster/identity.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
-import { object } from '../../src/lib/validate.ts';
+import { expectObject } from '../../src/lib/validate.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../../src/storage/sealed-json.ts';
@@ -29,7 +29,7 @@ describe('a newer format', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory('data');
     writeSealedJson(fs, 'data', 'node.json', { format: 9 });
-    expect(() => readSealedJson(fs, 'data/node.json', object)).toThrow(
+    expect(() => readSealedJson(fs, 'data/node.json', expectObject)).toThrow(
       new StorageError(
         'Cannot read "data/node.json": its format is 9, this program reads up to 3; start a later version of it',
       ),

@@ -2,7 +2,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
 
-import { EVERYTHING } from '../../src/lib/key-range.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
@@ -88,7 +88,7 @@ function retained(model: ModelEngine, horizon: number): readonly string[] {
 function held(model: ModelEngine, horizon: number): readonly Version[] {
   const kept: Version[] = [];
   let newer: Version | undefined;
-  for (const version of model.changes(EVERYTHING, 0, NOW)) {
+  for (const version of model.changes(ALL_KEYS, 0, NOW)) {
     if (newer?.key !== version.key) newer = undefined;
     const isCovered = newer !== undefined && newer.revision <= horizon;
     if (!isCovered && (newer !== undefined || version.revision > horizon || version.version > 0))
@@ -121,8 +121,8 @@ describe('MemoryEngine', () => {
       engine.compact(0);
       workOut(engine);
       const kept = held(model, horizon);
-      expect(Array.from(engine.changes(EVERYTHING, 0, NOW), shown)).toEqual(kept.map(shown));
-      const bytes = [...engine.changes(EVERYTHING, 0, NOW)].reduce(
+      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), shown)).toEqual(kept.map(shown));
+      const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
         0,
       );
@@ -149,7 +149,7 @@ describe('MemoryEngine', () => {
 
   test('an open iterator blocks work() only until it ends', () => {
     const { engine, model } = written('held', 1000);
-    const scan = engine.scan(EVERYTHING, 400);
+    const scan = engine.scan(ALL_KEYS, 400);
     scan.next();
     engine.compact(900);
     workOut(engine);
@@ -169,10 +169,10 @@ describe('MemoryEngine', () => {
     engine.compact(NOW);
     workOut(engine);
     expect(engine.stats).toEqual({ kind: 'memory', versions: 0, bytes: 0 });
-    expect([...engine.changes(EVERYTHING, 0, NOW)]).toEqual([]);
+    expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
     writer.next();
     writer.put('5', utf8('new'));
-    expect([...engine.scan(EVERYTHING, NOW)].map(shown)).toEqual([shown(model.get('5', NOW))]);
+    expect([...engine.scan(ALL_KEYS, NOW)].map(shown)).toEqual([shown(model.get('5', NOW))]);
   });
 
   test('frozen() yields what a compaction would keep, despite puts and drops while it is read', () => {
@@ -219,16 +219,16 @@ describe('MemoryEngine', () => {
     const { engine, model } = written('replace', 1000);
     const copy = new MemoryEngine();
     copy.put({ key: 'old', revision: 5000, sub: 0, created: 5000, version: 1, lease: 0n, value: '' });
-    const open = copy.scan(EVERYTHING, NOW);
-    copy.replace(engine.changes(EVERYTHING, 0, NOW));
+    const open = copy.scan(ALL_KEYS, NOW);
+    copy.replace(engine.changes(ALL_KEYS, 0, NOW));
     expect(open.next().done).toBe(true);
     expect(answersOf(copy)).toEqual(answersOf(model));
     expect(copy.stats).toEqual(engine.stats);
     expect(() => copy.put(model.all.at(-1) ?? expect.fail())).toThrow('order of their revisions');
     copy.compact(600);
     workOut(copy);
-    expect(Array.from(copy.changes(EVERYTHING, 0, NOW), shown)).toEqual(held(model, 600).map(shown));
-    expect(() => copy.replace([...engine.changes(EVERYTHING, 0, NOW)].toReversed())).toThrow(
+    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), shown)).toEqual(held(model, 600).map(shown));
+    expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow(
       'newest comes first',
     );
   });

@@ -8,7 +8,7 @@ import type { CheckpointWriter } from '../../src/storage/checkpoint.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { DIRECTORY, contentsOf, newDisk, save, scribble } from '../support/checkpoints.ts';
 import { snapshotBytes } from '../support/snapshots.ts';
-import { EVERYTHING } from '../../src/lib/key-range.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { NOW, VersionWriter, workOut } from '../support/version-model.ts';
 
 function open(fs: CrashFileSystem): MemoryStore {
@@ -155,7 +155,7 @@ describe('MemoryStore', () => {
     const fs = newDisk();
     const store = open(fs);
     const steps = store.begin({ index: 6, term: 2 }, ['x']);
-    const scan = store.engine.scan(EVERYTHING, NOW);
+    const scan = store.engine.scan(ALL_KEYS, NOW);
     steps.advance();
     store.close();
     expect(fs.openFiles).toBe(0);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 
-import { latin1OfText } from '../../src/lib/bytes.ts';
+import { textToLatin1 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
@@ -32,7 +32,7 @@ describe('versionLine() and parseVersion()', () => {
         created,
         version: random.int(1, 2 ** 40),
         lease: random.chance(0.5) ? 0n : BigInt.asIntN(64, BigInt(random.uint32()) << 31n),
-        value: random.chance(0.5) ? text(6) : latin1OfText(text(6)),
+        value: random.chance(0.5) ? text(6) : textToLatin1(text(6)),
       };
       for (const version of [written, { ...written, ...TOMBSTONE, key: written.key }]) {
         const line = versionLine(version);

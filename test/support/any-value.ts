@@ -1,6 +1,6 @@
 /** Generates random values for any schema of layout.ts. A schema is data, so no test needs to know its fields. */
-import { type Declaration, type Fields, compilerOf } from '../../src/lib/codec/declaration.ts';
-import type { Layout } from '../../src/lib/codec/schema.ts';
+import { type Declaration, type Fields, createCompiler } from '../../src/lib/codec/declaration.ts';
+import type { Schema } from '../../src/lib/codec/schema.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
@@ -59,7 +59,7 @@ function isTrue(test: () => boolean): boolean {
 const latin1: Draw = (random) => Buffer.from(bytesOf(random)).toString('latin1');
 const flag: Draw = (random) => random.ratio() < 0.5;
 
-const drawOf: (layout: Declaration) => Draw = compilerOf({
+const drawOf: (layout: Declaration) => Draw = createCompiler({
   natural:
     ({ min, max }) =>
     (random) =>
@@ -136,7 +136,7 @@ function objectOf(fields: Fields, random: Random, depth: number): object {
 }
 
 /** Generates a random value that the schema can encode. */
-export function anyValueOf<T>(layout: Layout<T>, random: Random): T;
+export function anyValueOf<T>(layout: Schema<T>, random: Random): T;
 export function anyValueOf(layout: Declaration, random: Random): unknown {
   return drawOf(layout)(random, 0);
 }

@@ -12,7 +12,7 @@ import type {
 } from '../../src/kv/operation.ts';
 import { leaseFor } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
-import { keyOnly, type KeyRange } from '../../src/lib/key-range.ts';
+import { createSingleKeyRange, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';
 
 const KEYS: readonly string[] = ['a', 'aa', 'b', 'c', '__proto__', '\0', '\xff', '\xff\xff'];
@@ -27,7 +27,7 @@ export function pick<T>(random: Random, list: readonly T[]): T {
 export function drawRange(random: Random): KeyRange {
   const start = pick(random, KEYS);
   const kind = random.int(0, 9);
-  if (kind < 5) return keyOnly(start);
+  if (kind < 5) return createSingleKeyRange(start);
   if (kind === 5) return { start: '', end: undefined };
   return { start, end: kind === 6 ? undefined : pick(random, KEYS) };
 }

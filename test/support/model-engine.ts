@@ -1,7 +1,7 @@
 /**
  * The simplest versioned engine, which scans a list from end to end. It is the reference for tests of the layers above an engine.
  */
-import { EVERYTHING, type KeyRange } from '../../src/lib/key-range.ts';
+import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 
 export class ModelEngine implements VersionEngine {
@@ -49,7 +49,7 @@ export class ModelEngine implements VersionEngine {
 
   *history(): Generator<undefined, History> {
     const versions = this.#versions;
-    const keys = Array.from(this.scan(EVERYTHING, Infinity)).length;
+    const keys = Array.from(this.scan(ALL_KEYS, Infinity)).length;
     yield undefined;
     return { keys, versions: () => versions.values(), close: () => undefined };
   }

@@ -1,7 +1,7 @@
 /** Formats the responses, status, data and files that node scripts print, and compares them with expectations. */
 import { valueIn } from './requests.ts';
 import { unreachable } from '../../src/lib/assert.ts';
-import { fromLatin1, latin1, textOf } from '../../src/lib/bytes.ts';
+import { fromLatin1, latin1, decodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { TestNode } from './node-network.ts';
@@ -21,7 +21,7 @@ export function replyText(outcome: Reply | 'lost'): string {
     }
     case 'read': {
       const row = outcome.result.kind === 'row' ? outcome.result.row : undefined;
-      return row === undefined ? 'no such key' : `"${textOf(row.value) ?? '?'}"`;
+      return row === undefined ? 'no such key' : `"${decodeUtf8(row.value) ?? '?'}"`;
     }
     case 'session':
       return `session ${outcome.id}`;

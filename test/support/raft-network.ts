@@ -142,7 +142,7 @@ export class RaftNetwork {
 
   /** Returns the time at which the timer of a running node fires, on the clock of the network. */
   deadlineMs(node: Replica): number {
-    return node.clock.whenItShows(node.core.deadlineMs);
+    return node.clock.toTrueTime(node.core.deadlineMs);
   }
 
   /** Fires the timers of every running node up to `untilMs`, in order; `then` runs after each. */

@@ -1,6 +1,6 @@
 /** Formats what happens between simulated cores as lines of text, for the output of scripts. */
 import { unreachable } from '../../src/lib/assert.ts';
-import { displayText } from '../../src/lib/bytes.ts';
+import { decodeUtf8Lossy } from '../../src/lib/bytes.ts';
 import { decodeConfig, describeConfig } from '../../src/raft/membership.ts';
 import type { Entry, NodeId, Term } from '../../src/raft/entry.ts';
 import type { Write, Message } from '../../src/raft/messages.ts';
@@ -81,5 +81,5 @@ export function writeText(write: Write): string {
 export function text(entry: Entry): string {
   if (entry.kind === 'noop') return 'no-op';
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
-  return config === undefined ? displayText(entry.payload.subarray(4)) : `[${describeConfig(config)}]`;
+  return config === undefined ? decodeUtf8Lossy(entry.payload.subarray(4)) : `[${describeConfig(config)}]`;
 }

@@ -5,7 +5,7 @@
 import { fromLatin1, latin1 } from '../../src/lib/bytes.ts';
 import { expect } from 'vitest';
 import { crc32 } from '../../src/lib/crc32.ts';
-import { EVERYTHING, type KeyRange } from '../../src/lib/key-range.ts';
+import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 
@@ -50,9 +50,9 @@ export class ModelEngine implements VersionEngine {
       .values();
   }
   *history(horizon: number): Generator<undefined, History> {
-    const old = new Set(this.scan(EVERYTHING, horizon));
+    const old = new Set(this.scan(ALL_KEYS, horizon));
     const versions = this.all.filter((version) => version.revision > horizon || old.has(version));
-    const keys = Array.from(this.scan(EVERYTHING, NOW)).length;
+    const keys = Array.from(this.scan(ALL_KEYS, NOW)).length;
     yield undefined;
     return { keys, versions: () => versions.values(), close: () => undefined };
   }
@@ -85,9 +85,9 @@ export function shown(version: Version | undefined): string {
 /** Collects everything that can be read from an engine, from `horizon` on. */
 export function answersOf(engine: VersionEngine, horizon = 0): readonly string[] {
   return [
-    ...Array.from(engine.scan(EVERYTHING, horizon), (version) => `at ${horizon}: ${shown(version)}`),
-    ...Array.from(engine.changes(EVERYTHING, horizon, NOW), shown),
-    ...Array.from(engine.scan(EVERYTHING, NOW), (version) => `now: ${shown(version)}`),
+    ...Array.from(engine.scan(ALL_KEYS, horizon), (version) => `at ${horizon}: ${shown(version)}`),
+    ...Array.from(engine.changes(ALL_KEYS, horizon, NOW), shown),
+    ...Array.from(engine.scan(ALL_KEYS, NOW), (version) => `now: ${shown(version)}`),
     ...historyOf(engine, horizon),
   ];
 }
@@ -339,7 +339,7 @@ export class Story {
   }
 
   #range(): KeyRange {
-    if (this.#random.chance(0.3)) return EVERYTHING;
+    if (this.#random.chance(0.3)) return ALL_KEYS;
     const end = this.#random.chance(0.3) ? undefined : this.#key();
     return { start: this.#random.chance(0.3) ? '' : this.#key(), end };
   }

@@ -5,7 +5,7 @@ import type { NodeId } from '../../src/raft/entry.ts';
 import type { RaftStatus } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
 import type { CallKind, CrashMode, Fault } from '../../src/sim/engine/disk.ts';
-import { durationOf } from '../../src/lib/duration.ts';
+import { parseDuration } from '../../src/lib/duration.ts';
 import { nodeOf } from '../../src/sim/engine/selectors.ts';
 
 /** A block of a script. It has the original text with its comments, and the commands alone. */
@@ -120,7 +120,7 @@ export function change(arg: string): MemberChange {
 }
 
 export function milliseconds(arg: string | undefined): number {
-  return defined(durationOf(arg ?? ''), `time called "${arg}"`);
+  return defined(parseDuration(arg ?? ''), `time called "${arg}"`);
 }
 
 /** Parses fields of the core's configuration, such as `electionMs=300` or `leaseReads=on`. */

@@ -1,5 +1,5 @@
 /** `oxide-kv cas`: sets a key only if it holds an expected value. */
-import { displayText } from '../../lib/bytes.ts';
+import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
 import { readKey, readValue, ttlOf } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
@@ -48,7 +48,7 @@ export const command: CliCommand = {
       context.out.line('OK');
     } else {
       context.err.line(
-        `Not set: key "${displayText(key)}" ${isAbsent ? 'is there already' : 'does not hold the expected value'}`,
+        `Not set: key "${decodeUtf8Lossy(key)}" ${isAbsent ? 'is there already' : 'does not hold the expected value'}`,
       );
     }
     return swapped ? EXIT.ok : EXIT.failed;

@@ -1,7 +1,7 @@
 /** `oxide-kv check`: checks whether a recorded history is linearizable, and explains a violation. */
 import { createReadStream } from 'node:fs';
 import { unreachable } from '../../lib/assert.ts';
-import { messageOf } from '../../lib/errors.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
 import {
   formatOperation,
   HISTORY_LIMITS,
@@ -13,7 +13,7 @@ import { judgeHistory, STEPS_MAX, type Verdict } from '../../sim/linearizability
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
-import { tableLines } from '../../lib/units.ts';
+import { formatTable } from '../../lib/units.ts';
 
 /** The exit code for a file that cannot be read or is not a history. */
 const EXIT_MALFORMED = 2;
@@ -77,7 +77,7 @@ async function read(path: string, context: Context, progress: ProgressLine): Pro
 function asMalformed(error: unknown): unknown {
   const isFromSystem = error instanceof Error && 'syscall' in error;
   if (!(error instanceof HistoryError) && !isFromSystem) return error;
-  const message = isFromSystem ? `Cannot read history: ${messageOf(error)}` : messageOf(error);
+  const message = isFromSystem ? `Cannot read history: ${getErrorMessage(error)}` : getErrorMessage(error);
   return new CommandError('bad_request', message, { cause: error, exitCode: EXIT_MALFORMED });
 }
 
@@ -155,5 +155,5 @@ function storyLines(lines: StoryLines, history: readonly Operation[]): readonly 
     `process ${process}`,
     text,
   ]);
-  return tableLines(rows).map((line) => `  ${line}`);
+  return formatTable(rows).map((line) => `  ${line}`);
 }

@@ -1,10 +1,10 @@
 /** `oxide-kv del`: deletes a key, or all keys with a prefix. */
-import { displayText } from '../../lib/bytes.ts';
+import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { type CliCommand, CLIENT_OPTIONS, KEY_OPTION } from '../command.ts';
 import { readKey } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { withStore } from '../store.ts';
-import { counted } from '../../lib/units.ts';
+import { formatCount } from '../../lib/units.ts';
 
 export const command: CliCommand = {
   name: 'del',
@@ -33,10 +33,10 @@ export const command: CliCommand = {
     if (args.has('json')) {
       context.out.json({ ok: true, ...(prefix === undefined ? { existed: count > 0 } : { deleted: count }) });
     } else if (count === 0) {
-      const text = displayText(key);
+      const text = decodeUtf8Lossy(key);
       context.err.line(prefix === undefined ? `Key "${text}" not found` : `No key begins with "${text}"`);
     } else {
-      context.out.line(prefix === undefined ? 'Deleted' : `Deleted ${counted(count, 'key')}`);
+      context.out.line(prefix === undefined ? 'Deleted' : `Deleted ${formatCount(count, 'key')}`);
     }
     return count > 0 ? EXIT.ok : EXIT.failed;
   },

@@ -1,7 +1,7 @@
 /** `oxide-kv demo`: shows a cluster in a terminal dashboard, or as plain lines if there is no terminal. */
 import { resolve } from 'node:path';
 import type { ClusterOptions } from '../../cluster/api.ts';
-import { given } from '../../lib/options.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { CLIENT_PORT_OPTION, clientPortOf } from '../addresses.ts';
 import type { Args } from '../args.ts';
@@ -100,7 +100,7 @@ function readOptions(args: Args, nodes: number | undefined): ClusterOptions {
     clientPorts: { basePort: clientPortOf(args) },
     ...engineOf(args),
     ...parseTransport(args),
-    ...given({ nodes, seed, dataDir: data && resolve(data) }),
+    ...omitUndefined({ nodes, seed, dataDir: data && resolve(data) }),
   };
 }
 

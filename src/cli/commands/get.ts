@@ -1,5 +1,5 @@
 /** `oxide-kv get`: prints the value of a key. */
-import { displayText } from '../../lib/bytes.ts';
+import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
 import { jsonField, readKey, shown } from '../data.ts';
 import { EXIT } from '../failure.ts';
@@ -31,7 +31,7 @@ export const command: CliCommand = {
       const found = value === undefined ? {} : jsonField('value', value, base64);
       out.json({ found: value !== undefined, ...jsonField('key', key, args.has('base64-key')), ...found });
     } else if (value === undefined) {
-      err.line(`Key "${displayText(key)}" not found`);
+      err.line(`Key "${decodeUtf8Lossy(key)}" not found`);
     } else {
       const exact = args.has('raw') || !out.isTty;
       out.write(shown(value, { base64, exact }));

@@ -6,7 +6,7 @@ import type { LabResult, Stage } from '../../demo/lab/protocol.ts';
 import { formatReport, STAGE_NAMES } from '../../demo/lab/report.ts';
 import { runLab } from '../../demo/lab/run-lab.ts';
 import { SKELETON } from '../../demo/lab/skeleton.ts';
-import { codeOf, messageOf } from '../../lib/errors.ts';
+import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
 import { type Args, checkAction } from '../args.ts';
 import { type CliCommand, type Context, done } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
@@ -80,9 +80,9 @@ function writeSkeleton(args: Args, context: Context): number {
     writeFileSync(file, SKELETON, { flag: 'wx' });
   } catch (error) {
     const message =
-      codeOf(error) === 'EEXIST'
+      getErrorCode(error) === 'EEXIST'
         ? `"${file}" exists, and was left as it is. Check it with "${checkCommand}", or give init another FILE`
-        : `Cannot write "${file}": ${messageOf(error)}`;
+        : `Cannot write "${file}": ${getErrorMessage(error)}`;
     throw new CommandError('storage_failed', message, { cause: error });
   }
   return done(args, context, { file }, `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`);
@@ -168,6 +168,6 @@ async function createLink(
   try {
     return { link: await writeFailurePage(outcome.failure, path) };
   } catch (error) {
-    return { problem: messageOf(error) };
+    return { problem: getErrorMessage(error) };
   }
 }

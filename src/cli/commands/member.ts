@@ -1,7 +1,7 @@
 /** `oxide-kv member`: shows and changes the members of the cluster. */
 import { type StatusDocument, clusterIn, membersIn } from '../../client/status-document.ts';
-import { codeOf } from '../../lib/errors.ts';
-import { valueAt } from '../../lib/validate.ts';
+import { getErrorCode } from '../../lib/errors.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { addressText } from '../../net/address.ts';
 import { nodeId, parseAddress } from '../addresses.ts';
@@ -9,7 +9,7 @@ import { type Args, checkAction } from '../args.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS, done } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { withCluster } from '../store.ts';
-import { tableLines } from '../../lib/units.ts';
+import { formatTable } from '../../lib/units.ts';
 
 const ACTIONS = 'list, add, promote or remove';
 /** The number of arguments that each action takes, counting the action's name. */
@@ -59,7 +59,9 @@ export const command: CliCommand = {
           try {
             return await client.addNode(id, addr, { learner });
           } catch (error) {
-            throw codeOf(error) === 'already_member' ? alreadyThere(await client.status(), id, addr) : error;
+            throw getErrorCode(error) === 'already_member'
+              ? alreadyThere(await client.status(), id, addr)
+              : error;
           }
         });
         const what = learner ? 'as a learner' : 'and becomes a voter once it has caught up';
@@ -92,7 +94,7 @@ async function list(args: Args, context: Context): Promise<number> {
   if (!Array.isArray(status['members']))
     throw new CommandError('unknown', 'Cannot read the response: it has no members');
   const members = membersIn(status);
-  const leader = Number(valueAt(status, 'leader', 'id') ?? 0);
+  const leader = Number(getValueAtPath(status, 'leader', 'id') ?? 0);
   if (args.has('json')) {
     context.out.json({ cluster: clusterIn(status), leader, members });
     return EXIT.ok;
@@ -107,7 +109,7 @@ async function list(args: Args, context: Context): Promise<number> {
       id === leader ? 'leader' : '',
     ]),
   ];
-  for (const line of tableLines(rows.map((row) => row.map(sanitize)))) context.out.line(line);
+  for (const line of formatTable(rows.map((row) => row.map(sanitize)))) context.out.line(line);
   context.out.line(sanitize(`Cluster ${clusterIn(status)}`));
   return EXIT.ok;
 }

@@ -1,7 +1,7 @@
 /** `oxide-kv node`: runs one node of a cluster whose nodes are separate processes, on one machine or several. */
 import { resolve } from 'node:path';
 import type { SingleNodeOptions } from '../../cluster/standalone-node.ts';
-import { given } from '../../lib/options.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import { type Address, addressText } from '../../net/address.ts';
 import {
   CONNECTIONS_OPTION,
@@ -94,7 +94,7 @@ export const command: CliCommand = {
     const signal = context.watchSignals();
     try {
       const secret = await readSecret(args);
-      return await runNode({ ...plan, ...given({ secret }) }, args, context, signal.stopped);
+      return await runNode({ ...plan, ...omitUndefined({ secret }) }, args, context, signal.stopped);
     } finally {
       signal.release();
     }

@@ -1,5 +1,5 @@
 /** `oxide-kv proto`: prints the messages between nodes as a .proto file. */
-import { protobufText } from '../../lib/codec/protobuf-text.ts';
+import { generateProtoFile } from '../../lib/codec/protobuf-text.ts';
 import { batch } from '../../net/peer-messages.ts';
 import type { CliCommand } from '../command.ts';
 import { EXIT } from '../failure.ts';
@@ -22,7 +22,7 @@ export const command: CliCommand = {
   options: {},
   examples: { 'oxide-kv proto > raft.proto': 'For protoc, or grpcurl -proto raft.proto' },
   run(_args, { out }) {
-    out.write(protobufText('oxide_kv', 'Batch', batch) + SERVICE);
+    out.write(generateProtoFile('oxide_kv', 'Batch', batch) + SERVICE);
     return Promise.resolve(EXIT.ok);
   },
 };

@@ -3,13 +3,13 @@ import { inOrder } from '../../client/merge.ts';
 import type { StoreScan } from '../../client/scan.ts';
 import { type KeyMetadata, factsOf } from '../../kv/operation.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
-import { keysWith } from '../../lib/key-range.ts';
+import { createPrefixRange } from '../../lib/key-range.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
 import { jsonField, readKey, shown } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { leasesOf } from '../leases.ts';
 import { withStore } from '../store.ts';
-import { counted } from '../../lib/units.ts';
+import { formatCount } from '../../lib/units.ts';
 
 /** A key, or with `--watch` a change to a key. The value is undefined if the key was deleted. */
 interface Found extends KeyMetadata {
@@ -54,7 +54,10 @@ export const command: CliCommand = {
     const after = args.text('after');
     if (isWatch && after !== undefined)
       throw new UsageError('Options --after and --watch cannot be combined');
-    const range = keysWith(latin1(prefix), after === undefined ? after : latin1(readKey(after, args)));
+    const range = createPrefixRange(
+      latin1(prefix),
+      after === undefined ? after : latin1(readKey(after, args)),
+    );
     const print = ({ key, value, ttlMs, revision, created, version, lease }: Found): void => {
       const isKeysOnly = args.has('keys-only');
       if (args.has('json')) {
@@ -83,7 +86,7 @@ export const command: CliCommand = {
       for await (const row of rows) {
         if (out.isClosed) return;
         if (count === limit)
-          return err.line(`Stopped after ${counted(limit, 'key')}; there are more (--limit, --after)`);
+          return err.line(`Stopped after ${formatCount(limit, 'key')}; there are more (--limit, --after)`);
         print(row);
         count += 1;
       }

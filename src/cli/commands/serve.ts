@@ -14,7 +14,7 @@ import {
   probesOf,
 } from '../addresses.ts';
 import { addressOf } from '../../net/address.ts';
-import { given } from '../../lib/options.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
 import type { TestStoreOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
@@ -25,7 +25,7 @@ import { CommandError, EXIT, orStartFailure, UsageError } from '../failure.ts';
 import { SERVER_TLS_OPTIONS, serverTlsOf, tlsWords, warnOfExpiry } from '../certificates.ts';
 import { TIME_OPTION, expandAddress, isTimeStopped, runTestServer } from '../test-server.ts';
 import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
-import { counted } from '../../lib/units.ts';
+import { formatCount } from '../../lib/units.ts';
 
 const DATA_DIR = 'oxide-kv-data';
 
@@ -93,7 +93,7 @@ export const command: CliCommand = {
 
 function readOptions(args: Args, host: string): ClusterOptions {
   return {
-    ...given({
+    ...omitUndefined({
       nodes: args.integer('nodes', { min: 1, max: 9 }, undefined),
       seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, undefined),
     }),
@@ -216,7 +216,7 @@ async function disksFailed(cluster: ClusterHandle): Promise<string> {
 }
 
 function announce(cluster: ClusterHandle, out: Context['out']): void {
-  const nodes = counted(cluster.nodes.length, 'node');
+  const nodes = formatCount(cluster.nodes.length, 'node');
   out.line(`Oxide-KV ${VERSION}: ${nodes}, data in ${cluster.dataDir}. Ctrl-C stops`);
   for (const { id, client } of cluster.nodes) out.line(`  node ${id}  ${client}`);
 }

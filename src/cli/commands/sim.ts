@@ -1,6 +1,6 @@
 /** `oxide-kv sim`: runs clusters in virtual time with injected faults, and checks all invariants. */
 import { availableParallelism, cpus, platform } from 'node:os';
-import { OxideError, messageOf } from '../../lib/errors.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { BREAKABLE } from '../../sim/mutants/index.ts';
 import { type Batch, DOUBLED_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
 import { openPool } from '../../cluster/thread-pool.ts';
@@ -11,7 +11,7 @@ import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
-import { nearest } from '../../lib/nearest.ts';
+import { findNearestWord } from '../../lib/nearest.ts';
 import { describeFailure, describeTotals, jsonTotals, progressText } from '../campaign-text.ts';
 import { appendFileSync } from 'node:fs';
 
@@ -87,7 +87,7 @@ function readCampaign(args: Args): Campaign {
     throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
   const broken = args.text('broken');
   if (broken !== undefined && !BREAKABLE.some(({ name }) => name === broken)) {
-    const near = nearest(
+    const near = findNearestWord(
       broken,
       BREAKABLE.map(({ name }) => name),
     );
@@ -199,7 +199,7 @@ async function runBatches(
   try {
     await Promise.all(Array.from({ length: campaign.jobs }, work));
   } catch (error) {
-    if (!state.isStopped) throw new OxideError('unavailable', messageOf(error), { cause: error });
+    if (!state.isStopped) throw new OxideError('unavailable', getErrorMessage(error), { cause: error });
   } finally {
     signal.release();
     await pool.destroy();

@@ -7,8 +7,8 @@ import {
   differentClustersText,
   membersIn,
 } from '../../client/status-document.ts';
-import { messageOf } from '../../lib/errors.ts';
-import { valueAt } from '../../lib/validate.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { addressFrom, addressOf, connectFailure } from '../../net/address.ts';
 import { isLoopback } from '../addresses.ts';
@@ -17,7 +17,7 @@ import type { Args } from '../args.ts';
 import { EXIT } from '../failure.ts';
 import { clustersOf, connectOptionsOf, timeoutOf, unreadyAmong, withNode } from '../store.ts';
 import { reportWait } from '../waiting.ts';
-import { bytesText, tableLines } from '../../lib/units.ts';
+import { formatBytes, formatTable } from '../../lib/units.ts';
 
 /** The maximum number of endpoints to query, including the members that other nodes report. */
 const ENDPOINTS_MAX = 64;
@@ -145,7 +145,7 @@ async function queryCluster(given: readonly string[], args: Args, context: Conte
  * reported `status`.
  */
 function isDistant({ address, client }: MemberEntry, status: StatusDocument): boolean {
-  const self = membersIn(status).find(({ id }) => id === valueAt(status, 'raft', 'id'));
+  const self = membersIn(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
   const [host, clientHost, own] = [address, client, self?.address ?? ''].map((text) => addressOf(text)?.host);
   if (host === undefined || clientHost === undefined || own === undefined) return false;
   return isLoopback(clientHost) && !isLoopback(host) && host !== own;
@@ -168,7 +168,7 @@ async function query(endpoint: string, options: ConnectOptions): Promise<Row> {
   try {
     return { endpoint, status: await withNode(endpoint, options, (client) => client.status()) };
   } catch (error) {
-    return { endpoint, why: connectFailure(error) ?? messageOf(error) };
+    return { endpoint, why: connectFailure(error) ?? getErrorMessage(error) };
   }
 }
 
@@ -253,12 +253,12 @@ function table(rows: readonly Row[]): readonly string[] {
           textAt(row, 'version') || '?',
         ].map(sanitize),
   );
-  return tableLines([HEADER, ...cells]);
+  return formatTable([HEADER, ...cells]);
 }
 
 /** Formats a number of bytes, or `?` if the node does not report it. */
 function bytesIn(value: unknown): string {
-  return typeof value === 'number' ? bytesText(value) : '?';
+  return typeof value === 'number' ? formatBytes(value) : '?';
 }
 
 /** Returns the Raft role of a node. A follower that is a learner, or is not a member, is labelled as such. */
@@ -279,16 +279,16 @@ function leadOf(row: Row): string {
 }
 
 function numberAt({ status }: Row, ...path: readonly string[]): number {
-  const value = valueAt(status, ...path);
+  const value = getValueAtPath(status, ...path);
   return typeof value === 'number' ? value : 0;
 }
 
 function textAt({ status }: Row, ...path: readonly string[]): string {
-  const value = valueAt(status, ...path);
+  const value = getValueAtPath(status, ...path);
   return typeof value === 'string' ? value : '';
 }
 
 function cell({ status }: Row, ...path: readonly string[]): string {
-  const value = valueAt(status, ...path);
+  const value = getValueAtPath(status, ...path);
   return typeof value === 'number' ? String(value) : '?';
 }

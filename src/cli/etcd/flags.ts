@@ -1,5 +1,5 @@
 /** The flags of etcd 3.4 to 3.6, and a parser that reads them as etcd does: with Go's flag package, and from `ETCD_*` variables. */
-import { nearest } from '../../lib/nearest.ts';
+import { findNearestWord } from '../../lib/nearest.ts';
 import { Args, type Options } from '../args.ts';
 import type { Context } from '../command.ts';
 import { CommandError, UsageError } from '../failure.ts';
@@ -113,7 +113,7 @@ function parseWords(argv: readonly string[]): Map<string, string> {
     if (typed === 'help' || typed === 'h') return new Map([['help', 'true']]);
     const name = normalizeName(typed);
     if (!KNOWN.includes(name)) {
-      const near = nearest(name, KNOWN);
+      const near = findNearestWord(name, KNOWN);
       throw createFlagError(
         `flag provided but not defined: -${typed}. ${near ? `Did you mean --${near}?` : 'See: oxide-etcd --help'}`,
       );

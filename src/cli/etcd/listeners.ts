@@ -1,6 +1,6 @@
 /** Turns the URL flags and the TLS flags of etcd into the addresses of the test server. */
 import { resolve } from 'node:path';
-import { given } from '../../lib/options.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import { type Address, addressOf, addressText } from '../../net/address.ts';
 import type { Certificates } from '../../net/tls.ts';
 import type { TestStoreOptions } from '../../sim/script/test-server.ts';
@@ -31,7 +31,7 @@ export function readListeners(args: Args): TestStoreOptions['listen'] {
   return listSockets(urls).map(({ scheme, host, port }, i) => ({
     host,
     port,
-    ...given({ tls: scheme === 'https' ? tls : undefined, probes: i === 0 ? probes : undefined }),
+    ...omitUndefined({ tls: scheme === 'https' ? tls : undefined, probes: i === 0 ? probes : undefined }),
   }));
 }
 

@@ -1,7 +1,7 @@
 /** `oxide-etcd`: the test server with the command line, the log and the exit codes of etcd. */
 import { appendFileSync } from 'node:fs';
 import { at } from '../../lib/assert.ts';
-import { codeOf } from '../../lib/errors.ts';
+import { getErrorCode } from '../../lib/errors.ts';
 import { ETCD_VERSION, VERSION } from '../../lib/version.ts';
 import type { TestStoreOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
@@ -44,7 +44,7 @@ export async function run(argv: readonly string[], context: Context): Promise<nu
   } catch (error) {
     const { message, exitCode } = explain(error);
     // Test fixtures look for Go's error message, and then try another port.
-    const isTaken = error instanceof Error && codeOf(error.cause) === 'EADDRINUSE';
+    const isTaken = error instanceof Error && getErrorCode(error.cause) === 'EADDRINUSE';
     context.err.line(`oxide-etcd: ${message}${isTaken ? ' (bind: address already in use)' : ''}`);
     return exitCode === EXIT.usage ? EXIT.failed : exitCode;
   }

@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import { bigEndian, leaseIdOf, leaseOfRow, revisionKey, versionOfRow } from '../../kv/etcd-rows.ts';
 import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
 import { equalBytes, latin1 } from '../../lib/bytes.ts';
-import { CorruptionError, OxideError, refuse } from '../../lib/errors.ts';
+import { CorruptionError, OxideError, throwBadRequest } from '../../lib/errors.ts';
 import { BoltReader, type PlacedRow, isBoltFile } from '../../storage/bolt-reader.ts';
 import type { File } from '../../storage/fs.ts';
 import type { Version } from '../../storage/version-engine.ts';
@@ -138,10 +138,10 @@ function* verifyHash(file: Readable, path: string): Generator<ReadProgress, void
 function parseVersion(row: PlacedRow): Version {
   const parsed = versionOfRow(row);
   const { revision, created, version } = parsed;
-  if (revision < 1 || revision > REVISION_MAX) refuse(`its revision ${revision} is out of range`);
+  if (revision < 1 || revision > REVISION_MAX) throwBadRequest(`its revision ${revision} is out of range`);
   if (version === 0) return parsed;
   if (created < 1 || created > revision || version > REVISION_MAX)
-    refuse(
+    throwBadRequest(
       `its revision is ${revision}, but it claims to be version ${version} of a key created at ${created}`,
     );
   return { ...parsed, lease: convertLeaseId(parsed.lease) };
@@ -149,14 +149,14 @@ function parseVersion(row: PlacedRow): Version {
 
 function parseCompacted({ value }: PlacedRow): number {
   const revision = value.length < 8 ? Infinity : Number(Buffer.from(value).readBigUint64BE());
-  return revision > REVISION_MAX ? refuse('the compacted revision is out of range') : revision;
+  return revision > REVISION_MAX ? throwBadRequest('the compacted revision is out of range') : revision;
 }
 
 function convertLeaseId(id: bigint): bigint {
   const converted = leaseIdOf(id);
   return BigInt.asIntN(64, converted) === converted
     ? converted
-    : refuse(`its lease id ${id} is out of range`);
+    : throwBadRequest(`its lease id ${id} is out of range`);
 }
 
 /** Reads the version at a position. Its sub-revision is not preserved. */
@@ -169,7 +169,7 @@ function versionAt(file: Readable, { revision, offset, bytes }: KeyPosition): Ve
 function parseLease(row: PlacedRow): SavedLease {
   const { id, ttlSeconds, remainingSeconds } = leaseOfRow(row);
   if (id === 0n || !equalBytes(row.key, bigEndian(id)))
-    refuse(`its lease id ${id} is 0, or differs from its key`);
+    throwBadRequest(`its lease id ${id} is 0, or differs from its key`);
   const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
   const leftSeconds =
     remainingSeconds > 0 ? Math.min(remainingSeconds, grantedTtlSeconds) : grantedTtlSeconds;

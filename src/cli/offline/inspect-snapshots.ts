@@ -1,6 +1,6 @@
 /** Reads the snapshot files of a data directory without changing them. */
-import { textOf } from '../../lib/bytes.ts';
-import { ifValid, isNatural, object, parseJson } from '../../lib/validate.ts';
+import { decodeUtf8 } from '../../lib/bytes.ts';
+import { tryValidate, isNatural, expectObject, parseJson } from '../../lib/validate.ts';
 import { configOfSnapshot } from '../../node/snapshot/checkpoints.ts';
 import type { Config } from '../../raft/membership.ts';
 import { TEMPORARY_SUFFIX } from '../../storage/files.ts';
@@ -141,5 +141,5 @@ function fieldsOf(bytes: Uint8Array, which: 'first' | 'last'): Readonly<Record<s
   if (which === 'last' && bytes.at(-1) !== NEWLINE) return undefined;
   const newline = which === 'first' ? bytes.indexOf(NEWLINE) : bytes.subarray(0, -1).lastIndexOf(NEWLINE);
   const line = which === 'first' ? bytes.subarray(0, Math.max(0, newline)) : bytes.subarray(newline + 1);
-  return ifValid(object, parseJson(textOf(line)));
+  return tryValidate(expectObject, parseJson(decodeUtf8(line)));
 }

@@ -4,7 +4,7 @@
  * there.
  */
 import { assert } from '../../lib/assert.ts';
-import { given } from '../../lib/options.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import { RowSetHash } from '../../kv/row-hash.ts';
 import { countersLine, leaseLines } from '../../kv/state-lines.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
@@ -91,7 +91,12 @@ export class SnapshotToRestore {
     const snapshot = yield* verifyEtcdBackup(this.#file, this.#path);
     this.#snapshot = snapshot;
     const { revision, keys, leases, hadUsers, lacksChecksum } = snapshot;
-    return { revision, keys: keys.length, leases: leases.size, ...given({ hadUsers, lacksChecksum }) };
+    return {
+      revision,
+      keys: keys.length,
+      leases: leases.size,
+      ...omitUndefined({ hadUsers, lacksChecksum }),
+    };
   }
 
   /** Creates the data directory of a node. A failure leaves the directory incomplete. */

@@ -3,7 +3,7 @@
  * entries are applied even if they are not known to be committed, because a client may have received an acknowledgement for them.
  * An overlay file system ensures that nothing is written.
  */
-import { prefixEnd } from '../../lib/bytes.ts';
+import { getPrefixEnd } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import type { Entry } from '../../raft/entry.ts';
@@ -52,7 +52,7 @@ export function openRows(options: {
     applyAll(machine, log);
     const { applied: index } = machine;
     const { revision } = machine.store;
-    const range = { start: prefix, end: prefixEnd(prefix) };
+    const range = { start: prefix, end: getPrefixEnd(prefix) };
     const committed = Math.min(index, Math.max(log.commit, newest?.meta.index ?? 0));
     const rows = store.engine.scan(range, revision);
     const ttlMsOf = ({ lease: id }: Version): number | undefined => {

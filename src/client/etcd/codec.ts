@@ -23,7 +23,7 @@ import {
 } from '../../kv/operation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { type KeyRange, keyOnly, singleKeyOf } from '../../lib/key-range.ts';
+import { type KeyRange, createSingleKeyRange, getSingleKey } from '../../lib/key-range.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import * as m from '../../net/etcd-messages.ts';
@@ -119,7 +119,7 @@ export function writeCall(operation: Operation): Call<Answer> {
 export function readCall({ query }: ReadRequest, rowsMax = Infinity): Call<Answer> {
   switch (query.kind) {
     case 'row':
-      return rangeCall(rowsIn(keyOnly(query.key)), ({ revision, rows: [row] }) =>
+      return rangeCall(rowsIn(createSingleKeyRange(query.key)), ({ revision, rows: [row] }) =>
         readWith({ kind: 'row', revision, row }),
       );
     case 'range':
@@ -184,7 +184,7 @@ function revisionOf(header: TypeOf<typeof m.Header> | undefined): number {
 /** Encodes a range for etcd. etcd does not allow the empty key, so a range that is open at its start begins at `\0`. */
 export function rangeIn(range: KeyRange): { readonly key: string; readonly range_end: string } {
   const { start, end = '\0' } = range;
-  if (singleKeyOf(range) !== undefined) return { key: start, range_end: '' };
+  if (getSingleKey(range) !== undefined) return { key: start, range_end: '' };
   return { key: start === '' ? '\0' : start, range_end: end };
 }
 

@@ -6,19 +6,19 @@
  * `\0time\0bob` holds a lease, which `bob` takes over. If the lease has expired by then, so has `bob`.
  */
 import { unreachable } from '../../lib/assert.ts';
-import { latin1, prefixEnd } from '../../lib/bytes.ts';
+import { latin1, getPrefixEnd } from '../../lib/bytes.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
 import {
-  flag,
-  ifValid,
-  natural,
-  objectOf,
-  oneOf,
-  optional,
+  expectBoolean,
+  tryValidate,
+  expectNatural,
+  expectFields,
+  expectEnum,
+  allowMissing,
   parseJson,
-  shown,
-  text,
+  describeValue,
+  expectText,
 } from '../../lib/validate.ts';
 import {
   type Compare,
@@ -45,16 +45,16 @@ export interface TransactionId {
 }
 
 /** The schema of the first line of a lock. The new value follows that line. */
-const LOCK_LINE = objectOf({
-  coordinator: text(),
-  number: natural(1),
-  home: natural(),
+const LOCK_LINE = expectFields({
+  coordinator: expectText(),
+  number: expectNatural(1),
+  home: expectNatural(),
   /** An `update` is a put that keeps the key's remaining time to live. */
-  does: oneOf('read', 'put', 'update', 'delete'),
+  does: expectEnum('read', 'put', 'update', 'delete'),
   /** The key's revision when the transaction read it. It is absent if the key was not read. */
-  revision: optional(natural()),
+  revision: allowMissing(expectNatural()),
   /** Whether the new value has a time to live, whose lease is held by a separate key. */
-  isTimed: optional(flag),
+  isTimed: allowMissing(expectBoolean),
 });
 
 export interface Lock extends ReturnType<typeof LOCK_LINE> {
@@ -66,7 +66,7 @@ export interface Lock extends ReturnType<typeof LOCK_LINE> {
 
 /** Returns the key range that holds the locks on the keys in a range. */
 export function locksIn({ start, end }: KeyRange): KeyRange {
-  return { start: LOCK + start, end: end === undefined ? prefixEnd(LOCK) : LOCK + end };
+  return { start: LOCK + start, end: end === undefined ? getPrefixEnd(LOCK) : LOCK + end };
 }
 
 /** Builds the condition that no key in a range is locked. */
@@ -92,7 +92,7 @@ export function lockFor(id: TransactionId, key: string, { reads, writes }: Footp
 
 export function lockIn(shard: number, key: string, value: string, lockedAt: number): Lock {
   const end = value.indexOf('\n');
-  const line = ifValid(LOCK_LINE, parseJson(value.slice(0, Math.max(0, end)))) ?? foreign({ key });
+  const line = tryValidate(LOCK_LINE, parseJson(value.slice(0, Math.max(0, end)))) ?? foreign({ key });
   return { ...line, shard, key: key.slice(LOCK.length), value: value.slice(end + 1), lockedAt };
 }
 
@@ -138,6 +138,6 @@ function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
 
 /** Throws for a lock or record that this protocol did not write: its meaning is unknown. */
 export function foreign({ key }: Pick<KeyValue, 'key'>): never {
-  const message = `Cannot read ${shown(key)}, which another program has written: delete it in its cluster`;
+  const message = `Cannot read ${describeValue(key)}, which another program has written: delete it in its cluster`;
   throw new OxideError('unavailable', message);
 }

@@ -9,8 +9,8 @@
  */
 import { at } from '../../lib/assert.ts';
 import { latin1 } from '../../lib/bytes.ts';
-import { OxideError, refuse, unlessExpected } from '../../lib/errors.ts';
-import { type KeyRange, keysWith } from '../../lib/key-range.ts';
+import { OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
+import { type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import { type OperationResult, type QueryResult, isEmpty, putOf, rowsIn, txnOf } from '../../kv/operation.ts';
 import { refusal } from '../../net/rejection.ts';
 import type { Clock } from '../clock.ts';
@@ -29,7 +29,7 @@ interface Mark {
   readonly all: string;
 }
 
-const LOOK = rowsIn(keysWith(MARK));
+const LOOK = rowsIn(createPrefixRange(MARK));
 
 /**
  * Maps shard numbers, in ascending order, to these clusters. An unreachable cluster is represented by its error. New clusters are
@@ -58,10 +58,10 @@ export async function shardsAmong<T extends ShardHost>(
     return shards;
   } catch (error) {
     // A client that died with the same wrong list may have left locks, which no client with the right list could resolve.
-    await protocol.sweep().catch(unlessExpected);
+    await protocol.sweep().catch(ignoreExpectedError);
     throw error;
   } finally {
-    await protocol.close().catch(unlessExpected);
+    await protocol.close().catch(ignoreExpectedError);
   }
 }
 
@@ -109,7 +109,7 @@ async function markOf(cluster: ShardHost): Promise<Mark | OxideError | undefined
 /** Assigns a shard number to an empty cluster. @param i the cluster's index in the user's list, for error messages */
 async function newNumber(cluster: ShardHost, i: number): Promise<number> {
   const mark = putOf(`${MARK}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
-  const txn = { ...txnOf([isEmpty(keysWith(''))], [mark, LOOK]), failure: [LOOK] };
+  const txn = { ...txnOf([isEmpty(createPrefixRange(''))], [mark, LOOK]), failure: [LOOK] };
   const found = markIn(await cluster.operate(txn));
   return (
     found?.number ??
@@ -128,5 +128,5 @@ function numberOfMark({ start }: Pick<KeyRange, 'start'>): number {
 }
 
 function refuseThem(why: string): never {
-  refuse(`These clusters are not shards of one store: ${why}`);
+  throwBadRequest(`These clusters are not shards of one store: ${why}`);
 }

@@ -13,10 +13,10 @@ import type {
   WatchOptions,
 } from '../api.ts';
 import { assert, at, defined } from '../../lib/assert.ts';
-import { fromLatin1, prefixEnd } from '../../lib/bytes.ts';
+import { fromLatin1, getPrefixEnd } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
-import { type OxideError, refuse, unlessExpected } from '../../lib/errors.ts';
-import { type KeyRange, keysWith, singleKeyOf } from '../../lib/key-range.ts';
+import { type OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
+import { type KeyRange, createPrefixRange, getSingleKey } from '../../lib/key-range.ts';
 import { type NoOptions, checkFunction, checkNoOptions } from '../../lib/options.ts';
 import { untilAborted } from '../abort.ts';
 import { type Clock, settledIn } from '../clock.ts';
@@ -56,7 +56,8 @@ const TAG = /^[^{]*\{([^}]+)\}/;
  */
 export function sharded(clients: readonly ClusterClient[]): ClusterClient {
   const stores = storesOf(clients);
-  if (stores.length < 2) refuse('sharded() takes two clients or more, from cluster.client() or connect()');
+  if (stores.length < 2)
+    throwBadRequest('sharded() takes two clients or more, from cluster.client() or connect()');
   return new ShardedClient(stores);
 }
 
@@ -65,7 +66,7 @@ export function storesOf(clients: readonly ClusterClient[]): readonly StoreClien
   return clients.map((client) =>
     client instanceof StoreClient
       ? client
-      : refuse('Each shard must be a client from cluster.client() or connect()'),
+      : throwBadRequest('Each shard must be a client from cluster.client() or connect()'),
   );
 }
 
@@ -92,7 +93,9 @@ class Shards {
       const [shard, second] = this.shardsOf(range);
       return shard !== undefined && second === undefined
         ? shard
-        : refuse('In a transaction over shards, scan() needs a prefix that contains a complete {tag}');
+        : throwBadRequest(
+            'In a transaction over shards, scan() needs a prefix that contains a complete {tag}',
+          );
     };
     this.protocol = new TwoPhaseCommit(this.#hosts, { shardOf, clock: this.clock });
   }
@@ -159,7 +162,7 @@ class Shards {
   async #settle(shard: number): Promise<void> {
     if (this.#settling.has(shard)) return;
     this.#settling.add(shard);
-    await this.protocol.settle(shard, forUsers(keysWith(''))).catch(unlessExpected);
+    await this.protocol.settle(shard, forUsers(createPrefixRange(''))).catch(ignoreExpectedError);
     this.#settling.delete(shard);
   }
 
@@ -173,10 +176,10 @@ class Shards {
   /** Lists the shards that may hold keys of a range. @throws OxideError `bad_request` for reserved keys */
   shardsOf(range: KeyRange): readonly number[] {
     const { start, end } = range;
-    const key = singleKeyOf(range);
+    const key = getSingleKey(range);
     if (key === undefined ? start.startsWith('\0') : !fitsShards(key)) refuseKey();
     const [tagged = '', tag] = TAG.exec(start) ?? [];
-    const isOfTag = end !== undefined && end <= (prefixEnd(tagged) ?? '');
+    const isOfTag = end !== undefined && end <= (getPrefixEnd(tagged) ?? '');
     const hashed = isOfTag ? tag : key;
     const all = [...this.#hosts.keys()];
     return hashed === undefined ? all : [at(all, crc32(fromLatin1(hashed)) % all.length)];
@@ -268,9 +271,9 @@ class ShardedKeys implements FencedClient {
   async clear(prefix: Data, options?: NoOptions): Promise<number> {
     warnIfLockEnded();
     checkNoOptions('clear()', options);
-    const range = forUsers(keysWith(latin1Of(prefix, 'prefix')));
+    const range = forUsers(createPrefixRange(latin1Of(prefix, 'prefix')));
     if (this.#fence !== undefined)
-      refuse('A sharded client cannot clear() within a lock: delete keys in transactions');
+      throwBadRequest('A sharded client cannot clear() within a lock: delete keys in transactions');
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
     this.#shards.protocol.demandApart(deletion);
     const shards = await this.#shards.open();
@@ -321,10 +324,10 @@ class ShardedKeys implements FencedClient {
     const begin = async (): Promise<readonly AsyncIterator<KeyChange>[]> => {
       checkWatch(options);
       const name = latin1Of(prefix, 'prefix');
-      const [start, range] = [fromLatin1(name), forUsers(keysWith(name))];
+      const [start, range] = [fromLatin1(name), forUsers(createPrefixRange(name))];
       const among = (await this.#shards.open(range)).shardsOf(range);
       if (among.length > 1 && (options.after ?? 0) !== 0)
-        refuse(
+        throwBadRequest(
           'watch() over shards can resume after a revision only if the prefix contains a complete {tag}',
         );
       return among.map((shard) => this.#shards.storeOf(shard).watch(start, options)[Symbol.asyncIterator]());
@@ -359,7 +362,7 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
       fenced: (key, token, lose) => new ShardedKeys(shards, { key, token, lose }),
       clock,
     });
-    this.#endSweeps = clock.every(SWEEP_MS, () => void this.sweep().catch(unlessExpected), false);
+    this.#endSweeps = clock.every(SWEEP_MS, () => void this.sweep().catch(ignoreExpectedError), false);
   }
 
   /** Checks now that the clusters belong together. @throws OxideError `bad_request` if they do not */
@@ -396,5 +399,5 @@ function keyFrom(data: Data): Uint8Array {
 }
 
 function refuseKey(): never {
-  refuse(`Cannot use this key: ${SHARDS_TAKE}`);
+  throwBadRequest(`Cannot use this key: ${SHARDS_TAKE}`);
 }

@@ -20,8 +20,8 @@
  */
 import { at } from '../../lib/assert.ts';
 import { latin1 } from '../../lib/bytes.ts';
-import { OxideError, refuse, unlessExpected } from '../../lib/errors.ts';
-import { keyOnly, type KeyRange, keysWith } from '../../lib/key-range.ts';
+import { OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
+import { createSingleKeyRange, type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import {
   type Compare,
   type DeleteRange,
@@ -220,7 +220,7 @@ export class TwoPhaseCommit {
     const compares = [isAt(record, id.revision), ...home.compares];
     const writes = [...home.writes, putOf(record, `${id.number} committed`)];
     try {
-      const { revision } = await this.#write({ ...home, compares, writes }, [keyOnly(record)]);
+      const { revision } = await this.#write({ ...home, compares, writes }, [createSingleKeyRange(record)]);
       this.#finish(locks, { ...id, revision });
       return revision;
     } catch (error) {
@@ -248,14 +248,14 @@ export class TwoPhaseCommit {
       if (next !== undefined) this.#idle.push(next);
     };
     const done = finish()
-      .catch(unlessExpected)
+      .catch(ignoreExpectedError)
       .finally(() => this.#finishing.delete(done));
     this.#finishing.add(done);
   }
 
   /** Rolls locks back. If that fails, the clients that find the locks roll them back. */
   async #undo(locks: readonly Lock[]): Promise<void> {
-    await this.#end(locks, false).catch(unlessExpected);
+    await this.#end(locks, false).catch(ignoreExpectedError);
   }
 
   /** Applies or rolls back locks, with one transaction per shard. Locks that are already gone are skipped. */
@@ -263,7 +263,7 @@ export class TwoPhaseCommit {
     const end = async (shard: number): Promise<void> => {
       const own = locks.filter((lock) => lock.shard === shard);
       const timed = own.filter(({ isTimed }) => isCommitted && isTimed === true);
-      const ranges = timed.map(({ key }) => keyOnly(TIME + key));
+      const ranges = timed.map(({ key }) => createSingleKeyRange(TIME + key));
       const times = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).rows;
       const steps = own.map((lock) => endOf(lock, isCommitted ? times : undefined));
       await this.#operate(shard, txnOf([], steps));
@@ -345,7 +345,7 @@ export class TwoPhaseCommit {
   /** Reads the state of a transaction from its record. @param isImpatient whether to abort an undecided transaction */
   async #outcomeOf(id: TransactionId, isImpatient: boolean): Promise<CommitState> {
     for (;;) {
-      const [record] = (await this.#read(id.home, [keyOnly(RECORD + id.coordinator)])).rows;
+      const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD + id.coordinator)])).rows;
       if (record === undefined) return 'forgotten';
       const [, last, outcome] =
         /^(\d+)(?: (committed|aborted))?$/.exec(latin1(record.value)) ?? foreign(record);
@@ -394,15 +394,15 @@ export class TwoPhaseCommit {
       return part;
     };
     for (const key of new Set([...reads.keys(), ...writes.keys()])) {
-      const part = partWith(keyOnly(key));
+      const part = partWith(createSingleKeyRange(key));
       const revision = reads.get(key);
       if (revision !== undefined) part.compares.push(isAt(key, revision));
       if (writes.has(key)) part.writes.push(writes.get(key) ?? deletionOf(key));
     }
     for (const [prefix, revision] of prefixes)
-      partWith(keysWith(prefix)).compares.push(isOlder(keysWith(prefix), revision));
+      partWith(createPrefixRange(prefix)).compares.push(isOlder(createPrefixRange(prefix), revision));
     if (prefixes.size > 0 && parts.size > 1)
-      refuse('scan() needs all keys of the transaction on one shard: give them the same {tag}');
+      throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
     const most = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
     if (most > KEYS_MAX)
       throw new OxideError('too_large', `A transaction has ${most} keys on one shard, at most ${KEYS_MAX}`);
@@ -412,7 +412,9 @@ export class TwoPhaseCommit {
   /** Applies decided transactions in a range of one shard, for readers that ignore locks. */
   async settle(shard: number, range: KeyRange): Promise<void> {
     const { rows } = await this.#read(shard, [locksIn(range)], true);
-    await Promise.all(rows.map(({ key }) => this.#look(shard, [keyOnly(key.slice(LOCK.length))])));
+    await Promise.all(
+      rows.map(({ key }) => this.#look(shard, [createSingleKeyRange(key.slice(LOCK.length))])),
+    );
   }
 
   /**
@@ -422,7 +424,7 @@ export class TwoPhaseCommit {
   async sweep(): Promise<void> {
     const all = async (prefix: string) => {
       const found = Array.from(this.#shards.keys(), async (shard) => {
-        const { rows } = await this.#read(shard, [keysWith(prefix)], true);
+        const { rows } = await this.#read(shard, [createPrefixRange(prefix)], true);
         return rows.map((row) => ({ ...row, shard }));
       });
       return (await Promise.all(found)).flat();
@@ -430,7 +432,7 @@ export class TwoPhaseCommit {
     const records = await all(RECORD);
     const locks = await all(LOCK);
     const ended = locks.map(async ({ key, shard }) => {
-      await this.#makeWay({ shard, rows: (await this.#read(shard, [keyOnly(key)])).rows });
+      await this.#makeWay({ shard, rows: (await this.#read(shard, [createSingleKeyRange(key)])).rows });
     });
     await Promise.all(ended);
     const last = this.#swept;
@@ -468,7 +470,7 @@ export class TwoPhaseCommit {
 
   #host(shard: number): TransactionHost {
     const message = `A key is locked by a transaction that shard ${shard} decides, but this client does not have that shard`;
-    return this.#shards.get(shard) ?? refuse(message);
+    return this.#shards.get(shard) ?? throwBadRequest(message);
   }
 
   async #operate(shard: number, txn: Txn): Promise<TxnResult> {

@@ -87,7 +87,7 @@ export class Adversary {
   planCalm(): CalmPlan {
     const { nodes, majority } = this.#world;
     const isMean = this.#random.chance(0.5);
-    const shuffled = this.#random.shuffled(nodes);
+    const shuffled = this.#random.toShuffled(nodes);
     const ids = (isMean ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(({ id }) => id);
     const down = isMean || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
     return { seed: this.#random.uint32(), down };
@@ -338,7 +338,7 @@ export class Adversary {
   }
 
   #choose<T>(list: readonly T[], count: number): readonly T[] {
-    return this.#random.shuffled(list).slice(0, count);
+    return this.#random.toShuffled(list).slice(0, count);
   }
 
   #listPeers(node: WorldNode): Nodes {

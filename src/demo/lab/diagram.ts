@@ -1,6 +1,6 @@
 /** Draws the steps of a failing run as a space-time diagram in text, with a column for each node and a row for each step. */
 import { unreachable } from '../../lib/assert.ts';
-import { counted } from '../../lib/units.ts';
+import { formatCount } from '../../lib/units.ts';
 import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
 import type { Failure, NodeState, SentMessage, StoryStep } from './protocol.ts';
 
@@ -123,7 +123,7 @@ class Diagram {
     for (const position of [...[...shown].toSorted((a, b) => a - b), steps.length]) {
       const gap = position - next;
       if (gap > SHOWN_GAP_STEPS_MAX) {
-        this.#addRow('⋮', this.#drawLanes(), counted(gap, 'more step'), 'faint');
+        this.#addRow('⋮', this.#drawLanes(), formatCount(gap, 'more step'), 'faint');
         next = position;
         isComplete = false;
       }
@@ -239,7 +239,7 @@ class Diagram {
   #addPrinted(printed: readonly string[]): void {
     for (const text of printed.slice(0, PRINTED_LINES_MAX)) this.#addDetail(`console: ${text}`, 'faint');
     const restCount = printed.length - PRINTED_LINES_MAX;
-    if (restCount > 0) this.#addDetail(`console: and ${counted(restCount, 'more line')}`, 'faint');
+    if (restCount > 0) this.#addDetail(`console: and ${formatCount(restCount, 'more line')}`, 'faint');
   }
 
   #addRemark(text: string): void {

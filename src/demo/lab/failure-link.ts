@@ -2,8 +2,8 @@
  * Encodes a failure of the lab in a URL fragment of the page, which consists of `lab=` and compressed JSON. The fragment is
  * untrusted input.
  */
-import { textOf, utf8 } from '../../lib/bytes.ts';
-import { messageOf, refuse } from '../../lib/errors.ts';
+import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
+import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
 import * as is from '../../lib/validate.ts';
 import { packed, unpacked } from '../../sim/time-travel/run-text.ts';
@@ -22,84 +22,87 @@ const ITEMS_MAX = 1000;
 const TEXT_CHARS_MAX = 2000;
 
 /** Checks the properties that the page shows, and drops all others. */
-const pick: typeof is.objectOf = (fields) => {
-  const shape = is.objectOf(fields);
+const pick: typeof is.expectFields = (fields) => {
+  const shape = is.expectFields(fields);
   return (value, name) => {
-    const given = is.object(value, name);
+    const given = is.expectObject(value, name);
     return shape(Object.fromEntries(Object.keys(fields).map((key) => [key, given[key]])), name);
   };
 };
 
 /** Validates an object with arbitrary keys, and keeps its first `countMax` properties. */
-function dictionary<T>(item: is.Shape<T>, countMax: number): is.Shape<Readonly<Record<string, T>>> {
+function dictionary<T>(item: is.Validator<T>, countMax: number): is.Validator<Readonly<Record<string, T>>> {
   return (value, name) => {
-    const entries = Object.entries(is.object(value, name)).slice(0, countMax);
+    const entries = Object.entries(is.expectObject(value, name)).slice(0, countMax);
     return Object.fromEntries(entries.map(([key, each]) => [text(key, name), item(each, name)]));
   };
 }
 
-function nullable<T>(shape: is.Shape<T>): is.Shape<T | null> {
+function nullable<T>(shape: is.Validator<T>): is.Validator<T | null> {
   return (value, name) => (value === null ? null : shape(value, name));
 }
 
 /** Validates a list, and keeps its first `ITEMS_MAX` items. */
-function firstItems<T>(item: is.Shape<T>): is.Shape<readonly T[]> {
-  return (value, name) => is.listOf(item)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
+function firstItems<T>(item: is.Validator<T>): is.Validator<readonly T[]> {
+  return (value, name) => is.expectList(item)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
 }
 
-const text = is.via(is.text(), (whole) =>
+const text = is.mapValidator(is.expectText(), (whole) =>
   whole.slice(0, TEXT_CHARS_MAX).split('\n').map(sanitize).join('\n'),
 );
 const texts = firstItems(text);
-const node = is.natural(1, NODES_MAX);
+const node = is.expectNatural(1, NODES_MAX);
 /** A faulty node may compute any number, and JSON writes `NaN` as `null`. The page cannot count beyond the safe integers. */
-const number = is.via(nullable(is.number(-Infinity, Infinity)), (value) =>
+const number = is.mapValidator(nullable(is.expectNumber(-Infinity, Infinity)), (value) =>
   Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value ?? Number.NaN)),
 );
 
 const state = pick({
-  role: is.oneOf('follower', 'candidate', 'leader'),
+  role: is.expectEnum('follower', 'candidate', 'leader'),
   currentTerm: number,
   votedFor: nullable(number),
   log: firstItems(pick({ term: number, command: nullable(text) })),
   commitIndex: number,
-  matchIndex: is.optional(dictionary(number, NODES_MAX + 1)),
+  matchIndex: is.allowMissing(dictionary(number, NODES_MAX + 1)),
 });
 
 const INPUTS = {
-  timer: pick({ kind: is.oneOf('timer'), name: text }),
-  message: pick({ kind: is.oneOf('message'), id: number, isRepeated: is.flag }),
-  command: pick({ kind: is.oneOf('command'), command: text }),
-  restart: pick({ kind: is.oneOf('restart'), isTorn: is.flag }),
+  timer: pick({ kind: is.expectEnum('timer'), name: text }),
+  message: pick({ kind: is.expectEnum('message'), id: number, isRepeated: is.expectBoolean }),
+  command: pick({ kind: is.expectEnum('command'), command: text }),
+  restart: pick({ kind: is.expectEnum('restart'), isTorn: is.expectBoolean }),
 };
-const inputKind = is.oneOf('timer', 'message', 'command', 'restart');
-const input: is.Shape<StoryStep['input']> = (value, name) =>
-  INPUTS[inputKind(is.valueAt(value, 'kind'), name)](value, name);
+const inputKind = is.expectEnum('timer', 'message', 'command', 'restart');
+const input: is.Validator<StoryStep['input']> = (value, name) =>
+  INPUTS[inputKind(is.getValueAtPath(value, 'kind'), name)](value, name);
 
 const sent = firstItems(pick({ id: number, from: node, to: number, type: text, json: text }));
 const reaction = { node, state, sent, printed: texts };
 const timers = firstItems(pick({ name: text, remainingMs: number }));
 
-const FAILURE: is.Shape<LinkedFailure> = pick({
-  stage: is.via(number, (value) => ([1, 2, 3, 4] as const).find((stage) => stage === value)),
+const FAILURE: is.Validator<LinkedFailure> = pick({
+  stage: is.mapValidator(number, (value) => ([1, 2, 3, 4] as const).find((stage) => stage === value)),
   property: text,
   definition: text,
   text,
-  nodes: is.listOf(node, NODES_MAX),
-  index: is.optional(number),
-  start: is.listOf(pick(reaction), NODES_MAX),
-  steps: is.listOf(pick({ ...reaction, input, applied: texts, atMs: is.optional(number) }), STEPS_MAX),
-  stepCount: is.natural(),
-  end: is.listOf(pick({ node, state, isDown: is.flag, timers }), NODES_MAX),
-  cause: is.optional(pick({ text, node: is.optional(node), step: is.optional(number) })),
+  nodes: is.expectList(node, NODES_MAX),
+  index: is.allowMissing(number),
+  start: is.expectList(pick(reaction), NODES_MAX),
+  steps: is.expectList(
+    pick({ ...reaction, input, applied: texts, atMs: is.allowMissing(number) }),
+    STEPS_MAX,
+  ),
+  stepCount: is.expectNatural(),
+  end: is.expectList(pick({ node, state, isDown: is.expectBoolean, timers }), NODES_MAX),
+  cause: is.allowMissing(pick({ text, node: is.allowMissing(node), step: is.allowMissing(number) })),
   reread: texts,
-  error: is.optional(
+  error: is.allowMissing(
     pick({
-      kind: is.oneOf('syntax', 'exception', 'convention', 'limit'),
+      kind: is.expectEnum('syntax', 'exception', 'convention', 'limit'),
       message: text,
-      remedy: is.optional(text),
-      location: is.optional(pick({ file: text, line: number, source: text })),
-      fields: is.optional(dictionary(text, 50)),
+      remedy: is.allowMissing(text),
+      location: is.allowMissing(pick({ file: text, line: number, source: text })),
+      fields: is.allowMissing(dictionary(text, 50)),
     }),
   ),
 });
@@ -113,7 +116,7 @@ export async function createFailureAddress(failure: Failure): Promise<string> {
     const bytes = utf8(JSON.stringify(FAILURE(JSON.parse(JSON.stringify(shortened)), 'the run')));
     if (bytes.length <= BYTES_MAX) return PREFIX + (await packed(bytes));
   }
-  return refuse('The state of the nodes is too large for the page');
+  return throwBadRequest('The state of the nodes is too large for the page');
 }
 
 export function isFailureAddress(address: string): boolean {
@@ -125,10 +128,10 @@ export async function parseFailureAddress(address: string): Promise<LinkedFailur
   const remedy = 'Run "oxide-kv lab" again, and open the link in its report';
   const body = address.slice(PREFIX.length);
   const bytes = body.length > BYTES_MAX ? undefined : await unpacked(body, BYTES_MAX).catch(() => undefined);
-  if (bytes === undefined) refuse(`The run in this link is incomplete or too long. ${remedy}`);
+  if (bytes === undefined) throwBadRequest(`The run in this link is incomplete or too long. ${remedy}`);
   try {
-    return FAILURE(is.parseJson(textOf(bytes)), 'the run');
+    return FAILURE(is.parseJson(decodeUtf8(bytes)), 'the run');
   } catch (error) {
-    return refuse(`The run in this link is invalid: ${messageOf(error)}. ${remedy}`);
+    return throwBadRequest(`The run in this link is invalid: ${getErrorMessage(error)}. ${remedy}`);
   }
 }

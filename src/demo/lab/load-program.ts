@@ -1,7 +1,7 @@
 /** Wraps the learner's class in a {@link Program}, which maps events to effects and returns every mistake as data. */
 import { defined, unreachable } from '../../lib/assert.ts';
-import { messageOf } from '../../lib/errors.ts';
-import { isObject, valueAt } from '../../lib/validate.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { type Location, Mistake, clip, createConventionError, formatValue } from './code-error.ts';
 import { LoopCounter } from './loops.ts';
 import type { CodeError, NodeEvent, NodeState, Program, Reaction } from './protocol.ts';
@@ -74,7 +74,7 @@ class LoadedProgram implements Program {
 
   #construct(id: number, peers: readonly number[], saved: string | undefined): Instance {
     const exported = this.#sources.evaluate();
-    const NodeClass = typeof exported === 'function' ? exported : valueAt(exported, 'default');
+    const NodeClass = typeof exported === 'function' ? exported : getValueAtPath(exported, 'default');
     if (typeof NodeClass !== 'function' || !isObject(NodeClass.prototype))
       throw createConventionError(
         'The file does not export a class by default.',
@@ -146,7 +146,7 @@ class LoadedProgram implements Program {
     }
     const text =
       thrown instanceof Error
-        ? `${thrown.name}: ${messageOf(thrown)}`
+        ? `${thrown.name}: ${getErrorMessage(thrown)}`
         : `The node throws ${formatValue(thrown)}.`;
     const details: CodeError =
       thrown instanceof Mistake ? thrown.details : { kind: 'exception', message: text };

@@ -2,7 +2,7 @@
  * Formats the result of a check for a terminal. The text depends only on the result, so a file and a seed always give the same
  * report.
  */
-import { counted, tableLines } from '../../lib/units.ts';
+import { formatCount, formatTable } from '../../lib/units.ts';
 import { drawDiagram } from './diagram.ts';
 import type { CodeError, Failure, LabResult, Stage } from './protocol.ts';
 import { formatLog, type Line, wrapLine } from './report-text.ts';
@@ -47,7 +47,7 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
   const lines = [...wrap(passed.map(describePass))];
   switch (outcome.kind) {
     case 'passed': {
-      const runs = counted(
+      const runs = formatCount(
         passed.reduce((sum, stage) => sum + stage.runs, 0),
         'run',
       );
@@ -80,7 +80,7 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
 
 function describePass({ stage, runs, faults }: LabResult['passed'][number]): Line {
   const tried = faults.length > 0 ? `with ${faults.join(', ')}` : 'without faults';
-  const text = `Stage ${stage}, ${STAGE_NAMES[stage]}: held in ${counted(runs, 'run')} ${tried}.`;
+  const text = `Stage ${stage}, ${STAGE_NAMES[stage]}: held in ${formatCount(runs, 'run')} ${tried}.`;
   return { margin: '✓ ', text, style: 'passed' };
 }
 
@@ -109,7 +109,7 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
     timerText: 'running timers',
   };
   const table = [header, ...rows];
-  const margins = tableLines(table.map(({ cells }) => [...cells, '.'])).map(
+  const margins = formatTable(table.map(({ cells }) => [...cells, '.'])).map(
     (line) => `  ${line.slice(0, -1)}`,
   );
   const logColumns = Math.max(...table.map(({ log }) => log.length));

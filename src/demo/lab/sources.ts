@@ -7,8 +7,8 @@ import { transform } from 'sucrase';
 import type * as Parser from 'sucrase/dist/types/parser/index.js';
 import type * as TokenTypes from 'sucrase/dist/types/parser/tokenizer/types.js';
 import { at } from '../../lib/assert.ts';
-import { messageOf } from '../../lib/errors.ts';
-import { isObject, valueAt } from '../../lib/validate.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { type Location, Mistake, clip, createConventionError } from './code-error.ts';
 import type { LoopCounter, Token } from './loops.ts';
 
@@ -82,7 +82,9 @@ export class Sources {
 
   /** Returns the lines of the learner's code in the stack of an error, the innermost first. */
   readStack(error: unknown): readonly Location[] {
-    const frames = String(valueAt(error, 'stack')).matchAll(/^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm);
+    const frames = String(getValueAtPath(error, 'stack')).matchAll(
+      /^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm,
+    );
     const paths = [...this.#texts.keys()];
     return Array.from(frames, ([, file, line]) =>
       this.#locate(paths[Number(file)] ?? this.#entry, Number(line)),
@@ -179,7 +181,7 @@ export class Sources {
       // Sucrase gives the position of a syntax error as a field. V8 finds further errors, and gives it in the stack.
       const offset = isObject(error) ? error['pos'] : undefined;
       const location = typeof offset === 'number' ? locateOffset(offset) : this.readStack(error)[0];
-      const message = messageOf(error).replace(/ \(\d+:\d+\)$/, '');
+      const message = getErrorMessage(error).replace(/ \(\d+:\d+\)$/, '');
       throw new Mistake({ kind: 'syntax', message, ...(location && { location }) });
     }
   }

@@ -1,6 +1,6 @@
 /** Reads the state of Figure 2 from the learner's object, in whichever of the usual ways it is written. */
-import { editDistance } from '../../lib/nearest.ts';
-import { isNatural, isObject, valueAt } from '../../lib/validate.ts';
+import { computeEditDistance } from '../../lib/nearest.ts';
+import { isNatural, isObject, getValueAtPath } from '../../lib/validate.ts';
 import { Mistake, clip, createConventionError, formatValue } from './code-error.ts';
 import type { Entry, NodeState } from './protocol.ts';
 import type { Sources } from './sources.ts';
@@ -44,7 +44,7 @@ export class StateReader {
     }
     const { log, commitIndex } = node;
     this.#placeholders = Array.isArray(log) ? Math.min(log.length, 1) : 0;
-    this.#placeholderTerm = Array.isArray(log) ? valueAt(log[0], 'term') : undefined;
+    this.#placeholderTerm = Array.isArray(log) ? getValueAtPath(log[0], 'term') : undefined;
     this.#indexOffset = commitIndex === -1 && this.#placeholders === 0 ? 1 : 0;
     this.#checkRoleSpellings();
   }
@@ -94,7 +94,7 @@ export class StateReader {
     const spellings = new Map<string, string>();
     for (const location of this.#sources.findLines(/\brole\b/)) {
       for (const [, spelling = ''] of location.source.replace(/\/\/.*/, '').matchAll(usage)) {
-        const role = ROLES.find((each) => editDistance(spelling.toLowerCase(), each) <= 1);
+        const role = ROLES.find((each) => computeEditDistance(spelling.toLowerCase(), each) <= 1);
         if (role === undefined) continue;
         const expected = spellings.get(role) ?? (spelling.toLowerCase() === role ? spelling : role);
         spellings.set(role, expected);

@@ -1,7 +1,7 @@
 /** The worker of `runLab`. The search never yields to the event loop, so the worker reports with synchronous writes. */
 import { writeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
-import { codeOf } from '../../lib/errors.ts';
+import { getErrorCode } from '../../lib/errors.ts';
 import type { Location } from './code-error.ts';
 import { loadProgram } from './load-program.ts';
 import type { CodeError, LabResult, Program } from './protocol.ts';
@@ -79,7 +79,7 @@ function report(message: WorkerReport): void {
       written += writeSync(1, bytes, written);
     } catch (error) {
       // The pipe is full until the parent has read from it.
-      if (codeOf(error) !== 'EAGAIN') throw error;
+      if (getErrorCode(error) !== 'EAGAIN') throw error;
     }
   }
 }

@@ -1,7 +1,7 @@
 /** Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. */
 import { type Level, CHARACTERS_MAX, readLevel } from './level.ts';
-import { textOf, utf8 } from '../../lib/bytes.ts';
-import { messageOf, refuse } from '../../lib/errors.ts';
+import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
+import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { packed, unpacked } from '../../sim/time-travel/run-text.ts';
 
 const MARK = 'level=';
@@ -27,11 +27,11 @@ export function isLevelAddress(address: string): boolean {
 export async function levelIn(address: string): Promise<Level> {
   const text = address.slice(MARK.length);
   const isPacked = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);
-  const source = isPacked ? await unpacked(text, BYTES_MAX).then(textOf, () => undefined) : undefined;
-  if (source === undefined) refuse('The level in this link is incomplete or too long');
+  const source = isPacked ? await unpacked(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
+  if (source === undefined) throwBadRequest('The level in this link is incomplete or too long');
   try {
     return readLevel(source);
   } catch (error) {
-    return refuse(`Cannot read the level in this link, ${messageOf(error)}`);
+    return throwBadRequest(`Cannot read the level in this link, ${getErrorMessage(error)}`);
   }
 }

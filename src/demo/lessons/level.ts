@@ -3,7 +3,7 @@
  * the commands of the solution. Scripts use the same commands, so a level also runs as a script.
  */
 import { at } from '../../lib/assert.ts';
-import { nearest } from '../../lib/nearest.ts';
+import { findNearestWord } from '../../lib/nearest.ts';
 import { sanitize } from '../../lib/text.ts';
 import { COMMANDS, type StageCommand, findCommand, parseCommand } from '../../sim/script/commands.ts';
 import { BREAKABLE } from '../../sim/mutants/index.ts';
@@ -256,7 +256,7 @@ function readWord<Word extends string>(typed: Line, what: string, known: readonl
 }
 
 function rejectWord({ value, line }: Line, what: string, known: readonly string[]): never {
-  const near = nearest(value, known);
+  const near = findNearestWord(value, known);
   const hint = near === undefined ? `there are ${known.slice(0, 20).join(', ')}` : `did you mean "${near}"?`;
   throw new ScriptFailure(line, `There is no ${what} "${value.slice(0, 40)}": ${hint}`);
 }

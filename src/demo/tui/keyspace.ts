@@ -6,7 +6,7 @@
  * replicas have the same state at the same revision (State Machine Safety, Raft §5.4.3).
  */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
-import { displayText, fromLatin1, latin1OfText } from '../../lib/bytes.ts';
+import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import type { KeyspacePage, KeyspaceQuery, ValuePreview } from '../../node/keyspace-reader.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { findNode } from './queries.ts';
@@ -90,11 +90,11 @@ export class Keyspace {
   }
 
   async #readWindow(replicas: readonly Replica[], window: KeyspaceWindow): Promise<void> {
-    await this.#updateListing(replicas, latin1OfText(window.filter));
+    await this.#updateListing(replicas, textToLatin1(window.filter));
     const { keys: matches, isCut } = this.#listing;
     const offset = Math.max(0, Math.min(window.offset, matches.length - window.count));
     const listed = matches.slice(offset, offset + window.count);
-    const pinnedKey = window.pinnedKey === undefined ? undefined : latin1OfText(window.pinnedKey);
+    const pinnedKey = window.pinnedKey === undefined ? undefined : textToLatin1(window.pinnedKey);
     const keys = pinnedKey === undefined || listed.includes(pinnedKey) ? listed : [...listed, pinnedKey];
     const pages = await Promise.all(replicas.map((replica) => this.#read(replica, { keys })));
     const readable = replicas.flatMap((replica, i) =>
@@ -106,7 +106,7 @@ export class Keyspace {
       (replica) => !replica.isKeepingUp || replica.revision === newest.revision,
     );
     const rows = keys.map((key, row): KeyRow => ({
-      key: makePrintable(displayText(fromLatin1(key.slice(0, KEY_BYTES_SHOWN_MAX)))),
+      key: makePrintable(decodeUtf8Lossy(fromLatin1(key.slice(0, KEY_BYTES_SHOWN_MAX)))),
       value: formatValue(newest.values[row]),
       differences: compared
         .filter(({ values }) => !isSameValue(values[row], newest.values[row]))
@@ -189,6 +189,6 @@ function isKeepingUp({ id, state, status }: NodeView, view: ClusterView): boolea
 /** Values that are too long to compare count as the same only if the same revision wrote them. */
 function isSameValue(a: ValuePreview | undefined, b: ValuePreview | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;
-  const isWhole = latin1OfText(a.text).length === a.bytes && !/[…\uFFFD]/.test(a.text);
+  const isWhole = textToLatin1(a.text).length === a.bytes && !/[…\uFFFD]/.test(a.text);
   return a.text === b.text && a.bytes === b.bytes && (isWhole || a.revision === b.revision);
 }

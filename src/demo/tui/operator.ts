@@ -1,5 +1,5 @@
 /** Executes typed commands on a cluster, and runs the tour on it. The dashboard and the screen reader share this code. */
-import { hadNoEffect, messageOf } from '../../lib/errors.ts';
+import { hadNoEffect, getErrorMessage } from '../../lib/errors.ts';
 import type { Act } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { Stage } from '../../sim/script/executor.ts';
@@ -42,7 +42,7 @@ export class Operator {
     } catch (error) {
       const isUnknown = act.kind === 'request' && act.request.kind !== 'get' && !hadNoEffect(error);
       return {
-        failure: `${command} ${isUnknown ? 'has an unknown outcome' : 'failed'}: ${messageOf(error)}`,
+        failure: `${command} ${isUnknown ? 'has an unknown outcome' : 'failed'}: ${getErrorMessage(error)}`,
       };
     } finally {
       this.#pendingCount -= 1;

@@ -1,7 +1,7 @@
 /** Starts the page, and connects the player to the address, the animation frames and the input of the browser. */
 import { createRoot } from 'react-dom/client';
 import { defined } from '../../lib/assert.ts';
-import { messageOf } from '../../lib/errors.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
 import { isFailureAddress, parseFailureAddress } from '../lab/failure-link.ts';
 import { App, Placeholder } from './app.tsx';
 import { isTeacherAddress, TeacherView } from './classroom.tsx';
@@ -37,7 +37,7 @@ async function openFailure(fragment: string): Promise<void> {
   player.setPlaying(false);
   const content = await parseFailureAddress(fragment).then(
     (failure) => <LabView key={fragment} failure={failure} />,
-    (error: unknown) => <Placeholder failure={messageOf(error)} />,
+    (error: unknown) => <Placeholder failure={getErrorMessage(error)} />,
   );
   if (fragment === readFragment()) root.render(content);
 }

@@ -3,7 +3,7 @@
  * `tick` for every animation frame while it plays, so a paused page does no work at all.
  */
 import { at } from '../../lib/assert.ts';
-import { messageOf, OxideError } from '../../lib/errors.ts';
+import { getErrorMessage, OxideError } from '../../lib/errors.ts';
 import { type Act, actText } from '../../sim/script/action.ts';
 import { endOf } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
@@ -107,7 +107,7 @@ export class Player {
         await this.#load(scene, shared ?? UNPLAYED, { hintCount: 0, answer: undefined, isPlaying, isOwnRun });
       } catch (error) {
         await this.#closeRun();
-        this.#update({ ...FRESH, ...NO_SCENE, notice: messageOf(error) });
+        this.#update({ ...FRESH, ...NO_SCENE, notice: getErrorMessage(error) });
       }
     });
   }
@@ -385,7 +385,7 @@ export class Player {
     const done = this.#queue.then(async () => {
       if (showsBusy) this.#update({ isBusy: true });
       await work().catch((error: unknown) =>
-        this.#update({ isPlaying: false, notice: `${messageOf(error)}.` }),
+        this.#update({ isPlaying: false, notice: `${getErrorMessage(error)}.` }),
       );
       if (showsBusy) this.#update({ isBusy: false });
       for (const listener of this.#listeners) listener();

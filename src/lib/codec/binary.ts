@@ -1,36 +1,39 @@
 /** Compiles the declarations of schema.ts to the binary encoding that the log uses. Each value has exactly one encoding. */
 import { assert, at, defined } from '../assert.ts';
 import {
-  type Layout,
-  type AnyBinaryForm,
-  type BinaryForm,
+  type Schema,
+  type AnyBinaryEncoding,
+  type BinaryEncoding,
   type Declaration,
-  type DeclarationOf,
-  checkedForm,
-  nestedForm,
-  compilerOf,
-  viaForm,
+  type DeclarationOfKind,
+  createCheckedEncoding,
+  createNestedEncoding,
+  createCompiler,
+  createConvertingEncoding,
 } from './declaration.ts';
 
-export function binaryFormOf<T>(layout: Layout<T>): BinaryForm<T>;
-export function binaryFormOf(layout: Declaration): AnyBinaryForm {
-  return formOf(layout);
+export function compileBinaryEncoding<T>(schema: Schema<T>): BinaryEncoding<T>;
+export function compileBinaryEncoding(schema: Declaration): AnyBinaryEncoding {
+  return compile(schema);
 }
 
-const flag: AnyBinaryForm = {
+const flag: AnyBinaryEncoding = {
   bytesMin: 1,
   write: (to, it) => to.byte(it === true ? 1 : 0),
   read: (from) => from.flags(1) !== 0,
 };
 
 /** Avoids the spread operator, because V8 is faster when all encodings have the same hidden class. */
-const sized = (bytesMin: number, { write, read }: Omit<AnyBinaryForm, 'bytesMin'>): AnyBinaryForm => ({
+const withBytesMin = (
+  bytesMin: number,
+  { write, read }: Omit<AnyBinaryEncoding, 'bytesMin'>,
+): AnyBinaryEncoding => ({
   bytesMin,
   write,
   read,
 });
 
-const formOf: (layout: Declaration) => AnyBinaryForm = compilerOf({
+const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
   natural: ({ min, max }) => ({
     bytesMin: 1,
     write: (to, it: number) => to.natural(it),
@@ -64,10 +67,10 @@ const formOf: (layout: Declaration) => AnyBinaryForm = compilerOf({
   oneOf: ({ names }) => ({
     bytesMin: 1,
     write: (to, it: string) => to.byte(names.indexOf(it)),
-    read: (from) => from.oneOf(names),
+    read: (from) => from.enumName(names),
   }),
   possible({ value }) {
-    const form = formOf(value);
+    const form = compile(value);
     return {
       bytesMin: 1,
       write(writer, of) {
@@ -78,7 +81,7 @@ const formOf: (layout: Declaration) => AnyBinaryForm = compilerOf({
     };
   },
   listOf({ item, max }) {
-    const form = formOf(item);
+    const form = compile(item);
     return {
       bytesMin: 4,
       write(writer, values: readonly unknown[]) {
@@ -92,13 +95,15 @@ const formOf: (layout: Declaration) => AnyBinaryForm = compilerOf({
       },
     };
   },
-  objectOf: recordForm,
-  variants: unionForm,
-  checked: (layout) => sized(formOf(layout.of).bytesMin, checkedForm(layout, formOf(layout.of))),
-  via: (layout) => sized(formOf(layout.of).bytesMin, viaForm(layout, formOf(layout.of))),
-  nested: (layout) => sized(layout.bytesMin, nestedForm(layout, formOf)),
+  objectOf: createRecordEncoding,
+  variants: createUnionEncoding,
+  checked: (schema) =>
+    withBytesMin(compile(schema.of).bytesMin, createCheckedEncoding(schema, compile(schema.of))),
+  via: (schema) =>
+    withBytesMin(compile(schema.of).bytesMin, createConvertingEncoding(schema, compile(schema.of))),
+  nested: (schema) => withBytesMin(schema.bytesMin, createNestedEncoding(schema, compile)),
   prefixed({ of, constant }) {
-    const form = formOf(of);
+    const form = compile(of);
     return {
       bytesMin: 1 + form.bytesMin,
       write(writer, value) {
@@ -114,14 +119,14 @@ const formOf: (layout: Declaration) => AnyBinaryForm = compilerOf({
   custom: ({ form }) => form,
 });
 
-function recordForm({ fields, make, variant }: DeclarationOf<'objectOf'>): AnyBinaryForm {
+function createRecordEncoding({ fields, make, variant }: DeclarationOfKind<'objectOf'>): AnyBinaryEncoding {
   const bits: string[] = [];
-  const others: { name: string; form: AnyBinaryForm; mask: number; isKept: boolean }[] = [];
-  const readers: Record<string, AnyBinaryForm & { readonly value: AnyBinaryForm }> = {};
+  const others: { name: string; form: AnyBinaryEncoding; mask: number; isKept: boolean }[] = [];
+  const readers: Record<string, AnyBinaryEncoding & { readonly value: AnyBinaryEncoding }> = {};
   let present = 1;
   for (const [name, field] of Object.entries(fields)) {
     const isOptional = field.kind === 'optional';
-    const value = formOf(isOptional ? field.value : field);
+    const value = compile(isOptional ? field.value : field);
     readers[name] = { ...value, value };
     if (field.kind === 'bit') bits.push(name);
     else
@@ -171,13 +176,13 @@ function recordForm({ fields, make, variant }: DeclarationOf<'objectOf'>): AnyBi
   };
 }
 
-function unionForm({ of }: DeclarationOf<'variants'>): AnyBinaryForm {
-  const byCode: AnyBinaryForm[] = [];
-  const byKind: Record<string, { readonly code: number; readonly record: AnyBinaryForm }> = {};
+function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): AnyBinaryEncoding {
+  const byCode: AnyBinaryEncoding[] = [];
+  const byKind: Record<string, { readonly code: number; readonly record: AnyBinaryEncoding }> = {};
   for (const [kind, { number, value }] of Object.entries(of)) {
     const code = number - 1;
     assert(byCode[code] === undefined, 'Two variants have one code');
-    const record = formOf(value);
+    const record = compile(value);
     byCode[code] = record;
     byKind[kind] = { code, record };
   }
@@ -191,7 +196,7 @@ function unionForm({ of }: DeclarationOf<'variants'>): AnyBinaryForm {
     read(reader) {
       const code = reader.byte();
       const record = byCode[code];
-      if (record === undefined) throw reader.refused(`kind is 0x${code.toString(16)}`);
+      if (record === undefined) throw reader.createError(`kind is 0x${code.toString(16)}`);
       return record.read(reader);
     },
   };

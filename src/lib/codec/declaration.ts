@@ -22,7 +22,7 @@ interface Kinds {
     readonly fields: Fields;
     readonly name?: string;
     readonly variant?: string;
-    readonly make?: Make<Fields, object> | undefined;
+    readonly make?: RecordDecoder<Fields, object> | undefined;
   };
   /** Protobuf and JSON encode a union as an object whose only field is the variant. */
   readonly variants: {
@@ -37,14 +37,14 @@ interface Kinds {
   };
   readonly nested: { readonly of: () => Declaration; readonly bytesMin: number; readonly depthMax: number };
   readonly prefixed: { readonly of: Declaration; readonly constant: number };
-  readonly custom: { readonly of: Declaration; readonly form: AnyBinaryForm };
+  readonly custom: { readonly of: Declaration; readonly form: AnyBinaryEncoding };
 }
 
 /** A declaration of one of these kinds. `zero` is its default value, which Protobuf and JSON leave out. */
-export type DeclarationOf<K extends keyof Kinds> = {
+export type DeclarationOfKind<K extends keyof Kinds> = {
   [P in K]: { readonly kind: P; readonly zero?: unknown } & Kinds[P];
 }[K];
-export type Declaration = DeclarationOf<keyof Kinds>;
+export type Declaration = DeclarationOfKind<keyof Kinds>;
 
 /** An optional property. `missing` says how an object represents a missing value: the property is absent, or undefined. */
 export interface Optional<L = Declaration, Missing = 'absent' | 'undefined'> {
@@ -57,7 +57,7 @@ export type Field = (Declaration | Optional) & { readonly number?: number };
 export type Fields = Readonly<Record<string, Field>>;
 
 /** The schema of a `T`. The type checker requires it to declare exactly the variants and fields of `T`. */
-export type Layout<T, Whole = Required<T>> = Declaration & {
+export type Schema<T, Whole = Required<T>> = Declaration & {
   /** This exists only at compile time. `whole` requires the optional fields too, whose values would otherwise be lost. */
   readonly type?: { readonly takes: (value: T) => void; readonly gives: T; readonly whole: Whole };
 };
@@ -71,52 +71,59 @@ export type TypeOf<L> = [L] extends [{ readonly type?: { readonly gives: infer T
  *
  * @param present has a bit set for each optional field with a value; the first such field has the lowest bit
  */
-export type Make<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, present: number) => T;
+export type RecordDecoder<F extends Fields, T> = (
+  fields: Readers<F>,
+  reader: BinaryReader,
+  present: number,
+) => T;
 
-type Reader<L> = Pick<BinaryForm<TypeOf<L>>, 'read'>;
+type Reader<L> = Pick<BinaryEncoding<TypeOf<L>>, 'read'>;
 
 type Readers<F extends Fields> = {
   readonly [K in keyof F]: [F[K]] extends [Optional<infer L>] ? { readonly value: Reader<L> } : Reader<F[K]>;
 };
 
 /** Encodes a `T`, and decodes it with every check that untrusted bytes need. */
-export interface BinaryForm<T> {
+export interface BinaryEncoding<T> {
   /** The length of the shortest possible encoding. */
   readonly bytesMin: number;
   readonly write: (writer: BinaryWriter, value: T) => void;
   readonly read: (reader: BinaryReader) => T;
 }
 
-/** A {@link BinaryForm} whose type is not known. */
-export interface AnyBinaryForm {
+/** A {@link BinaryEncoding} whose type is not known. */
+export interface AnyBinaryEncoding {
   readonly bytesMin: number;
   write(this: void, writer: BinaryWriter, value: unknown): void;
   read(this: void, reader: BinaryReader): unknown;
 }
 
 /** Creates a compiler that caches its result for each declaration. @param make has a function for each kind of declaration */
-export function compilerOf<F>(make: { readonly [K in keyof Kinds]: (layout: DeclarationOf<K>) => F }): (
-  layout: Declaration,
-) => F {
-  const made = new WeakMap<Declaration, F>();
-  const makeOne = <K extends keyof Kinds>(layout: DeclarationOf<K>): F => make[layout.kind](layout);
-  return (layout) => {
-    const known = made.get(layout);
+export function createCompiler<F>(make: {
+  readonly [K in keyof Kinds]: (schema: DeclarationOfKind<K>) => F;
+}): (schema: Declaration) => F {
+  const cache = new WeakMap<Declaration, F>();
+  const compileOne = <K extends keyof Kinds>(schema: DeclarationOfKind<K>): F => make[schema.kind](schema);
+  return (schema) => {
+    const known = cache.get(schema);
     if (known !== undefined) return known;
-    const form = makeOne(layout);
-    made.set(layout, form);
+    const form = compileOne(schema);
+    cache.set(schema, form);
     return form;
   };
 }
 
 /** The interface that the binary encoding and Protobuf have in common. */
-interface Form {
+interface Encoding {
   write(this: void, writer: { depth: number }, value: unknown): void;
   read(this: void, reader: BinaryReader, length?: number): unknown;
 }
 
 /** Wraps an encoding so that values are checked when they are written and when they are read. */
-export function checkedForm({ problem }: DeclarationOf<'checked'>, { write, read }: Form): Form {
+export function createCheckedEncoding(
+  { problem }: DeclarationOfKind<'checked'>,
+  { write, read }: Encoding,
+): Encoding {
   return {
     write(writer, value) {
       const found = problem(value);
@@ -126,40 +133,43 @@ export function checkedForm({ problem }: DeclarationOf<'checked'>, { write, read
     read(reader, length) {
       const value = read(reader, length);
       const found = problem(value);
-      if (found !== undefined) throw reader.refused(found);
+      if (found !== undefined) throw reader.createError(found);
       return value;
     },
   };
 }
 
 /** Wraps an encoding so that values are converted before they are written and after they are read. */
-export function viaForm({ to, back }: DeclarationOf<'via'>, { write, read }: Form): Form {
+export function createConvertingEncoding(
+  { to, back }: DeclarationOfKind<'via'>,
+  { write, read }: Encoding,
+): Encoding {
   return {
     write: (writer, value) => write(writer, to(value)),
     read(reader, length) {
       const value = back(read(reader, length));
-      if (value === undefined) throw reader.refused('a field has an impossible value');
+      if (value === undefined) throw reader.createError('a field has an impossible value');
       return value;
     },
   };
 }
 
 /** Creates the encoding of a recursive schema. The inner schema is compiled on first use. */
-export function nestedForm(
-  { of, depthMax }: DeclarationOf<'nested'>,
-  formOf: (layout: Declaration) => Form,
-): Form {
+export function createNestedEncoding(
+  { of, depthMax }: DeclarationOfKind<'nested'>,
+  compile: (schema: Declaration) => Encoding,
+): Encoding {
   return {
     write(writer, value) {
       assert(writer.depth < depthMax, 'Nested too deeply');
       writer.depth += 1;
-      formOf(of()).write(writer, value);
+      compile(of()).write(writer, value);
       writer.depth -= 1;
     },
     read(reader, length) {
-      if (reader.depth >= depthMax) throw reader.refused(`nested deeper than ${depthMax}`);
+      if (reader.depth >= depthMax) throw reader.createError(`nested deeper than ${depthMax}`);
       reader.depth += 1;
-      const value = formOf(of()).read(reader, length);
+      const value = compile(of()).read(reader, length);
       reader.depth -= 1;
       return value;
     },

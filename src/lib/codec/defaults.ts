@@ -1,6 +1,6 @@
 /** Default values, shared by the Protobuf and JSON encodings. In both, a missing field has its default value. */
 import { isBytes } from '../bytes.ts';
-import type { Declaration, DeclarationOf } from './declaration.ts';
+import type { Declaration, DeclarationOfKind } from './declaration.ts';
 
 export interface Property {
   readonly name: string;
@@ -8,7 +8,7 @@ export interface Property {
   readonly number: number;
   readonly value: Declaration;
   /** The list declaration, if this is a repeated field in Protobuf. An empty list is then the same as a missing one. */
-  readonly list: DeclarationOf<'listOf'> | undefined;
+  readonly list: DeclarationOfKind<'listOf'> | undefined;
   /** The default value, which is omitted from the encoding. It is undefined if the field has no default. */
   readonly zero: unknown;
   /** A field is required if it is not optional and has no default value. */
@@ -16,18 +16,18 @@ export interface Property {
 }
 
 /** Returns the fields of an object, and the value that an empty message decodes to. */
-export function propertiesOf({ fields, variant }: DeclarationOf<'objectOf'>): {
+export function listProperties({ fields, variant }: DeclarationOfKind<'objectOf'>): {
   readonly properties: readonly Property[];
   readonly empty: Readonly<Record<string, unknown>>;
 } {
   const empty: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
-  const properties = Object.entries(fields).map(([name, field], place) => {
+  const properties = Object.entries(fields).map(([name, field], position) => {
     const isOptional = field.kind === 'optional' || field.kind === 'possible';
-    const zero = isOptional ? undefined : zeroOf(field);
+    const zero = isOptional ? undefined : getDefaultValue(field);
     if (field.kind !== 'optional' || field.missing === 'undefined') empty[name] = zero;
     return {
       name,
-      number: field.number ?? place + 1,
+      number: field.number ?? position + 1,
       value: isOptional ? field.value : field,
       list: field.kind === 'listOf' ? field : undefined,
       zero,
@@ -37,27 +37,27 @@ export function propertiesOf({ fields, variant }: DeclarationOf<'objectOf'>): {
   return { properties, empty };
 }
 
-function zeroOf(layout: Declaration): unknown {
-  const { kind } = layout;
-  if (kind === 'checked' || kind === 'prefixed' || kind === 'custom') return zeroOf(layout.of);
-  if (kind !== 'via') return layout.zero;
-  const zero = zeroOf(layout.of);
-  return zero === undefined ? undefined : layout.back(zero);
+function getDefaultValue(schema: Declaration): unknown {
+  const { kind } = schema;
+  if (kind === 'checked' || kind === 'prefixed' || kind === 'custom') return getDefaultValue(schema.of);
+  if (kind !== 'via') return schema.zero;
+  const zero = getDefaultValue(schema.of);
+  return zero === undefined ? undefined : schema.back(zero);
 }
 
 /** Wraps a union, or a list that is not a field, in an object with one field. */
-export function wrapped(layout: DeclarationOf<'variants' | 'listOf'>): DeclarationOf<'via'> {
-  const isUnion = layout.kind === 'variants';
+export function wrapInObject(schema: DeclarationOfKind<'variants' | 'listOf'>): DeclarationOfKind<'via'> {
+  const isUnion = schema.kind === 'variants';
   return {
     kind: 'via',
-    of: { kind: 'objectOf', fields: isUnion ? layout.of : { items: layout } },
+    of: { kind: 'objectOf', fields: isUnion ? schema.of : { items: schema } },
     to: (value: { readonly kind: string }) => ({ [isUnion ? value.kind : 'items']: value }),
     back: (object: object) => Object.values(object)[0],
   };
 }
 
 /** Returns whether a value is omitted from the encoding, because it is undefined or the default. */
-export function isLeftOut({ zero }: Property, value: unknown): boolean {
+export function isOmitted({ zero }: Property, value: unknown): boolean {
   if (value === undefined || value === zero) return true;
   return typeof zero === 'object' && (isBytes(value) || Array.isArray(value)) && value.length === 0;
 }
@@ -68,18 +68,18 @@ export function isLeftOut({ zero }: Property, value: unknown): boolean {
  * @param integer is a bigint if it is not a safe integer; a negative value may be given as two's complement
  * @returns undefined if the schema does not allow the integer
  */
-export function valueOfInteger(
-  layout: DeclarationOf<'natural' | 'integer' | 'bigInteger' | 'oneOf'>,
+export function convertInteger(
+  schema: DeclarationOfKind<'natural' | 'integer' | 'bigInteger' | 'oneOf'>,
   integer: number | bigint,
 ): unknown {
-  if (layout.kind === 'natural') return integer >= layout.min && integer <= layout.max ? integer : undefined;
-  if (layout.kind === 'bigInteger')
-    return layout.isSigned ? BigInt.asIntN(64, BigInt(integer)) : BigInt.asUintN(64, BigInt(integer));
-  if (layout.kind === 'oneOf') {
+  if (schema.kind === 'natural') return integer >= schema.min && integer <= schema.max ? integer : undefined;
+  if (schema.kind === 'bigInteger')
+    return schema.isSigned ? BigInt.asIntN(64, BigInt(integer)) : BigInt.asUintN(64, BigInt(integer));
+  if (schema.kind === 'oneOf') {
     const number = typeof integer === 'number' ? integer | 0 : Number(BigInt.asIntN(32, integer));
-    return layout.names[number] ?? (layout.isOpen ? number : undefined);
+    return schema.names[number] ?? (schema.isOpen ? number : undefined);
   }
   const value = typeof integer === 'number' ? integer : Number(BigInt.asIntN(64, integer));
   if (Number.isSafeInteger(value)) return value;
-  return layout.isNearest ? Math.sign(value) * Number.MAX_SAFE_INTEGER : undefined;
+  return schema.isNearest ? Math.sign(value) * Number.MAX_SAFE_INTEGER : undefined;
 }

@@ -1,19 +1,19 @@
 /**
  * Encodes byte strings in JSON: as text if they are UTF-8, otherwise as `{"base64":"…"}`. Each has exactly one valid encoding.
  */
-import { fromLatin1, isAscii, latin1, textOf, toBase64, utf8 } from '../bytes.ts';
+import { fromLatin1, isAscii, latin1, decodeUtf8, toBase64, utf8 } from '../bytes.ts';
 
 const SURROGATE = /\p{Surrogate}/u;
 
 /** @param text a latin-1 string, with one character per byte */
-export function jsonOfBytes(text: string): string | { readonly base64: string } {
+export function encodeJsonBytes(text: string): string | { readonly base64: string } {
   if (isAscii(text)) return text;
   const bytes = fromLatin1(text);
-  return textOf(bytes) ?? { base64: toBase64(bytes) };
+  return decodeUtf8(bytes) ?? { base64: toBase64(bytes) };
 }
 
-/** The inverse of {@link jsonOfBytes}. Returns undefined for any JSON value that the encoder would not produce. */
-export function bytesOfJson(json: unknown): string | undefined {
+/** The inverse of {@link encodeJsonBytes}. Returns undefined for any JSON value that the encoder would not produce. */
+export function decodeJsonBytes(json: unknown): string | undefined {
   if (typeof json === 'string') {
     if (isAscii(json)) return json;
     return SURROGATE.test(json) ? undefined : latin1(utf8(json));
@@ -23,6 +23,6 @@ export function bytesOfJson(json: unknown): string | undefined {
   if (typeof base64 !== 'string' || Object.keys(others).length > 0) return undefined;
   const text = Buffer.from(base64, 'base64').toString('latin1');
   // Only the canonical encoding survives a round trip unchanged.
-  const again = jsonOfBytes(text);
+  const again = encodeJsonBytes(text);
   return typeof again === 'object' && again.base64 === base64 ? text : undefined;
 }

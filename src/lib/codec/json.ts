@@ -3,110 +3,130 @@
  * bytes are base64, and default values are omitted. The decoder also accepts field names in camel case.
  */
 import { fromLatin1, latin1 as latin1Of, toBase64 } from '../bytes.ts';
-import { type Declaration, type DeclarationOf, compilerOf } from './declaration.ts';
+import { type Declaration, type DeclarationOfKind, createCompiler } from './declaration.ts';
 import { CorruptionError, OxideError } from '../errors.ts';
-import type { Layout, Sparse } from './schema.ts';
-import { wrapped, isLeftOut, propertiesOf, valueOfInteger } from './defaults.ts';
-import { type Shape, flag as flagShape, listOf, misfit, number, object, text, via } from '../validate.ts';
+import type { Schema, Sparse } from './schema.ts';
+import { wrapInObject, isOmitted, listProperties, convertInteger } from './defaults.ts';
+import {
+  type Validator,
+  expectBoolean as flagShape,
+  expectList,
+  throwValidationError,
+  expectNumber,
+  expectObject,
+  expectText,
+  mapValidator,
+} from '../validate.ts';
 
-interface Form {
+interface Encoding {
   to(value: unknown): unknown;
-  readonly from: Shape<unknown>;
+  readonly from: Validator<unknown>;
 }
 
 const UINT32_MAX = 0xffff_ffff;
-const same = (value: unknown): unknown => value;
+const identity = (value: unknown): unknown => value;
 
-const integer = (layout: DeclarationOf<'natural' | 'integer' | 'bigInteger' | 'oneOf'>): Form => ({
-  to: layout.kind === 'natural' && layout.max <= UINT32_MAX ? same : String,
-  from: via(digits, (it) => {
-    const value = valueOfInteger(layout, it);
+const integer = (schema: DeclarationOfKind<'natural' | 'integer' | 'bigInteger' | 'oneOf'>): Encoding => ({
+  to: schema.kind === 'natural' && schema.max <= UINT32_MAX ? identity : String,
+  from: mapValidator(parseInteger, (it) => {
+    const value = convertInteger(schema, it);
     return typeof value === 'bigint' && value !== BigInt(it) ? undefined : value;
   }),
 });
-const latin1: Form = { to: (value: string) => toBase64(fromLatin1(value)), from: via(base64, latin1Of) };
-const flag: Form = { to: same, from: flagShape };
+const latin1: Encoding = {
+  to: (value: string) => toBase64(fromLatin1(value)),
+  from: mapValidator(parseBase64, latin1Of),
+};
+const flag: Encoding = { to: identity, from: flagShape };
 
-const formOf: (layout: Declaration) => Form = compilerOf({
+const compile: (schema: Declaration) => Encoding = createCompiler({
   natural: integer,
   integer,
   bigInteger: integer,
   float: ({ min }) => ({
     to: (value) => (Number.isFinite(value) ? value : String(value)),
-    from: (json, name) => number(min, Infinity)(typeof json === 'string' ? Number(json) : json, name),
+    from: (json, name) => expectNumber(min, Infinity)(typeof json === 'string' ? Number(json) : json, name),
   }),
-  bytes: ({ max }) => ({ to: toBase64, from: via(base64, (it) => (it.length <= max ? it : undefined)) }),
+  bytes: ({ max }) => ({
+    to: toBase64,
+    from: mapValidator(parseBase64, (it) => (it.length <= max ? it : undefined)),
+  }),
   text: ({ charsMax }) => ({
-    to: same,
-    from: via(text(), (it) => (it.isWellFormed() && it.length <= charsMax ? it : undefined)),
+    to: identity,
+    from: mapValidator(expectText(), (it) => (it.isWellFormed() && it.length <= charsMax ? it : undefined)),
   }),
   latin1: () => latin1,
   flag: () => flag,
   bit: () => flag,
   mark: () => flag,
-  oneOf: (layout) => ({
-    to: same,
+  oneOf: (schema) => ({
+    to: identity,
     from(json, name) {
-      if (typeof json !== 'string') return integer(layout).from(json, name);
+      if (typeof json !== 'string') return integer(schema).from(json, name);
       return (
-        layout.names.find((each) => each === json) ?? misfit(json, name, `one of ${layout.names.join(', ')}`)
+        schema.names.find((each) => each === json) ??
+        throwValidationError(json, name, `one of ${schema.names.join(', ')}`)
       );
     },
   }),
-  possible: ({ value }) => formOf(value),
+  possible: ({ value }) => compile(value),
   listOf({ item, max }) {
-    const form = formOf(item);
+    const form = compile(item);
     return {
       to: (values: readonly unknown[]) => values.map((value) => form.to(value)),
-      from: listOf(form.from, max),
+      from: expectList(form.from, max),
     };
   },
-  objectOf: recordForm,
-  variants: (layout) => formOf(wrapped(layout)),
-  checked(layout) {
-    const form = formOf(layout.of);
+  objectOf: createRecordEncoding,
+  variants: (schema) => compile(wrapInObject(schema)),
+  checked(schema) {
+    const form = compile(schema.of);
     return {
       ...form,
-      from: via(form.from, (value) => (layout.problem(value) === undefined ? value : undefined)),
+      from: mapValidator(form.from, (value) => (schema.problem(value) === undefined ? value : undefined)),
     };
   },
-  via(layout) {
-    const form = formOf(layout.of);
-    return { to: (value) => form.to(layout.to(value)), from: via(form.from, (json) => layout.back(json)) };
+  via(schema) {
+    const form = compile(schema.of);
+    return {
+      to: (value) => form.to(schema.to(value)),
+      from: mapValidator(form.from, (json) => schema.back(json)),
+    };
   },
-  nested: nestedForm,
-  prefixed: ({ of }) => formOf(of),
-  custom: ({ of }) => formOf(of),
+  nested: createNestedEncoding,
+  prefixed: ({ of }) => compile(of),
+  custom: ({ of }) => compile(of),
 });
 
 /** Rejects an unsafe JSON number, because JavaScript may have rounded it to the id of something else. */
-function digits(json: unknown, name: string): number | bigint {
+function parseInteger(json: unknown, name: string): number | bigint {
   if (typeof json === 'number' && Number.isSafeInteger(json)) return json;
   const value = typeof json === 'string' && /^-?\d{1,20}$/.test(json) ? BigInt(json) : undefined;
-  if (value === undefined) return misfit(json, name, 'an integer, in quotes if it is above 2^53');
+  if (value === undefined)
+    return throwValidationError(json, name, 'an integer, in quotes if it is above 2^53');
   return Number.isSafeInteger(Number(value)) ? Number(value) : value;
 }
 
-function base64(json: unknown, name: string): Uint8Array {
+function parseBase64(json: unknown, name: string): Uint8Array {
   // Some encoders wrap lines and add a trailing line break.
-  const sextets = text()(json, name)
+  const sextets = expectText()(json, name)
     .replaceAll(/[\r\n]/g, '')
     .replace(/={1,2}$/, '');
   const bytes = Buffer.from(sextets, 'base64');
   // Buffer silently skips invalid characters, so only the length of the result reveals them.
   const isWhole = sextets.length % 4 !== 1 && bytes.length === Math.floor((sextets.length * 3) / 4);
-  return isWhole ? bytes : misfit(json, name, 'base64');
+  return isWhole ? bytes : throwValidationError(json, name, 'base64');
 }
 
-function nestedForm({ of, depthMax }: DeclarationOf<'nested'>): Form {
+function createNestedEncoding({ of, depthMax }: DeclarationOfKind<'nested'>): Encoding {
   let depth = 0;
   return {
-    to: (value) => formOf(of()).to(value),
+    to: (value) => compile(of()).to(value),
     from(json, name) {
-      if (depth >= depthMax) return misfit(json, name, `no more than ${depthMax} levels`);
+      if (depth >= depthMax) return throwValidationError(json, name, `no more than ${depthMax} levels`);
       depth += 1;
       try {
-        return formOf(of()).from(json, name);
+        return compile(of()).from(json, name);
       } finally {
         depth -= 1;
       }
@@ -114,24 +134,24 @@ function nestedForm({ of, depthMax }: DeclarationOf<'nested'>): Form {
   };
 }
 
-function recordForm(layout: DeclarationOf<'objectOf'>): Form {
-  const { properties, empty } = propertiesOf(layout);
+function createRecordEncoding(schema: DeclarationOfKind<'objectOf'>): Encoding {
+  const { properties, empty } = listProperties(schema);
   const known = properties.map((property) => ({
     ...property,
     camel: property.name.replaceAll(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()),
-    form: formOf(property.value),
+    form: compile(property.value),
   }));
   return {
     to(value: Readonly<Record<string, unknown>>) {
       const json: Record<string, unknown> = {};
       for (const property of known) {
         const of = value[property.name];
-        if (!isLeftOut(property, of)) json[property.name] = property.form.to(of);
+        if (!isOmitted(property, of)) json[property.name] = property.form.to(of);
       }
       return json;
     },
     from(json, what) {
-      const given = object(json, what);
+      const given = expectObject(json, what);
       const value: Record<string, unknown> = { ...empty };
       for (const { name, camel, isRequired, form } of known) {
         const of = given[name] ?? given[camel] ?? undefined;
@@ -149,9 +169,9 @@ export interface JsonCodec<T> {
 }
 
 /** The codec works on parsed JSON values, not on JSON text. */
-export function jsonOf<T>(layout: Layout<T>): JsonCodec<T>;
-export function jsonOf(layout: Declaration): JsonCodec<unknown> {
-  const form = formOf(layout);
+export function createJsonCodec<T>(schema: Schema<T>): JsonCodec<T>;
+export function createJsonCodec(schema: Declaration): JsonCodec<unknown> {
+  const form = compile(schema);
   return {
     toJson: (value) => form.to(value),
     fromJson(json) {

@@ -31,7 +31,7 @@ export class ProtobufWriter {
     }
     let bytes = 1;
     for (let limit = 0x80; value >= limit; limit *= 0x80) bytes += 1;
-    this.#groups(value, bytes, 0);
+    this.#writeGroups(value, bytes, 0);
   }
 
   /** Writes a 64-bit integer as two's complement, so a negative value takes ten bytes. */
@@ -41,7 +41,7 @@ export class ProtobufWriter {
     if (bits <= Number.MAX_SAFE_INTEGER) return this.natural(Number(bits));
     // The value is split into two numbers, because bigint arithmetic is slow.
     this.natural(Number(bits >> 49n));
-    this.#groups(Number(BigInt.asUintN(49, bits)), 7, 0x80);
+    this.#writeGroups(Number(BigInt.asUintN(49, bits)), 7, 0x80);
   }
 
   float(value: number): void {
@@ -59,9 +59,9 @@ export class ProtobufWriter {
     writeLatin1(value, this.#bytes, offset);
   }
 
-  /** Returns a view of the message, preceded by `room` free bytes, and resets the writer. Short messages share their memory. */
-  cut(room: number): Uint8Array {
-    const start = this.#grow(room);
+  /** Returns a view of the message, preceded by `headroom` free bytes, and resets the writer. Short messages share their memory. */
+  cut(headroom: number): Uint8Array {
+    const start = this.#grow(headroom);
     const whole = this.#bytes.subarray(start, this.#end);
     this.#end = start;
     // A few short messages must not keep a large buffer alive.
@@ -70,7 +70,7 @@ export class ProtobufWriter {
   }
 
   /** Writes the lowest `count` groups of seven bits. @param last is 0x80 if more groups follow */
-  #groups(value: number, count: number, last: 0 | 0x80): void {
+  #writeGroups(value: number, count: number, last: 0 | 0x80): void {
     let offset = this.#grow(count);
     const bytes = this.#bytes;
     let rest = value;

@@ -7,14 +7,14 @@ import { BinaryReader } from './reader-writer.ts';
 import { utf8 } from '../bytes.ts';
 import {
   type Declaration,
-  type DeclarationOf,
-  checkedForm,
-  nestedForm,
-  compilerOf,
-  viaForm,
+  type DeclarationOfKind,
+  createCheckedEncoding,
+  createNestedEncoding,
+  createCompiler,
+  createConvertingEncoding,
 } from './declaration.ts';
-import { type Layout, type Sparse, listOf, objectOf } from './schema.ts';
-import { wrapped, isLeftOut, propertiesOf, valueOfInteger } from './defaults.ts';
+import { type Schema, type Sparse, array, struct } from './schema.ts';
+import { wrapInObject, isOmitted, listProperties, convertInteger } from './defaults.ts';
 import { ProtobufWriter } from './protobuf-writer.ts';
 
 /** The wire type is the lowest three bits of a tag. The other bits are the field number. */
@@ -24,7 +24,7 @@ const DELIMITED = 2;
 const FIXED32 = 5;
 const UINT32_MAX = 0xffff_ffff;
 
-interface Form {
+interface Encoding {
   readonly wire: typeof VARINT | typeof FIXED64 | typeof DELIMITED;
   /** Writes the value without its tag and length. */
   write(this: void, writer: ProtobufWriter, value: unknown): void;
@@ -32,31 +32,31 @@ interface Form {
   read(this: void, reader: BinaryReader, length: number): unknown;
 }
 
-const integer = (layout: DeclarationOf<'integer' | 'bigInteger' | 'oneOf'>): Form => ({
+const integer = (schema: DeclarationOfKind<'integer' | 'bigInteger' | 'oneOf'>): Encoding => ({
   wire: VARINT,
   write: (to, it: number | bigint) => to.integer(it),
   read: (from) =>
-    valueOfInteger(layout, from.varint()) ?? refuse(from, 'an integer or enum value is out of range'),
+    convertInteger(schema, from.varint()) ?? reject(from, 'an integer or enum value is out of range'),
 });
-const flag: Form = {
+const flag: Encoding = {
   wire: VARINT,
   write: (to, it) => to.natural(it === true ? 1 : 0),
   read: (from) => from.varint() !== 0,
 };
-const latin1: Form = {
+const latin1: Encoding = {
   wire: DELIMITED,
   write: (to, it: string) => to.latin1(it),
   read: (from, length) => from.characters(length),
 };
 
-const formOf: (layout: Declaration) => Form = compilerOf({
-  // This is by far the most frequent kind, so it avoids the cost of `valueOfInteger`.
+const compile: (schema: Declaration) => Encoding = createCompiler({
+  // This is by far the most frequent kind, so it avoids the cost of `convertInteger`.
   natural: ({ min, max }) => ({
     wire: VARINT,
     write: (to, it: number) => to.natural(it),
     read(from) {
       const value = from.varint();
-      return value >= min && value <= max ? value : refuse(from, `${value} is out of range`);
+      return value >= min && value <= max ? value : reject(from, `${value} is out of range`);
     },
   }),
   integer,
@@ -80,26 +80,32 @@ const formOf: (layout: Declaration) => Form = compilerOf({
   flag: () => flag,
   bit: () => flag,
   mark: () => flag,
-  oneOf: (layout) => ({
-    ...integer(layout),
-    write: (to, it: string | number) => to.integer(typeof it === 'number' ? it : layout.names.indexOf(it)),
+  oneOf: (schema) => ({
+    ...integer(schema),
+    write: (to, it: string | number) => to.integer(typeof it === 'number' ? it : schema.names.indexOf(it)),
   }),
-  possible: ({ value }) => formOf(value),
-  listOf: (layout) => formOf(wrapped(layout)),
-  objectOf: recordForm,
-  variants: unionForm,
-  checked: (layout) => ({ wire: formOf(layout.of).wire, ...checkedForm(layout, formOf(layout.of)) }),
-  via: (layout) => ({ wire: formOf(layout.of).wire, ...viaForm(layout, formOf(layout.of)) }),
-  nested: (layout) => ({ wire: DELIMITED, ...nestedForm(layout, formOf) }),
-  prefixed: ({ of }) => formOf(of),
-  custom: ({ of }) => formOf(of),
+  possible: ({ value }) => compile(value),
+  listOf: (schema) => compile(wrapInObject(schema)),
+  objectOf: createRecordEncoding,
+  variants: createUnionEncoding,
+  checked: (schema) => ({
+    wire: compile(schema.of).wire,
+    ...createCheckedEncoding(schema, compile(schema.of)),
+  }),
+  via: (schema) => ({
+    wire: compile(schema.of).wire,
+    ...createConvertingEncoding(schema, compile(schema.of)),
+  }),
+  nested: (schema) => ({ wire: DELIMITED, ...createNestedEncoding(schema, compile) }),
+  prefixed: ({ of }) => compile(of),
+  custom: ({ of }) => compile(of),
 });
 
-function refuse(reader: BinaryReader, state: string): never {
-  throw reader.refused(state);
+function reject(reader: BinaryReader, state: string): never {
+  throw reader.createError(state);
 }
 
-function writeField(writer: ProtobufWriter, number: number, form: Form, value: unknown): void {
+function writeField(writer: ProtobufWriter, number: number, form: Encoding, value: unknown): void {
   const { wire } = form;
   const before = writer.length;
   form.write(writer, value);
@@ -107,28 +113,28 @@ function writeField(writer: ProtobufWriter, number: number, form: Form, value: u
   writer.natural(number * 8 + wire);
 }
 
-function readField(reader: BinaryReader, tag: number, form: Form): unknown {
-  if ((tag & 7) !== form.wire) throw reader.refused(`field ${tag >>> 3} has wire type ${tag & 7}`);
+function readField(reader: BinaryReader, tag: number, form: Encoding): unknown {
+  if ((tag & 7) !== form.wire) throw reader.createError(`field ${tag >>> 3} has wire type ${tag & 7}`);
   return form.read(reader, form.wire === DELIMITED ? readUint32(reader) : 0);
 }
 
 /** Reads one item of a repeated field, or all items of a packed one. */
-function readItems(reader: BinaryReader, tag: number, form: Form, max: number, items: unknown[]): void {
+function readItems(reader: BinaryReader, tag: number, form: Encoding, max: number, items: unknown[]): void {
   const isPacked = (tag & 7) === DELIMITED && form.wire !== DELIMITED;
   const end = isPacked ? readUint32(reader) + reader.offset : 0;
   if (!isPacked) items.push(readField(reader, tag, form));
   while (reader.offset < end && items.length <= max) items.push(form.read(reader, 0));
-  if (items.length > max) throw reader.refused(`more than ${max} items`);
-  if (isPacked && reader.offset !== end) throw reader.refused('a number is longer than its field');
+  if (items.length > max) throw reader.createError(`more than ${max} items`);
+  if (isPacked && reader.offset !== end) throw reader.createError('a number is longer than its field');
 }
 
 function skipField(reader: BinaryReader, tag: number): void {
   const wire = tag & 7;
-  if (tag < 8) throw reader.refused('there is no field 0');
+  if (tag < 8) throw reader.createError('there is no field 0');
   if (wire === VARINT) reader.varint();
   else if (wire === DELIMITED) reader.bytes(UINT32_MAX, readUint32(reader));
   else if (wire === FIXED64 || wire === FIXED32) reader.bytes(8, wire === FIXED64 ? 8 : 4);
-  else throw reader.refused(`wire type ${wire}`);
+  else throw reader.createError(`wire type ${wire}`);
 }
 
 /** Reads a tag or a length. */
@@ -136,14 +142,14 @@ function readUint32(reader: BinaryReader): number {
   const value = reader.varint();
   return typeof value === 'number' && value <= UINT32_MAX
     ? value
-    : refuse(reader, `${value} is out of range`);
+    : reject(reader, `${value} is out of range`);
 }
 
-function recordForm(layout: DeclarationOf<'objectOf'>): Form {
-  const { properties, empty } = propertiesOf(layout);
+function createRecordEncoding(schema: DeclarationOfKind<'objectOf'>): Encoding {
+  const { properties, empty } = listProperties(schema);
   const known = properties.map((property) => ({
     ...property,
-    form: formOf(property.list?.item ?? property.value),
+    form: compile(property.list?.item ?? property.value),
   }));
   const backwards = known.toReversed();
   const required = known.filter(({ isRequired }) => isRequired);
@@ -154,7 +160,7 @@ function recordForm(layout: DeclarationOf<'objectOf'>): Form {
     write(writer, value: Readonly<Record<string, unknown>>) {
       for (const property of backwards) {
         const of = value[property.name];
-        if (isLeftOut(property, of)) continue;
+        if (isOmitted(property, of)) continue;
         const { number, form } = property;
         if (!Array.isArray(of) || property.list === undefined) writeField(writer, number, form, of);
         else for (let i = of.length - 1; i >= 0; i--) writeField(writer, number, form, of[i]);
@@ -176,20 +182,20 @@ function recordForm(layout: DeclarationOf<'objectOf'>): Form {
           value[name] = items;
         }
       }
-      if (reader.offset !== end) throw reader.refused('a field is longer than its message');
+      if (reader.offset !== end) throw reader.createError('a field is longer than its message');
       for (const { name } of required)
-        if (value[name] === undefined) throw reader.refused(`${name} is missing`);
+        if (value[name] === undefined) throw reader.createError(`${name} is missing`);
       return value;
     },
   };
 }
 
 /** Encodes a union as a `oneof`. If several fields are present, the last one wins, as always in Protobuf. */
-function unionForm({ of }: DeclarationOf<'variants'>): Form {
-  const byKind: Record<string, { readonly number: number; readonly record: Form }> = {};
-  const byNumber: (Form | undefined)[] = [];
+function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): Encoding {
+  const byKind: Record<string, { readonly number: number; readonly record: Encoding }> = {};
+  const byNumber: (Encoding | undefined)[] = [];
   for (const [kind, { number, value }] of Object.entries(of)) {
-    const record = formOf(value);
+    const record = compile(value);
     byKind[kind] = { number, record };
     byNumber[number] = record;
   }
@@ -208,15 +214,15 @@ function unionForm({ of }: DeclarationOf<'variants'>): Form {
         if (record === undefined) skipField(reader, tag);
         else value = readField(reader, tag, record);
       }
-      if (reader.offset !== end) throw reader.refused('a field is longer than its message');
-      return value ?? refuse(reader, 'a oneof has no known field set');
+      if (reader.offset !== end) throw reader.createError('a field is longer than its message');
+      return value ?? reject(reader, 'a oneof has no known field set');
     },
   };
 }
 
 export interface ProtobufCodec<T> {
-  /** Returns a view of the message, preceded by `room` free bytes. Short messages share their memory. */
-  encode(value: Sparse<T>, room?: number): Uint8Array;
+  /** Returns a view of the message, preceded by `headroom` free bytes. Short messages share their memory. */
+  encode(value: Sparse<T>, headroom?: number): Uint8Array;
   /**
    * Byte strings in the result are views of `from`, which must not change while they are in use.
    *
@@ -225,19 +231,19 @@ export interface ProtobufCodec<T> {
   decode(from: Uint8Array): T;
 }
 
-let idle: ProtobufWriter | undefined;
+let idleWriter: ProtobufWriter | undefined;
 
 /** The schema must describe an object or a union. */
-export function protobufOf<T>(layout: Layout<T>): ProtobufCodec<T>;
-export function protobufOf(layout: Declaration): ProtobufCodec<unknown> {
-  const form = formOf(layout);
+export function createProtobufCodec<T>(schema: Schema<T>): ProtobufCodec<T>;
+export function createProtobufCodec(schema: Declaration): ProtobufCodec<unknown> {
+  const form = compile(schema);
   return {
-    encode(value, room = 0) {
-      const writer = idle ?? new ProtobufWriter();
-      idle = undefined; // The encoder may throw, or encode another value before it returns.
+    encode(value, headroom = 0) {
+      const writer = idleWriter ?? new ProtobufWriter();
+      idleWriter = undefined; // The encoder may throw, or encode another value before it returns.
       form.write(writer, value);
-      idle = writer;
-      return writer.cut(room);
+      idleWriter = writer;
+      return writer.cut(headroom);
     },
     decode: (from) => form.read(new BinaryReader(from, 0, from.length, 'message'), from.length),
   };
@@ -247,22 +253,22 @@ export function protobufOf(layout: Declaration): ProtobufCodec<unknown> {
 export interface ProtobufListCodec<T> {
   /**
    * @param bytesMax a message exceeds this size by at most one item
-   * @param room the number of free bytes before each message
+   * @param headroom the number of free bytes before each message
    * @returns the messages, of which the short ones share their memory
    */
-  encode(items: readonly T[], bytesMax: number, room?: number): readonly Uint8Array[];
+  encode(items: readonly T[], bytesMax: number, headroom?: number): readonly Uint8Array[];
   /** See {@link ProtobufCodec.decode}. */
   decode(from: Uint8Array): readonly T[];
 }
 
 /** @param itemsMax the maximum number of items in one message */
-export function protobufListOf<T>(item: Layout<T>, itemsMax: number): ProtobufListCodec<T> {
-  const form = formOf(item);
-  const list = protobufOf(objectOf({ items: listOf(item, itemsMax) }));
+export function createProtobufListCodec<T>(item: Schema<T>, itemsMax: number): ProtobufListCodec<T> {
+  const form = compile(item);
+  const list = createProtobufCodec(struct({ items: array(item, itemsMax) }));
   return {
-    encode(items, bytesMax, room = 0) {
-      const writer = idle ?? new ProtobufWriter();
-      idle = undefined;
+    encode(items, bytesMax, headroom = 0) {
+      const writer = idleWriter ?? new ProtobufWriter();
+      idleWriter = undefined;
       const messages: Uint8Array[] = [];
       let count = 0;
       // The writer works backwards, so the last item is written first.
@@ -270,10 +276,10 @@ export function protobufListOf<T>(item: Layout<T>, itemsMax: number): ProtobufLi
         writeField(writer, 1, form, items[i]);
         count += 1;
         if (i > 0 && count < itemsMax && writer.length < bytesMax) continue;
-        messages.push(writer.cut(room));
+        messages.push(writer.cut(headroom));
         count = 0;
       }
-      idle = writer;
+      idleWriter = writer;
       return messages.toReversed();
     },
     decode: (from) => list.decode(from).items,

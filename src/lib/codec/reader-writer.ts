@@ -1,6 +1,14 @@
 /** Encodes single fields, little-endian, and decodes them with every check that untrusted bytes need. */
 import { assert, at } from '../assert.ts';
-import { type OwnBytes, fromLatin1, latin1At, textOf, uint32At, utf8, writeLatin1 } from '../bytes.ts';
+import {
+  type OwnedBytes,
+  fromLatin1,
+  readLatin1,
+  decodeUtf8,
+  readUint32At,
+  utf8,
+  writeLatin1,
+} from '../bytes.ts';
 import { OxideError } from '../errors.ts';
 
 const HIGH = 0x1_0000_0000;
@@ -12,7 +20,7 @@ const SHORT_BYTES_MAX = 4_096;
 export class BinaryWriter {
   /** The current nesting depth of recursive schemas. */
   depth = 0;
-  #bytes: OwnBytes = new Uint8Array(CAPACITY_BYTES);
+  #bytes: OwnedBytes = new Uint8Array(CAPACITY_BYTES);
   #view = new DataView(this.#bytes.buffer);
   /** The bytes before this offset were returned by {@link cut}, and belong to its callers. */
   #start = 0;
@@ -92,7 +100,7 @@ export class BinaryWriter {
   }
 
   /** Returns the written bytes in an ArrayBuffer of their own, and resets the writer. */
-  finish(): OwnBytes {
+  finish(): OwnedBytes {
     const start = this.#start;
     const end = this.#length;
     this.#length = start;
@@ -181,22 +189,22 @@ export class BinaryReader {
   /** Reads one byte of flags, and rejects bits that are not set in `known`. */
   flags(known: number): number {
     const flags = this.byte();
-    if ((flags & ~known) !== 0) throw this.refused(`flags are 0x${flags.toString(16)}`);
+    if ((flags & ~known) !== 0) throw this.createError(`flags are 0x${flags.toString(16)}`);
     return flags;
   }
 
   /** Reads one byte as an index into `names`. */
-  oneOf(names: readonly (string | undefined)[]): string {
+  enumName(names: readonly (string | undefined)[]): string {
     const name = names[this.byte()];
-    if (name === undefined) throw this.refused('an unknown enum value');
+    if (name === undefined) throw this.createError('an unknown enum value');
     return name;
   }
 
   /** Reads a count of items. A count above `max`, or too large for the remaining bytes, is rejected before any allocation. */
   count(max: number, itemBytesMin: number): number {
-    const count = uint32At(this.#bytes, this.#take(4));
+    const count = readUint32At(this.#bytes, this.#take(4));
     if (count > max || count * itemBytesMin > this.#end - this.#offset)
-      throw this.refused(`${count} items are too many`);
+      throw this.createError(`${count} items are too many`);
     return count;
   }
 
@@ -211,9 +219,9 @@ export class BinaryReader {
       byte = bytes[offset++] ?? 0;
       value += (byte & 0x7f) * unit;
     }
-    if (offset > this.#end || byte > 0x7f) throw this.refused('an unterminated number');
-    if (byte === 0 && offset > start + 1) throw this.refused('a number is not in its shortest form');
-    if (value < min || value > max) throw this.refused(`${value} is out of range`);
+    if (offset > this.#end || byte > 0x7f) throw this.createError('an unterminated number');
+    if (byte === 0 && offset > start + 1) throw this.createError('a number is not in its shortest form');
+    if (value < min || value > max) throw this.createError(`${value} is out of range`);
     this.#offset = offset;
     return value;
   }
@@ -236,13 +244,13 @@ export class BinaryReader {
       whole = BigInt.asUintN(64, whole | (BigInt(byte & 0x7f) << shift));
       if (byte < 0x80) return whole > Number.MAX_SAFE_INTEGER ? whole : Number(whole);
     }
-    throw this.refused('an unterminated number');
+    throw this.createError('an unterminated number');
   }
 
   integer(): number {
     const offset = this.#take(8);
-    const value = uint32At(this.#bytes, offset) + (uint32At(this.#bytes, offset + 4) | 0) * HIGH;
-    if (!Number.isSafeInteger(value)) throw this.refused('integer out of the safe range');
+    const value = readUint32At(this.#bytes, offset) + (readUint32At(this.#bytes, offset + 4) | 0) * HIGH;
+    if (!Number.isSafeInteger(value)) throw this.createError('integer out of the safe range');
     return value;
   }
 
@@ -250,7 +258,7 @@ export class BinaryReader {
   float(min: number): number {
     const value = this.#view.getFloat64(this.#take(8), true);
     if (value >= min) return value;
-    throw this.refused(`${value} is out of range`);
+    throw this.createError(`${value} is out of range`);
   }
 
   bigInteger(): bigint {
@@ -259,7 +267,7 @@ export class BinaryReader {
 
   /** Returns a view, not a copy. */
   bytes(max: number, length: number = this.count(max, 1)): Uint8Array {
-    if (length > max) throw this.refused(`${length} bytes are too many`);
+    if (length > max) throw this.createError(`${length} bytes are too many`);
     const offset = this.#take(length);
     return this.#bytes.subarray(offset, offset + length);
   }
@@ -271,21 +279,21 @@ export class BinaryReader {
   /** Reads a latin-1 string without a length prefix. By default it takes all remaining bytes. */
   characters(length: number = this.#end - this.#offset): string {
     const offset = this.#take(length);
-    return latin1At(this.#bytes, offset, offset + length);
+    return readLatin1(this.#bytes, offset, offset + length);
   }
 
   text(charsMax: number, length?: number): string {
-    const text = textOf(this.bytes(3 * charsMax, length));
+    const text = decodeUtf8(this.bytes(3 * charsMax, length));
     if (text !== undefined && text.length <= charsMax) return text;
-    throw this.refused('a string is not UTF-8, or too long');
+    throw this.createError('a string is not UTF-8, or too long');
   }
 
   /** Throws if any bytes remain after the last field. */
   end(): void {
-    if (this.#offset < this.#end) throw this.refused('bytes after its end');
+    if (this.#offset < this.#end) throw this.createError('bytes after its end');
   }
 
-  refused(state: string): OxideError {
+  createError(state: string): OxideError {
     return new OxideError('bad_request', `Cannot decode ${this.#what}: ${state}`);
   }
 
@@ -296,7 +304,7 @@ export class BinaryReader {
 
   #take(length: number): number {
     const offset = this.#offset;
-    if (length > this.#end - offset) throw this.refused(`cut short at byte ${offset}`);
+    if (length > this.#end - offset) throw this.createError(`cut short at byte ${offset}`);
     this.#offset = offset + length;
     return offset;
   }

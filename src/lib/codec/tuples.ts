@@ -5,34 +5,34 @@
  * becomes its number. Text becomes bytes, because MessagePack decoders repair malformed UTF-8 where we must reject it.
  */
 import { assert, defined } from '../assert.ts';
-import { fromLatin1, isBytes, latin1, textOf, utf8 } from '../bytes.ts';
+import { fromLatin1, isBytes, latin1, decodeUtf8, utf8 } from '../bytes.ts';
 import { OxideError } from '../errors.ts';
-import { type Declaration, type DeclarationOf, type Layout, compilerOf } from './declaration.ts';
+import { type Declaration, type DeclarationOfKind, type Schema, createCompiler } from './declaration.ts';
 
 /** Converts a `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive schemas. */
-export interface TupleForm<T = unknown> {
+export interface TupleEncoding<T = unknown> {
   write(this: void, value: T): unknown;
   /** @throws OxideError `bad_request` for anything that the declaration does not allow */
   read(this: void, tuple: unknown, depth: number): T;
 }
 
-export function compileTupleForm<T>(layout: Layout<T>): TupleForm<T>;
-export function compileTupleForm(layout: Declaration): TupleForm {
-  return compile(layout);
+export function compileTupleEncoding<T>(schema: Schema<T>): TupleEncoding<T>;
+export function compileTupleEncoding(schema: Declaration): TupleEncoding {
+  return compile(schema);
 }
 
-function refuse(expected: string): never {
+function reject(expected: string): never {
   throw new OxideError('bad_request', `Cannot decode a message: expected ${expected}`);
 }
 
 /** Creates the encoding of a value that needs no conversion. */
-function createScalarForm(expected: string, isValid: (value: unknown) => boolean): TupleForm {
+function createScalarEncoding(expected: string, isValid: (value: unknown) => boolean): TupleEncoding {
   return {
     write(value) {
       assert(isValid(value), 'A field is outside its declared range');
       return value;
     },
-    read: (tuple) => (isValid(tuple) ? tuple : refuse(expected)),
+    read: (tuple) => (isValid(tuple) ? tuple : reject(expected)),
   };
 }
 
@@ -41,20 +41,20 @@ function isInteger(value: unknown): value is number {
 }
 
 function readBytes(tuple: unknown, max: number): Uint8Array {
-  return isBytes(tuple) && tuple.length <= max ? tuple : refuse(`at most ${max} bytes`);
+  return isBytes(tuple) && tuple.length <= max ? tuple : reject(`at most ${max} bytes`);
 }
 
 function readArray(tuple: unknown): readonly unknown[] {
-  return Array.isArray(tuple) ? tuple : refuse('an array');
+  return Array.isArray(tuple) ? tuple : reject('an array');
 }
 
-const FLAG: TupleForm = {
+const FLAG: TupleEncoding = {
   write: (value) => value === true,
-  read: (tuple) => (typeof tuple === 'boolean' ? tuple : refuse('a boolean')),
+  read: (tuple) => (typeof tuple === 'boolean' ? tuple : reject('a boolean')),
 };
-const LATIN1: TupleForm = { write: fromLatin1, read: (tuple) => latin1(readBytes(tuple, Infinity)) };
+const LATIN1: TupleEncoding = { write: fromLatin1, read: (tuple) => latin1(readBytes(tuple, Infinity)) };
 
-const compile: (layout: Declaration) => TupleForm = compilerOf<TupleForm>({
+const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEncoding>({
   // As in the binary encoding, only the receiver checks limits. A value beyond its limit loses a frame, and does not stop the
   // sender.
   natural: ({ min, max }) => ({
@@ -62,47 +62,47 @@ const compile: (layout: Declaration) => TupleForm = compilerOf<TupleForm>({
       assert(isInteger(value) && value >= 0, 'Not a natural number');
       return value;
     },
-    read: (tuple) => (isInteger(tuple) && tuple >= min && tuple <= max ? tuple : refuse(`${min} to ${max}`)),
+    read: (tuple) => (isInteger(tuple) && tuple >= min && tuple <= max ? tuple : reject(`${min} to ${max}`)),
   }),
-  integer: () => createScalarForm('a safe integer', isInteger),
+  integer: () => createScalarEncoding('a safe integer', isInteger),
   bigInteger: ({ isSigned }) =>
-    createScalarForm(
+    createScalarEncoding(
       'an integer of 64 bits',
       (it) => typeof it === 'bigint' && it === (isSigned ? BigInt.asIntN(64, it) : BigInt.asUintN(64, it)),
     ),
   float: ({ min }) => ({
     write: (value) => value,
-    read: (tuple) => (typeof tuple === 'number' && tuple >= min ? tuple : refuse(`a number from ${min} on`)),
+    read: (tuple) => (typeof tuple === 'number' && tuple >= min ? tuple : reject(`a number from ${min} on`)),
   }),
   bytes: ({ max }) => ({ write: (value) => value, read: (tuple) => readBytes(tuple, max) }),
   text: ({ charsMax }) => ({
     write: utf8,
     read(tuple) {
-      const text = textOf(readBytes(tuple, 3 * charsMax));
-      return text !== undefined && text.length <= charsMax ? text : refuse('UTF-8 within its limit');
+      const text = decodeUtf8(readBytes(tuple, 3 * charsMax));
+      return text !== undefined && text.length <= charsMax ? text : reject('UTF-8 within its limit');
     },
   }),
   latin1: () => LATIN1,
   flag: () => FLAG,
   bit: () => FLAG,
-  mark: () => ({ write: () => true, read: (tuple) => tuple === true || refuse('true') }),
+  mark: () => ({ write: () => true, read: (tuple) => tuple === true || reject('true') }),
   oneOf: ({ names }) => ({
     write: (name: string) => names.indexOf(name),
-    read: (tuple) => (isInteger(tuple) ? names[tuple] : undefined) ?? refuse('a known enum value'),
+    read: (tuple) => (isInteger(tuple) ? names[tuple] : undefined) ?? reject('a known enum value'),
   }),
-  possible: ({ value }) => createNullableForm(compile(value)),
+  possible: ({ value }) => createNullableEncoding(compile(value)),
   listOf({ item, max }) {
     const { write, read } = compile(item);
     return {
       write: (values: readonly unknown[]) => values.map((value) => write(value)),
       read(tuple, depth) {
         const items = readArray(tuple);
-        return items.length <= max ? items.map((each) => read(each, depth)) : refuse(`at most ${max} items`);
+        return items.length <= max ? items.map((each) => read(each, depth)) : reject(`at most ${max} items`);
       },
     };
   },
-  objectOf: (layout) => createRecordForm(layout, undefined),
-  variants: createUnionForm,
+  objectOf: (schema) => createRecordEncoding(schema, undefined),
+  variants: createUnionEncoding,
   checked({ of, problem }) {
     const { write, read } = compile(of);
     return {
@@ -114,7 +114,7 @@ const compile: (layout: Declaration) => TupleForm = compilerOf<TupleForm>({
       read(tuple, depth) {
         const value = read(tuple, depth);
         const found = problem(value);
-        return found === undefined ? value : refuse(`a valid value (${found})`);
+        return found === undefined ? value : reject(`a valid value (${found})`);
       },
     };
   },
@@ -122,19 +122,19 @@ const compile: (layout: Declaration) => TupleForm = compilerOf<TupleForm>({
     const { write, read } = compile(of);
     return {
       write: (value) => write(to(value)),
-      read: (tuple, depth) => back(read(tuple, depth)) ?? refuse('a possible value'),
+      read: (tuple, depth) => back(read(tuple, depth)) ?? reject('a possible value'),
     };
   },
   nested: ({ of, depthMax }) => ({
     write: (value) => compile(of()).write(value),
     read: (tuple, depth) =>
-      depth < depthMax ? compile(of()).read(tuple, depth + 1) : refuse(`at most ${depthMax} levels`),
+      depth < depthMax ? compile(of()).read(tuple, depth + 1) : reject(`at most ${depthMax} levels`),
   }),
   prefixed: ({ of }) => compile(of),
   custom: ({ of }) => compile(of),
 });
 
-function createNullableForm({ write, read }: TupleForm): TupleForm {
+function createNullableEncoding({ write, read }: TupleEncoding): TupleEncoding {
   return {
     write: (value) => (value === undefined ? null : write(value)),
     read: (tuple, depth) => (tuple === null ? undefined : read(tuple, depth)),
@@ -142,13 +142,16 @@ function createNullableForm({ write, read }: TupleForm): TupleForm {
 }
 
 /** @param code the first item of the tuple, if the record is a variant */
-function createRecordForm(layout: DeclarationOf<'objectOf'>, code: number | undefined): TupleForm {
-  const { variant } = layout;
+function createRecordEncoding(
+  schema: DeclarationOfKind<'objectOf'>,
+  code: number | undefined,
+): TupleEncoding {
+  const { variant } = schema;
   const start = code === undefined ? 0 : 1;
-  const fields = Object.entries(layout.fields).map(([name, field], position) => ({
+  const fields = Object.entries(schema.fields).map(([name, field], position) => ({
     name,
     index: start + position,
-    form: field.kind === 'optional' ? createNullableForm(compile(field.value)) : compile(field),
+    form: field.kind === 'optional' ? createNullableEncoding(compile(field.value)) : compile(field),
     mayBeAbsent: field.kind === 'optional' && field.missing === 'absent',
   }));
   const length = start + fields.length;
@@ -160,7 +163,7 @@ function createRecordForm(layout: DeclarationOf<'objectOf'>, code: number | unde
     },
     read(tuple, depth) {
       const items = readArray(tuple);
-      if (items.length !== length) refuse(`${length} items`);
+      if (items.length !== length) reject(`${length} items`);
       const record: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
       for (const { name, index, form, mayBeAbsent } of fields) {
         const value = form.read(items[index], depth);
@@ -171,17 +174,17 @@ function createRecordForm(layout: DeclarationOf<'objectOf'>, code: number | unde
   };
 }
 
-function createUnionForm({ of }: DeclarationOf<'variants'>): TupleForm {
-  const byCode = new Map<unknown, TupleForm>();
-  const byKind = new Map<string, TupleForm>();
+function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): TupleEncoding {
+  const byCode = new Map<unknown, TupleEncoding>();
+  const byKind = new Map<string, TupleEncoding>();
   for (const [kind, { number, value }] of Object.entries(of)) {
     assert(value.kind === 'objectOf', 'A variant is a record');
-    const form = createRecordForm(value, number - 1);
+    const form = createRecordEncoding(value, number - 1);
     byCode.set(number - 1, form);
     byKind.set(kind, form);
   }
   return {
     write: (value: { readonly kind: string }) => defined(byKind.get(value.kind), 'variant').write(value),
-    read: (tuple, depth) => (byCode.get(readArray(tuple)[0]) ?? refuse('a known kind')).read(tuple, depth),
+    read: (tuple, depth) => (byCode.get(readArray(tuple)[0]) ?? reject('a known kind')).read(tuple, depth),
   };
 }

@@ -3,7 +3,7 @@
  * refers to the static table only, so that a block can be encoded once and sent on any connection.
  */
 import { defined } from '../../lib/assert.ts';
-import { equalBytes, latin1At } from '../../lib/bytes.ts';
+import { equalBytes, readLatin1 } from '../../lib/bytes.ts';
 import { type HeaderField, Http2Code, demand } from './frames.ts';
 import { huffmanDecoded } from './huffman.ts';
 
@@ -138,7 +138,7 @@ export class FieldReader {
     const start = this.#offset;
     this.#offset += length;
     demand(this.#offset <= this.#block.length, MALFORMED, 'A header field is truncated');
-    if (!isHuffman) return latin1At(this.#block, start, this.#offset);
+    if (!isHuffman) return readLatin1(this.#block, start, this.#offset);
     const text = huffmanDecoded(this.#block, start, this.#offset);
     demand(text !== undefined, MALFORMED, 'A header field has an invalid Huffman code');
     return text;

@@ -5,7 +5,7 @@
 import { StateMachine } from '../../kv/state-machine.ts';
 import type { StoreReader } from '../../kv/store.ts';
 import { CorruptionError } from '../../lib/errors.ts';
-import { ifValid } from '../../lib/validate.ts';
+import { tryValidate } from '../../lib/validate.ts';
 import { CONFIG, type Config, plainConfig } from '../../raft/membership.ts';
 import type { LogPosition } from '../../raft/messages.ts';
 import type {
@@ -119,7 +119,7 @@ export class Checkpoints {
 
 /** @throws CorruptionError if the configuration in the checkpoint is invalid */
 export function configOfSnapshot(meta: SnapshotFields): Config {
-  const config = ifValid(CONFIG, meta['config']);
+  const config = tryValidate(CONFIG, meta['config']);
   if (config === undefined)
     throw new CorruptionError(`Cannot read snapshot ${meta.index}: its configuration is invalid`);
   return config;

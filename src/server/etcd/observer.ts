@@ -3,7 +3,7 @@
  * when it has read the rest.
  */
 import { type KeyValue, type RangeQuery, rowsIn } from '../../kv/operation.ts';
-import { keyOnly, keysWith } from '../../lib/key-range.ts';
+import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import { ENDED_WATCH, type WatchEvent } from '../../net/protocol.ts';
 import { Pass } from '../admission.ts';
@@ -19,7 +19,12 @@ const UNREAD_BYTES_MAX = 1_048_576;
 /** The leader of an election is the candidate whose key was created first. */
 export function leaderOf(name: string): RangeQuery {
   // Without an explicit order, a query sorts only the first keys of its range, as in etcd.
-  return { ...rowsIn(keysWith(`${name}/`)), sortTarget: 'createRevision', sortOrder: 'ascending', limit: 1 };
+  return {
+    ...rowsIn(createPrefixRange(`${name}/`)),
+    sortTarget: 'createRevision',
+    sortOrder: 'ascending',
+    limit: 1,
+  };
 }
 
 export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
@@ -82,7 +87,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   /** Watches for changes after a revision. `leader` is the leader's key, or undefined while there is no leader. */
   #follow(name: string, leader: string | undefined, after: number): void {
     const { service, forward } = this.#context;
-    const range = leader === undefined ? keysWith(`${name}/`) : keyOnly(leader);
+    const range = leader === undefined ? createPrefixRange(`${name}/`) : createSingleKeyRange(leader);
     const watch = this.#output.gate.watch(service, { range, prevKv: false, after }, { forward }, (event) => {
       if (!this.#output.isOver) this.#onEvent(name, leader, event);
     });

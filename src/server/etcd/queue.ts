@@ -4,7 +4,7 @@
  * same queue.
  */
 import { KEY_LEASES_END, deletionOf, isAt, isEmpty, putOf, rowsIn, txnOf } from '../../kv/operation.ts';
-import { keyOnly, keysWith } from '../../lib/key-range.ts';
+import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import type { Watch, WatchEvent } from '../../net/protocol.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
 import { EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
@@ -89,8 +89,8 @@ export class Queueing implements Input<Candidate> {
     if (lease < KEY_LEASES_END) return this.#caller.fail(REFUSALS.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;
     const put = putOf(key, value, lease);
-    const failure = [put, { ...rowsIn(keyOnly(key)), keysOnly: true }];
-    const txn = { ...txnOf([isEmpty(keysWith(`${name}/`))], [put]), failure };
+    const failure = [put, { ...rowsIn(createSingleKeyRange(key)), keysOnly: true }];
+    const txn = { ...txnOf([isEmpty(createPrefixRange(`${name}/`))], [put]), failure };
     this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, own] }) => {
       const row = own?.kind === 'range' ? own.rows[0] : undefined;
       const createRevision = row?.createRevision ?? revision;
@@ -105,9 +105,9 @@ export class Queueing implements Input<Candidate> {
 
   /** Finds the preceding key in the queue, and waits until that key or the call's own key is deleted. */
   #look(place: Place, hasWaited: boolean): void {
-    const own = { ...rowsIn(keyOnly(place.key)), keysOnly: true };
+    const own = { ...rowsIn(createSingleKeyRange(place.key)), keysOnly: true };
     const ahead = {
-      ...rowsIn(keysWith(`${place.name}/`)),
+      ...rowsIn(createPrefixRange(`${place.name}/`)),
       maxCreateRevision: place.createRevision - 1,
       sortTarget: 'createRevision',
       sortOrder: 'descending',
@@ -151,7 +151,7 @@ export class Queueing implements Input<Candidate> {
     };
     for (const [i, key] of keys.entries()) {
       const { service, forward } = this.#context;
-      const request = { range: keyOnly(key), prevKv: false, after };
+      const request = { range: createSingleKeyRange(key), prevKv: false, after };
       const watch = service.watch(request, { forward, isInternal: true }, (event) =>
         onEvent(event, watches[i]),
       );

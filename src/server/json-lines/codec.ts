@@ -36,23 +36,23 @@
  * Scan reads this node's own state, which may be stale, even without a leader. A request about keys waits for those
  * that were sent before it, but not with `"concurrent":true`. Other requests never wait.
  */
-import { latin1, textOf, utf8 } from '../../lib/bytes.ts';
+import { latin1, decodeUtf8, utf8 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../lib/errors.ts';
-import { keyOnly } from '../../lib/key-range.ts';
+import { createSingleKeyRange } from '../../lib/key-range.ts';
 import {
-  type Shape,
-  flag,
+  type Validator,
+  expectBoolean,
   isNatural,
   isObject,
-  listOf,
-  misfit,
-  natural,
-  objectOf,
-  oneOf,
-  optional,
-  shown,
-  text,
-  via,
+  expectList,
+  throwValidationError,
+  expectNatural,
+  expectFields,
+  expectEnum,
+  allowMissing,
+  describeValue,
+  expectText,
+  mapValidator,
 } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { LIMITS, type Request } from '../../net/protocol.ts';
@@ -90,17 +90,21 @@ import { abortTx, beginTx, decideTx } from './named-transactions.ts';
 /** The default limit of a `Scan`. */
 const SCAN_ROWS_DEFAULT = 1000;
 
-const anyText = text();
+const anyText = expectText();
 
 /** Accepts only canonical base64, because Node's decoder would skip invalid characters. */
-const base64: Shape<Uint8Array> = (value, name) => {
+const base64: Validator<Uint8Array> = (value, name) => {
   const bytes = Buffer.from(anyText(value, name), 'base64');
-  if (bytes.toString('base64') !== value) misfit(value, name, 'canonical base64');
+  if (bytes.toString('base64') !== value) throwValidationError(value, name, 'canonical base64');
   return new Uint8Array(bytes); // Copy, because small buffers are views of Node's shared pool.
 };
-const plain: Shape<Uint8Array> = (value, name) => utf8(anyText(value, name));
+const plain: Validator<Uint8Array> = (value, name) => utf8(anyText(value, name));
 
-function within<T>(shape: Shape<T>, sizeOf: (value: T) => number, limit: keyof typeof LIMITS): Shape<T> {
+function within<T>(
+  shape: Validator<T>,
+  sizeOf: (value: T) => number,
+  limit: keyof typeof LIMITS,
+): Validator<T> {
   return (value, name) => {
     const found = shape(value, name);
     const size = sizeOf(found);
@@ -113,24 +117,26 @@ function within<T>(shape: Shape<T>, sizeOf: (value: T) => number, limit: keyof t
 }
 
 /** Validates a node id, which is a number or a string of digits. */
-const node: Shape<number> = (value, name) => {
+const node: Validator<number> = (value, name) => {
   const id = typeof value === 'string' && /^[1-9]\d{0,9}$/.test(value) ? Number(value) : value;
   if (isNatural(id) && id >= 1 && id <= LIMITS.nodeIdMax) return id;
-  return misfit(value, name, `the number of a node, from 1 to ${LIMITS.nodeIdMax}`);
+  return throwValidationError(value, name, `the number of a node, from 1 to ${LIMITS.nodeIdMax}`);
 };
 const address = within<string>(
   (value, name) =>
     typeof value === 'string' && /^(?:\[[0-9a-fA-F:.]+\]|[^\s:[\]]+):\d{1,5}$/.test(value)
       ? value
-      : misfit(value, name, 'host:port'),
+      : throwValidationError(value, name, 'host:port'),
   ({ length }) => length,
   'addressCharsMax',
 );
-const session = optional(
-  via(
-    objectOf({ id: natural(1), seq: natural(1), acked_below: natural() }),
+const session = allowMissing(
+  mapValidator(
+    expectFields({ id: expectNatural(1), seq: expectNatural(1), acked_below: expectNatural() }),
     ({ id, seq, acked_below: ackedBelow }) =>
-      ackedBelow > seq ? misfit(ackedBelow, 'acked_below', 'no more than seq') : { id, seq, ackedBelow },
+      ackedBelow > seq
+        ? throwValidationError(ackedBelow, 'acked_below', 'no more than seq')
+        : { id, seq, ackedBelow },
   ),
 );
 
@@ -139,9 +145,9 @@ function changeOf(change: Extract<Request, { readonly kind: 'changeMembers' }>['
 }
 
 /** The options that every request accepts. */
-const manner = { encoding: optional(oneOf('base64')), concurrent: optional(flag) };
-const serializable = optional(flag);
-const ttl = natural(1, 1000 * LEASE_TTL_SECONDS_MAX);
+const manner = { encoding: allowMissing(expectEnum('base64')), concurrent: allowMissing(expectBoolean) };
+const serializable = allowMissing(expectBoolean);
+const ttl = expectNatural(1, 1000 * LEASE_TTL_SECONDS_MAX);
 
 function putIn(body: {
   readonly key: Uint8Array;
@@ -153,35 +159,36 @@ function putIn(body: {
 }
 
 const txId = within(anyText, ({ length }) => length, 'keyBytesMax');
-const DECISIONS: Readonly<Record<string, Shape<'committed' | 'aborted'>>> = {
+const DECISIONS: Readonly<Record<string, Validator<'committed' | 'aborted'>>> = {
   Commit: () => 'committed',
   Abort: () => 'aborted',
 };
 
-type Operations = Readonly<Record<string, Shape<Request | ParsedRequest | ParsedWatch>>>;
+type Operations = Readonly<Record<string, Validator<Request | ParsedRequest | ParsedWatch>>>;
 
 /** Builds the validators that convert the body of each operation to a request. `data` decodes keys and values. */
-function operationsWith(data: Shape<Uint8Array>, isBase64: boolean): Operations {
+function operationsWith(data: Validator<Uint8Array>, isBase64: boolean): Operations {
   const key = within(data, ({ length }) => length, 'keyBytesMax');
   const value = within(data, ({ length }) => length, 'requestBytesMax');
-  const limit = optional(within(natural(1), (rows) => rows, 'scanRowsMax'));
-  const writes: Readonly<Record<string, Shape<Put | DeleteRange>>> = {
-    Put: via(objectOf({ key, value }), putIn),
-    Delete: via(objectOf({ key }), (it) => deletionOf(latin1(it.key))),
+  const limit = allowMissing(within(expectNatural(1), (rows) => rows, 'scanRowsMax'));
+  const writes: Readonly<Record<string, Validator<Put | DeleteRange>>> = {
+    Put: mapValidator(expectFields({ key, value }), putIn),
+    Delete: mapValidator(expectFields({ key }), (it) => deletionOf(latin1(it.key))),
   };
   return {
-    Set: via(objectOf({ key, value, ttl_ms: optional(ttl), session, ...manner }), (body) =>
+    Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...manner }), (body) =>
       operate(putIn(body), body.session, isBase64),
     ),
-    Get: via(objectOf({ key, serializable, ...manner }), (body) => getOf(body, isBase64)),
-    Delete: via(objectOf({ key, session, ...manner }), (body) =>
+    Get: mapValidator(expectFields({ key, serializable, ...manner }), (body) => getOf(body, isBase64)),
+    Delete: mapValidator(expectFields({ key, session, ...manner }), (body) =>
       operate(deletionOf(latin1(body.key)), body.session, isBase64),
     ),
-    Scan: via(objectOf({ prefix: key, after: optional(key), limit, serializable, ...manner }), (body) =>
-      scanOf({ limit: SCAN_ROWS_DEFAULT, ...body }, isBase64),
+    Scan: mapValidator(
+      expectFields({ prefix: key, after: allowMissing(key), limit, serializable, ...manner }),
+      (body) => scanOf({ limit: SCAN_ROWS_DEFAULT, ...body }, isBase64),
     ),
-    Cas: via(
-      objectOf({ key, expected: orAbsent(value), value, ttl_ms: optional(ttl), session, ...manner }),
+    Cas: mapValidator(
+      expectFields({ key, expected: orAbsent(value), value, ttl_ms: allowMissing(ttl), session, ...manner }),
       (body) => {
         const { key: name, value: wanted, lease } = putIn(body);
         const expected = body.expected === null ? undefined : latin1(body.expected);
@@ -190,22 +197,28 @@ function operationsWith(data: Shape<Uint8Array>, isBase64: boolean): Operations 
       },
     ),
     Txn: transactionOf({ key, value }, isBase64),
-    BeginTx: via(
-      objectOf({ tx_id: txId, ops: listOf(taggedOf(writes), TXN_OPERATIONS_MAX - 1), ...manner }),
+    BeginTx: mapValidator(
+      expectFields({ tx_id: txId, ops: expectList(taggedOf(writes), TXN_OPERATIONS_MAX - 1), ...manner }),
       (body) => beginTx(body.tx_id, body.ops),
     ),
-    DecideTx: via(objectOf({ tx_id: txId, decision: taggedOf(DECISIONS), ...manner }), (body) =>
+    DecideTx: mapValidator(expectFields({ tx_id: txId, decision: taggedOf(DECISIONS), ...manner }), (body) =>
       decideTx(body.tx_id, body.decision),
     ),
-    AbortTx: via(objectOf({ tx_id: txId, ...manner }), (body) => abortTx(body.tx_id)),
-    Lock: via(objectOf({ name: key, ttl_ms: ttl, token: optional(natural(1)), session, ...manner }), (body) =>
-      lockOf(takeLock(latin1(body.name), body.ttl_ms, body.token ?? 0), body.token, body.session),
+    AbortTx: mapValidator(expectFields({ tx_id: txId, ...manner }), (body) => abortTx(body.tx_id)),
+    Lock: mapValidator(
+      expectFields({ name: key, ttl_ms: ttl, token: allowMissing(expectNatural(1)), session, ...manner }),
+      (body) => lockOf(takeLock(latin1(body.name), body.ttl_ms, body.token ?? 0), body.token, body.session),
     ),
-    Unlock: via(objectOf({ name: key, token: natural(1), session, ...manner }), (body) =>
+    Unlock: mapValidator(expectFields({ name: key, token: expectNatural(1), session, ...manner }), (body) =>
       lockOf(freeLock(latin1(body.name), body.token), body.token, body.session),
     ),
-    Watch: via(
-      objectOf({ prefix: key, after: optional(natural(1)), previous: optional(flag), ...manner }),
+    Watch: mapValidator(
+      expectFields({
+        prefix: key,
+        after: allowMissing(expectNatural(1)),
+        previous: allowMissing(expectBoolean),
+        ...manner,
+      }),
       (body) => watchOf(body, isBase64),
     ),
     ...OTHERS,
@@ -213,57 +226,59 @@ function operationsWith(data: Shape<Uint8Array>, isBase64: boolean): Operations 
 }
 
 /** Builds a validator for an externally tagged value, such as `{"Put":{…}}`. */
-function taggedOf<T>(kinds: Readonly<Record<string, Shape<T>>>): Shape<T> {
+function taggedOf<T>(kinds: Readonly<Record<string, Validator<T>>>): Validator<T> {
   return (of, name) => {
     const { operation, body } = tagged(of);
     const names = Object.keys(kinds)
       .join(', ')
       .replace(/, (\w+)$/, ' or $1');
-    const shape = named(kinds, operation) ?? misfit(operation, name, names);
+    const shape = named(kinds, operation) ?? throwValidationError(operation, name, names);
     return shape(body, operation);
   };
 }
 
 /** Also accepts null, which stands for an absent key. */
-function orAbsent(value: Shape<Uint8Array>): Shape<Uint8Array | null> {
+function orAbsent(value: Validator<Uint8Array>): Validator<Uint8Array | null> {
   return (found, name) => (found === null ? null : value(found, name));
 }
 
 function transactionOf(
-  { key, value }: Readonly<Record<'key' | 'value', Shape<Uint8Array>>>,
+  { key, value }: Readonly<Record<'key' | 'value', Validator<Uint8Array>>>,
   isBase64: boolean,
-): Shape<ParsedRequest> {
-  const valued = via(objectOf({ key, value: orAbsent(value) }), (it) =>
+): Validator<ParsedRequest> {
+  const valued = mapValidator(expectFields({ key, value: orAbsent(value) }), (it) =>
     hasValue(latin1(it.key), it.value === null ? undefined : latin1(it.value)),
   );
-  const held = via(objectOf({ key, token: natural(1) }), (it) => isHeldWith(latin1(it.key), it.token));
-  const compare: Shape<Compare> = (of, name) =>
+  const held = mapValidator(expectFields({ key, token: expectNatural(1) }), (it) =>
+    isHeldWith(latin1(it.key), it.token),
+  );
+  const compare: Validator<Compare> = (of, name) =>
     (isObject(of) && of['token'] !== undefined ? held : valued)(of, name);
   /** Each step has the same form as the request of the same name. */
-  const steps: Readonly<Record<string, Shape<TxnStep>>> = {
-    Set: via(objectOf({ key, value, ttl_ms: optional(ttl) }), putIn),
-    Get: via(objectOf({ key }), (it) => rowsIn(keyOnly(latin1(it.key)))),
-    Delete: via(objectOf({ key }), (it) => deletionOf(latin1(it.key))),
+  const steps: Readonly<Record<string, Validator<TxnStep>>> = {
+    Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), putIn),
+    Get: mapValidator(expectFields({ key }), (it) => rowsIn(createSingleKeyRange(latin1(it.key)))),
+    Delete: mapValidator(expectFields({ key }), (it) => deletionOf(latin1(it.key))),
   };
-  const branch = listOf(taggedOf(steps), TXN_OPERATIONS_MAX);
-  const txn = objectOf({
-    if: optional(listOf(compare, TXN_OPERATIONS_MAX)),
+  const branch = expectList(taggedOf(steps), TXN_OPERATIONS_MAX);
+  const txn = expectFields({
+    if: allowMissing(expectList(compare, TXN_OPERATIONS_MAX)),
     // oxlint-disable-next-line no-thenable -- a list is never taken for a promise
     then: branch,
-    else: optional(branch),
+    else: allowMissing(branch),
     session,
     ...manner,
   });
-  return via(txn, (body) => {
+  return mapValidator(txn, (body) => {
     const all = { compares: body.if ?? [], success: body.then, failure: body.else ?? [] };
     return operate({ kind: 'txn', ...all }, body.session, isBase64);
   });
 }
 
-const addition: Shape<Request> = via(
-  objectOf({
-    server: objectOf({ node_id: node, addr: address }),
-    learner: optional(flag),
+const addition: Validator<Request> = mapValidator(
+  expectFields({
+    server: expectFields({ node_id: node, addr: address }),
+    learner: allowMissing(expectBoolean),
   }),
   ({ server, learner = false }) => {
     const { node_id: id, addr } = server;
@@ -274,17 +289,21 @@ const addition: Shape<Request> = via(
 
 /** The session and cluster operations. They carry no keys or values, and never wait for other requests. */
 const OTHERS: Operations = {
-  OpenSession: via(objectOf({}), () => OPEN_SESSION),
-  Status: via(objectOf({}), () => ({ kind: 'status' })),
-  Ready: via(objectOf({}), () => ({ kind: 'ready' })),
+  OpenSession: mapValidator(expectFields({}), () => OPEN_SESSION),
+  Status: mapValidator(expectFields({}), () => ({ kind: 'status' })),
+  Ready: mapValidator(expectFields({}), () => ({ kind: 'ready' })),
   AddNode: addition,
-  PromoteNode: via(objectOf({ node_id: node }), (it) => changeOf({ kind: 'promote', node: it.node_id })),
-  RemoveNode: via(objectOf({ node_id: node }), (it) => changeOf({ kind: 'remove', node: it.node_id })),
-  TransferLeader: via(objectOf({ node_id: optional(node) }), (it) => ({
+  PromoteNode: mapValidator(expectFields({ node_id: node }), (it) =>
+    changeOf({ kind: 'promote', node: it.node_id }),
+  ),
+  RemoveNode: mapValidator(expectFields({ node_id: node }), (it) =>
+    changeOf({ kind: 'remove', node: it.node_id }),
+  ),
+  TransferLeader: mapValidator(expectFields({ node_id: allowMissing(node) }), (it) => ({
     kind: 'transferLeader',
     to: it.node_id ?? 0,
   })),
-  Compact: via(objectOf({}), () => ({ kind: 'compact' })),
+  Compact: mapValidator(expectFields({}), () => ({ kind: 'compact' })),
 };
 
 const OPERATIONS = { text: operationsWith(plain, false), base64: operationsWith(base64, true) };
@@ -297,7 +316,7 @@ const OPERATIONS = { text: operationsWith(plain, false), base64: operationsWith(
  * if the request is well-formed but exceeds a limit
  */
 export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
-  const json = textOf(line);
+  const json = decodeUtf8(line);
   if (json === undefined) throw new OxideError('bad_request', 'Cannot read request: it is not UTF-8');
   const { operation, body } = tagged(parseJson(json));
   const { encoding, concurrent } = isObject(body) ? body : {};
@@ -305,7 +324,7 @@ export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
   const shape = named(OPERATIONS[isBase64 ? 'base64' : 'text'], operation);
   if (shape === undefined)
     return refuse(
-      `unknown operation ${shown(operation)}, known are ${Object.keys(OPERATIONS.text).join(', ')}`,
+      `unknown operation ${describeValue(operation)}, known are ${Object.keys(OPERATIONS.text).join(', ')}`,
     );
   try {
     const found = shape(body, operation);

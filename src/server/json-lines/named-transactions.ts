@@ -3,8 +3,8 @@
  * `\0tx\0NAME`. So a retry with the same name gets the same response and changes nothing, and a transaction that was aborted
  * first can never commit.
  */
-import { latin1, latin1OfText } from '../../lib/bytes.ts';
-import { keyOnly } from '../../lib/key-range.ts';
+import { latin1, textToLatin1 } from '../../lib/bytes.ts';
+import { createSingleKeyRange } from '../../lib/key-range.ts';
 import { type DeleteRange, type Put, hasValue, leaseFor, putOf, rowsIn } from '../../kv/operation.ts';
 import { type ParsedRequest, operate } from './operations.ts';
 
@@ -24,13 +24,13 @@ function decide(
   writes: readonly (Put | DeleteRange)[],
   answer: (found: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
-  const key = `\0tx\0${latin1OfText(id)}`;
+  const key = `\0tx\0${textToLatin1(id)}`;
   const record = outcome === undefined ? [] : [putOf(key, outcome, leaseFor(RECORD_MS))];
   const txn = {
     kind: 'txn',
     compares: [hasValue(key, undefined)],
     success: [...writes, ...record],
-    failure: [rowsIn(keyOnly(key))],
+    failure: [rowsIn(createSingleKeyRange(key))],
   } as const;
   return operate(txn, undefined, false, ({ responses, succeeded, revision }) => {
     const [found] = responses;

@@ -1,8 +1,8 @@
 /** Builds the operations, queries and watches for JSON requests about keys, and encodes their results as lines. */
 import { unreachable } from '../../lib/assert.ts';
-import { fromLatin1, latin1, textOf, toBase64 } from '../../lib/bytes.ts';
+import { fromLatin1, latin1, decodeUtf8, toBase64 } from '../../lib/bytes.ts';
 import type { OxideError } from '../../lib/errors.ts';
-import { keysWith } from '../../lib/key-range.ts';
+import { createPrefixRange } from '../../lib/key-range.ts';
 import type { CommandSession } from '../../kv/command.ts';
 import {
   type Change,
@@ -115,7 +115,7 @@ export function scanOf(
   body: Reading & { readonly prefix: Uint8Array; readonly after?: Uint8Array; readonly limit: number },
   isBase64: boolean,
 ): ParsedRequest {
-  const range = keysWith(latin1(body.prefix), body.after && latin1(body.after));
+  const range = createPrefixRange(latin1(body.prefix), body.after && latin1(body.after));
   return ask({ kind: 'page', range, revision: 0, limit: body.limit }, body, (result) =>
     result.kind === 'page' ? encodePage(result, isBase64) : refused(refusal(result)),
   );
@@ -128,7 +128,7 @@ export function watchOf(
 ): ParsedWatch {
   const { after, previous: prevKv = false } = body;
   return {
-    watch: { range: keysWith(latin1(body.prefix)), after, prevKv },
+    watch: { range: createPrefixRange(latin1(body.prefix)), after, prevKv },
     encode(event) {
       switch (event.kind) {
         case 'begun':
@@ -151,7 +151,7 @@ function changeLine(change: Change, isBase64: boolean, hasPrevious: boolean): st
   const { version, previous } = change;
   const { revision, ...facts } = factsOf(change);
   const data = [fromLatin1(change.key), version === 0 ? undefined : change.value, previous?.value];
-  const texts = data.map((bytes) => (bytes === undefined ? null : textOf(bytes)));
+  const texts = data.map((bytes) => (bytes === undefined ? null : decodeUtf8(bytes)));
   const inBase64 = isBase64 || texts.includes(undefined);
   const [key, value, before] = inBase64 ? data.map((bytes) => (bytes ? toBase64(bytes) : null)) : texts;
   return JSON.stringify({

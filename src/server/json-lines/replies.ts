@@ -1,6 +1,6 @@
 /** Writes replies as JSON lines. Names are in snake_case. */
 import { unreachable } from '../../lib/assert.ts';
-import { fromLatin1, textOf, toBase64 } from '../../lib/bytes.ts';
+import { fromLatin1, decodeUtf8, toBase64 } from '../../lib/bytes.ts';
 import { type PageResult, factsOf } from '../../kv/operation.ts';
 import type { NodeStatus, Reply } from '../../net/protocol.ts';
 
@@ -28,7 +28,7 @@ export function encodeReply(reply: Reply): string {
 
 export function encodeValue(value: Uint8Array | undefined, base64: boolean): string {
   if (value === undefined) return '{"status":"not_found"}';
-  const text = base64 ? undefined : textOf(value);
+  const text = base64 ? undefined : decodeUtf8(value);
   if (text === undefined) return `{"status":"ok","data":"${toBase64(value)}","encoding":"base64"}`;
   return `{"status":"ok","data":${JSON.stringify(text)}}`;
 }
@@ -38,7 +38,9 @@ export function encodePage(page: PageResult, base64: boolean): string {
   const lines: string[] = [];
   for (const row of page.rows) {
     const bytes = fromLatin1(row.key);
-    const [key, value] = base64 ? [toBase64(bytes), toBase64(row.value)] : [textOf(bytes), textOf(row.value)];
+    const [key, value] = base64
+      ? [toBase64(bytes), toBase64(row.value)]
+      : [decodeUtf8(bytes), decodeUtf8(row.value)];
     if (key === undefined || value === undefined) return encodePage(page, true);
     lines.push(JSON.stringify({ key, value, ...factsOf(row) }));
   }
@@ -53,7 +55,7 @@ export function encodeMismatch(actual: Uint8Array | undefined, base64: boolean):
     return JSON.stringify({ ...error, message: 'Cannot compare and set: the key is absent', actual: null });
   }
   const message = 'Cannot compare and set: the key holds another value';
-  const text = base64 ? undefined : textOf(actual);
+  const text = base64 ? undefined : decodeUtf8(actual);
   if (text !== undefined) return JSON.stringify({ ...error, message, actual: text });
   return JSON.stringify({ ...error, message, actual: toBase64(actual), encoding: 'base64' });
 }

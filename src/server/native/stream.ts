@@ -7,7 +7,7 @@ import { Deque } from '../../lib/deque.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { encodeFields } from '../../net/http2/hpack.ts';
 import type { HeaderField } from '../../net/http2/frames.ts';
-import { shown } from '../../lib/validate.ts';
+import { describeValue } from '../../lib/validate.ts';
 import {
   CLIENT_MESSAGE_BYTES_MAX,
   type RemoteReply,
@@ -96,7 +96,7 @@ export class TalkCall implements StreamListener {
     const { cluster } = service.facts;
     if (isSecond) this.#refuse(SECOND);
     else if (!acceptsCluster(cluster, valueOf))
-      this.#refuse(failed('other_cluster', `This node belongs to cluster ${shown(cluster)}`));
+      this.#refuse(failed('other_cluster', `This node belongs to cluster ${describeValue(cluster)}`));
   }
 
   get isIdle(): boolean {

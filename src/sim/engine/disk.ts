@@ -4,7 +4,7 @@
  * kept, lost or, if it is a write, torn, independently of the others and of their order, as operating systems allow (Pillai et
  * al., "All File Systems Are Not Created Equal", 2014). Single calls can be made to fail.
  */
-import { CANNOT_SYNC, StorageError } from '../../lib/errors.ts';
+import { SYNC_UNSUPPORTED_CODES, StorageError } from '../../lib/errors.ts';
 import type { Random } from '../../lib/random.ts';
 import {
   type Content,
@@ -291,7 +291,7 @@ export class CrashFileSystem implements FileSystem {
   syncDirectory(path: string): void {
     const fault = this.#faultOf('syncDirectory', path);
     if (fault?.kind === 'powerCut') this.#die();
-    if (fault?.kind === 'lie' || CANNOT_SYNC.has(fault?.errno)) return;
+    if (fault?.kind === 'lie' || SYNC_UNSUPPORTED_CODES.has(fault?.errno)) return;
     if (fault !== undefined) throw refused('syncDirectory', path, fault.errno);
     const directory = this.#directory(path, 'sync directory');
     const left: (readonly NameChange[])[] = [];

@@ -248,7 +248,7 @@ export function partition(
   center: NodeId,
   random: Random,
 ): readonly Pair[] {
-  const others = random.shuffled(nodes.filter((id) => id !== center));
+  const others = random.toShuffled(nodes.filter((id) => id !== center));
   const order = [center, ...others];
   const all = pairsOf(nodes);
   switch (kind) {

@@ -92,7 +92,7 @@ export class ScheduledNode {
   setClockRate(rate: number, nowMs: number): void {
     const ownTimerMs = this.clock.read(this.timerMs);
     this.clock.setRate(rate, nowMs);
-    this.timerMs = this.clock.whenItShows(ownTimerMs);
+    this.timerMs = this.clock.toTrueTime(ownTimerMs);
   }
 
   get hasInput(): boolean {

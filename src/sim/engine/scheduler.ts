@@ -519,7 +519,7 @@ export class Scheduler {
     const { turnMs, turnJitterMs } = this.#pace;
     node.busyUntilMs = this.nowMs + turnMs + node.random.ratio() * turnJitterMs + result.diskMs;
     node.timerMs = Math.max(
-      node.clock.whenItShows(result.deadlineMs) + ROUNDING_MS,
+      node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MS,
       this.nowMs + TIMER_MS_MIN,
     );
     this.#schedule(node);

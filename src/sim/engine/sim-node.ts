@@ -3,8 +3,8 @@
  * scheduler, and returns all output of the node.
  */
 import { AssertionError, assert, defined, unreachable } from '../../lib/assert.ts';
-import { ContradictionError, CorruptionError, StorageError, messageOf } from '../../lib/errors.ts';
-import { EVERYTHING } from '../../lib/key-range.ts';
+import { ContradictionError, CorruptionError, StorageError, getErrorMessage } from '../../lib/errors.ts';
+import { ALL_KEYS } from '../../lib/key-range.ts';
 import { Random } from '../../lib/random.ts';
 import { ENVELOPES } from '../../net/codec.ts';
 import type { Envelope } from '../../net/protocol.ts';
@@ -66,7 +66,7 @@ export class SimNode {
   /** All keys and values of the running node as one string, for comparing stores. */
   get rows(): string {
     const { engine } = defined(this.#store, 'store');
-    const versions = [...engine.scan(EVERYTHING, Number.MAX_SAFE_INTEGER)];
+    const versions = [...engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER)];
     return versions.map(({ key, value }) => `${key}=${value}`).join(' ');
   }
 
@@ -239,5 +239,5 @@ function causeOf(error: unknown): DownCause {
 
 function reasonOf(error: unknown): string {
   if (error instanceof AssertionError) return `broke an assertion: ${error.message}`;
-  return messageOf(error);
+  return getErrorMessage(error);
 }

@@ -1,5 +1,5 @@
 /** Formats the events of a run as lines of text. */
-import { displayText } from '../../lib/bytes.ts';
+import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { ENVELOPES } from '../../net/codec.ts';
 import type { ActResult } from './host.ts';
 
@@ -41,7 +41,7 @@ export function inWords(message: { readonly kind: string }): string {
 
 function shown(value: unknown): string {
   if (value instanceof Uint8Array)
-    return value.length > SHOWN_MAX ? `${value.length} bytes` : displayText(value);
+    return value.length > SHOWN_MAX ? `${value.length} bytes` : decodeUtf8Lossy(value);
   if (Array.isArray(value)) return `[${value.length}]`;
   if (typeof value !== 'object' || value === null) return String(value);
   if ('index' in value && 'term' in value) return `${String(value.index)}@${String(value.term)}`;

@@ -89,7 +89,7 @@ function drawMajority(run: RunState, random: Random): readonly NodeId[] {
     return whole;
   const majority = Math.floor(first.voters.length / 2) + 1;
   const voters = whole.filter((id) => first.voters.includes(id));
-  return random.shuffled(voters).slice(0, majority);
+  return random.toShuffled(voters).slice(0, majority);
 }
 
 function areEqual(a: Config, b: Config): boolean {

@@ -10,8 +10,8 @@ export function drawChanges(
   nodes: readonly NodeId[],
   random: Random,
 ): readonly MemberChange[] {
-  const members = random.shuffled(membersOf(config));
-  const spares = random.shuffled(nodes.filter((id) => !members.includes(id)));
+  const members = random.toShuffled(membersOf(config));
+  const spares = random.toShuffled(nodes.filter((id) => !members.includes(id)));
   const count = random.chance(0.6) ? 1 : random.int(2, 3);
   const changes: MemberChange[] = [];
   for (let i = 0; i < count; i++) {

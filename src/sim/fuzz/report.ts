@@ -3,7 +3,7 @@
  * report.
  */
 
-import { messageOf } from '../../lib/errors.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
 import type { Disturbances, Disturbance } from './fault-schedule.ts';
 import type { Breaker } from '../engine/host.ts';
 import type { RunHash } from '../engine/run-hash.ts';
@@ -130,7 +130,7 @@ export function resultOf(
   } catch (error) {
     const invariant = error instanceof InvariantViolation ? error.invariant : 'assertion';
     const { nowMs: atMs, events: event } = time;
-    failure = { invariant, message: messageOf(error), atMs, event, script: disturbances.script };
+    failure = { invariant, message: getErrorMessage(error), atMs, event, script: disturbances.script };
   }
   const { ok, failed, unknown } = run.operations;
   const report: RunReport = {

@@ -98,7 +98,7 @@ function cutLog(run: RunState, id: NodeId, random: Random): void {
   awaitConvergence(run, `n${id} has lost the end of its log`);
   if (leaderOf(run).raft.term !== leader.raft.term)
     fail('availability', `n${id} lost the end of its log, and that caused a new election`);
-  const others = random.shuffled(plan.nodes.filter((other) => other !== id));
+  const others = random.toShuffled(plan.nodes.filter((other) => other !== id));
   const spare = Math.floor((plan.nodes.length - 1) / 2);
   for (const other of others.slice(0, spare)) scheduler.crash(other);
   write(run);

@@ -6,8 +6,8 @@ import type { Action, Outcome, Operation } from '../linearizability/history.ts';
 import type { CommandSession } from '../../kv/command.ts';
 import { type KeyValue, type Query, casOf, deletionOf, putOf } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
-import { displayText, fromLatin1, latin1OfText } from '../../lib/bytes.ts';
-import { keysWith } from '../../lib/key-range.ts';
+import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
+import { createPrefixRange } from '../../lib/key-range.ts';
 import type { Random } from '../../lib/random.ts';
 import type { Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import { OPEN_SESSION, operationIn, writeOf } from '../../net/request-kinds.ts';
@@ -38,7 +38,7 @@ export interface ClientContext {
 const ATTEMPTS_MAX = 6;
 const BACKOFF_MS_MAX = 40;
 
-const ALL_KEYS: Query = { kind: 'page', range: keysWith('k'), revision: 0, limit: 1000 };
+const ALL_KEYS: Query = { kind: 'page', range: createPrefixRange('k'), revision: 0, limit: 1000 };
 const READ_ALL: Request = { kind: 'query', query: ALL_KEYS };
 
 /** An operation without its response. The only transaction is a scan of all keys. */
@@ -127,14 +127,14 @@ export class WorkloadClient {
       case 'txn':
         return READ_ALL;
       case 'get':
-        return { kind: 'query', query: { kind: 'row', key: latin1OfText(plan.key) } };
+        return { kind: 'query', query: { kind: 'row', key: textToLatin1(plan.key) } };
       case 'delete':
-        return writeOf(deletionOf(latin1OfText(plan.key)), this.#tag());
+        return writeOf(deletionOf(textToLatin1(plan.key)), this.#tag());
       case 'set':
-        return writeOf(putOf(latin1OfText(plan.key), latin1OfText(plan.value)), this.#tag());
+        return writeOf(putOf(textToLatin1(plan.key), textToLatin1(plan.value)), this.#tag());
       case 'cas': {
-        const expected = plan.expected === undefined ? undefined : latin1OfText(plan.expected);
-        const put = casOf(latin1OfText(plan.key), expected, latin1OfText(plan.value));
+        const expected = plan.expected === undefined ? undefined : textToLatin1(plan.expected);
+        const put = casOf(textToLatin1(plan.key), expected, textToLatin1(plan.value));
         return writeOf({ ...put, prevKv: true }, this.#tag());
       }
       default:
@@ -206,7 +206,7 @@ export class WorkloadClient {
     const result = reply.kind === 'read' || reply.kind === 'done' ? reply.result : undefined;
     if (plan.kind === 'txn' && result?.kind === 'page') {
       const values = new Map(
-        result.rows.map((row) => [displayText(fromLatin1(row.key)), displayText(row.value)]),
+        result.rows.map((row) => [decodeUtf8Lossy(fromLatin1(row.key)), decodeUtf8Lossy(row.value)]),
       );
       return this.#end(task, scanOf(this.#workload.keys, values));
     }
@@ -234,7 +234,7 @@ export class WorkloadClient {
 
   /** Ends an operation that has read a key. */
   #saw(task: Task, key: string, row: KeyValue | undefined): void {
-    const value = row && displayText(row.value);
+    const value = row && decodeUtf8Lossy(row.value);
     this.#lastSeen.set(key, value);
     this.#end(task, { kind: 'get', key, value });
   }

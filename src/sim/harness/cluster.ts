@@ -3,7 +3,7 @@ import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterOptions } from '../../cluster/api.ts';
 import { awaitLeader } from '../../cluster/calls.ts';
 import { checkArgument, checkOptions } from '../../lib/options.ts';
-import { natural, number, oneOf } from '../../lib/validate.ts';
+import { expectNatural, expectNumber, expectEnum } from '../../lib/validate.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 
 /** The same `seed` gives the same run. The default seed is 1. */
@@ -36,7 +36,7 @@ export interface SimulatedCluster extends ClusterHandle {
  */
 export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promise<SimulatedCluster> } = {
   async start(options = {}) {
-    const rules = { nodes: natural(1, 9), seed: natural(0), engine: oneOf('memory', 'lsm') };
+    const rules = { nodes: expectNatural(1, 9), seed: expectNatural(0), engine: expectEnum('memory', 'lsm') };
     const { seed = 1, ...others } = checkOptions('SimulatedCluster.start()', options, rules);
     const cluster = await VirtualCluster.start({
       ...others,
@@ -52,7 +52,7 @@ export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promi
         awaitLeader(cluster, wait, cluster.time, () => cluster.view().leader),
       [Symbol.asyncDispose]: () => cluster.stop(),
       async advance(ms: number): Promise<void> {
-        const byMs = checkArgument('advance()', 'ms', ms, number(0, 86_400_000));
+        const byMs = checkArgument('advance()', 'ms', ms, expectNumber(0, 86_400_000));
         await cluster.time.runFor(byMs, () => false);
       },
     });

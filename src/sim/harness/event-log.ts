@@ -2,8 +2,8 @@
 import { describeCommand } from '../../kv/describe.ts';
 import type { Operation, OperationResult, Query, QueryResult, TxnStep } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
-import { displayText, fromLatin1, isBytes, latin1 } from '../../lib/bytes.ts';
-import { singleKeyOf } from '../../lib/key-range.ts';
+import { decodeUtf8Lossy, fromLatin1, isBytes, latin1 } from '../../lib/bytes.ts';
+import { getSingleKey } from '../../lib/key-range.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { operationIn, writeOf } from '../../net/request-kinds.ts';
@@ -164,7 +164,7 @@ function queryText(query: Query): string {
       return query.key === '' ? '' : `get ${shown(query.key)}`;
     case 'range':
     case 'page': {
-      const key = singleKeyOf(query.range);
+      const key = getSingleKey(query.range);
       if (key === '') return '';
       if (key === undefined) return `scan ${shown(query.range.start)}`.trimEnd();
       return `${isLook(query) ? 'watch' : 'get'} ${shown(key)}`;
@@ -212,7 +212,7 @@ function foundIn(result: QueryResult): string {
 }
 
 function valueText(value: Uint8Array): string {
-  const text = sanitize(displayText(value));
+  const text = sanitize(decodeUtf8Lossy(value));
   return text.length > VALUE_CHARS_MAX ? `${text.slice(0, VALUE_CHARS_MAX)}…` : text;
 }
 

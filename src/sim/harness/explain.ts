@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { types } from 'node:util';
-import { messageOf } from '../../lib/errors.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
 import { isOfUser } from './real-resources.ts';
 import type { RunResult } from './run.ts';
 
@@ -68,7 +68,7 @@ async function minimizeFaults(failed: RunResult, again: Repetition['again']): Pr
 /** Identifies an error by the line that threw it, because its message may contain other numbers in another run. */
 function originOf(error: unknown): string {
   const lines = types.isNativeError(error) ? (error.stack ?? '').split('\n') : [];
-  return lines.find(isOfUser) ?? messageOf(error);
+  return lines.find(isOfUser) ?? getErrorMessage(error);
 }
 
 const CHANGING =
@@ -100,7 +100,7 @@ function save(name: string, text: string): string {
 
 /** Appends text to an error's message. The error is changed in place, so that a test runner still shows its line and its diff. */
 function extended(error: unknown, text: string): unknown {
-  if (!types.isNativeError(error)) return new Error(`${messageOf(error)}\n\n${text}`, { cause: error });
+  if (!types.isNativeError(error)) return new Error(`${getErrorMessage(error)}\n\n${text}`, { cause: error });
   const { message, stack = '' } = error;
   const value = `${message}\n\n${text}`;
   Object.defineProperty(error, 'message', { value, configurable: true, writable: true });

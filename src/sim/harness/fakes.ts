@@ -1,7 +1,7 @@
 /** Fakes for the Node.js functions that simulated code calls: clocks, random numbers and output. */
 import { format } from 'node:util';
 import type { Random } from '../../lib/random.ts';
-import { valueAt } from '../../lib/validate.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 import type { Ids } from './ids.ts';
 
 /** The environment of a simulated process. */
@@ -45,7 +45,7 @@ function fill(env: ProcessEnvironment, into: unknown, offset: unknown = 0, size?
   const isView = ArrayBuffer.isView(into);
   if (!isView && !(into instanceof ArrayBuffer))
     throw new TypeError('Random bytes need a typed array or an ArrayBuffer to fill');
-  const elementBytes = Number(valueAt(into, 'BYTES_PER_ELEMENT') ?? 1);
+  const elementBytes = Number(getValueAtPath(into, 'BYTES_PER_ELEMENT') ?? 1);
   const length = into.byteLength / elementBytes - Number(offset);
   const all = isView ? new Uint8Array(into.buffer, into.byteOffset, into.byteLength) : new Uint8Array(into);
   const from = Number(offset) * elementBytes;
@@ -116,7 +116,7 @@ function call(on: unknown, method: string, ...args: readonly unknown[]): unknown
 }
 
 function instant(env: ProcessEnvironment): unknown {
-  return call(valueAt(globalThis, 'Temporal', 'Instant'), 'fromEpochMilliseconds', env.wallMs());
+  return call(getValueAtPath(globalThis, 'Temporal', 'Instant'), 'fromEpochMilliseconds', env.wallMs());
 }
 
 const inZone: StandIn = (env, [zone = new Intl.DateTimeFormat().resolvedOptions().timeZone]) =>

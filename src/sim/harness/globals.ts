@@ -8,8 +8,8 @@ import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
 import timersPromises from 'node:timers/promises';
 import { types } from 'node:util';
-import { messageOf } from '../../lib/errors.ts';
-import { isObject, valueAt } from '../../lib/validate.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import {
   CHANCE,
   CONSOLE,
@@ -164,7 +164,7 @@ function replaceEverything(realm: object): void {
     replaceAll(of('performance'), PERFORMANCE);
     replaceAll(of('crypto'), CHANCE);
     replaceAll(of('console'), CONSOLE);
-    replaceAll(valueAt(of('Temporal'), 'Now'), TEMPORAL_NOW);
+    replaceAll(getValueAtPath(of('Temporal'), 'Now'), TEMPORAL_NOW);
     replaceDate(owner);
   }
   replaceAll(timersPromises, PROMISES);
@@ -180,7 +180,7 @@ function replaceEverything(realm: object): void {
   replaceAll(process, {
     // Each warning is emitted once, because every run would repeat the warnings of the one before.
     emitWarning: (_, args, real) => {
-      const text = messageOf(args[0]);
+      const text = getErrorMessage(args[0]);
       // Node.js prints a warning with the console, which would be the simulated one.
       if (!warnings.has(text)) CALLER.exit(() => real(...args));
       warnings.add(text);
@@ -198,7 +198,7 @@ function replaceEverything(realm: object): void {
     if (!UNCAUGHT.has(event)) return real(...args);
     // Promise libraries only warn about an unhandled rejection, whereas a native promise ends the process.
     if (event === 'unhandledRejection' && !types.isPromise(promise))
-      env.print(`Unhandled: ${messageOf(error)}`);
+      env.print(`Unhandled: ${getErrorMessage(error)}`);
     else env.fail(error);
     return true;
   });

@@ -11,7 +11,7 @@ import {
   type TxnStepResult,
   ttlMsIn,
 } from '../../kv/operation.ts';
-import { contains, singleKeyOf } from '../../lib/key-range.ts';
+import { contains, getSingleKey } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { operationIn } from '../../net/request-kinds.ts';
 
@@ -66,7 +66,7 @@ export class Locks {
       else this.#rewrite(step, caller);
     }
     if (step.kind === 'deleteRange' && result.kind === 'deleteRange') {
-      const key = singleKeyOf(step.range);
+      const key = getSingleKey(step.range);
       const gone = key === undefined ? [...this.#held.keys()] : [key];
       for (const each of gone) if (contains(step.range, each)) this.#held.delete(each);
     }
@@ -96,7 +96,7 @@ export class Locks {
 /** Returns the key that a condition requires to be absent, or an empty list. */
 function absentKey(compare: Compare): readonly string[] {
   const { kind, range, result, operand } = compare;
-  const key = singleKeyOf(range);
+  const key = getSingleKey(range);
   const isAbsent = kind !== 'value' && kind !== 'lease' && result === 'equal' && operand === 0;
   return isAbsent && key !== undefined ? [key] : [];
 }

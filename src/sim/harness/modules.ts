@@ -1,5 +1,5 @@
 /** Detects whether modules are being loaded. Neither promises nor hooks of Node.js show that. */
-import { valueAt } from '../../lib/validate.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 
 /** The resources that the module loader uses: files, or the thread of a custom loader. */
 const OF_LOADERS = /^(?:FSReq|MessagePort)/;
@@ -14,7 +14,7 @@ export class Modules {
 
   get areLoading(): boolean {
     // Vitest has a second loader.
-    const resolving = valueAt(globalThis, '__vitest_worker__', 'resolvingModules');
+    const resolving = getValueAtPath(globalThis, '__vitest_worker__', 'resolvingModules');
     return (resolving instanceof Set && resolving.size > 0) || openCount() > this.#openBefore;
   }
 }

@@ -2,7 +2,7 @@
 import { AsyncResource, createHook, executionAsyncId } from 'node:async_hooks';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
-import { valueAt } from '../../lib/validate.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 import { CALLER } from './globals.ts';
 import { Modules } from './modules.ts';
 
@@ -164,7 +164,7 @@ function isCompressing(handle: object): boolean {
   const owner = Object.getOwnPropertySymbols(handle).find(
     ({ description }) => description === 'owner_symbol',
   );
-  if (owner === undefined || valueAt(Reflect.get(handle, owner), 'destroyed') !== false) return false;
+  if (owner === undefined || getValueAtPath(Reflect.get(handle, owner), 'destroyed') !== false) return false;
   return ArrayBuffer.isView(Reflect.get(handle, 'buffer'));
 }
 

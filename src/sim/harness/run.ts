@@ -1,5 +1,5 @@
 /** One run of a test, in which the test body, its processes and the store share one virtual time. */
-import { OxideError, messageOf } from '../../lib/errors.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import type { FaultControls, ProcessContext, SimulatedProcess, Simulation, SpawnOptions } from './api.ts';
 import { type FaultPlan, Faults } from './faults.ts';
 import type { Mark } from './ids.ts';
@@ -206,7 +206,7 @@ class Run {
       },
       happened: (what) => this.#record(name, what),
       failed: (error) => {
-        const text = `ends with an error: ${messageOf(error)}`;
+        const text = `ends with an error: ${getErrorMessage(error)}`;
         if (name !== 'test') this.#record(name, { kind: 'text', text });
         this.#fail(error);
       },

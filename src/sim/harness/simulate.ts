@@ -1,8 +1,14 @@
 /** Runs asynchronous code many times against a simulated store, in virtual time and with faults. A failure reports its events. */
 import { performance } from 'node:perf_hooks';
 import { OxideError } from '../../lib/errors.ts';
-import { type OptionShapes, checkFunction, checkOptions } from '../../lib/options.ts';
-import { abortSignal, flag, isObject, natural, number } from '../../lib/validate.ts';
+import { type OptionValidators, checkFunction, checkOptions } from '../../lib/options.ts';
+import {
+  expectAbortSignal,
+  expectBoolean,
+  isObject,
+  expectNatural,
+  expectNumber,
+} from '../../lib/validate.ts';
 import { RunHash } from '../engine/run-hash.ts';
 import type { SimulateOptions, SimulationReport } from './api.ts';
 import { changing, explained, listed, unlike } from './explain.ts';
@@ -15,13 +21,13 @@ import { EventLog } from './event-log.ts';
 import { Story } from './story.ts';
 import { describeAbandoned, createIncompleteError } from './coverage.ts';
 
-const RULES: OptionShapes<SimulateOptions> = {
-  seeds: natural(1),
-  timeoutMs: number(1, 86_400_000),
-  nodes: natural(1, 9),
-  faults: flag,
-  hangTimeoutMs: number(1, 86_400_000),
-  signal: abortSignal,
+const RULES: OptionValidators<SimulateOptions> = {
+  seeds: expectNatural(1),
+  timeoutMs: expectNumber(1, 86_400_000),
+  nodes: expectNatural(1, 9),
+  faults: expectBoolean,
+  hangTimeoutMs: expectNumber(1, 86_400_000),
+  signal: expectAbortSignal,
 };
 /** The default timeout of a test in common test runners. */
 const TIMEOUT_MS = 5000;

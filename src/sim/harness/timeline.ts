@@ -1,5 +1,5 @@
 /** Fakes `performance` for simulated processes, so that marks and measures use their own clocks. */
-import { isObject, valueAt } from '../../lib/validate.ts';
+import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import type { ProcessEnvironment, StandIn, StandIns } from './fakes.ts';
 
 type TimelineEntry = ReturnType<typeof performance.getEntries>[number];
@@ -17,10 +17,10 @@ function add(env: ProcessEnvironment, entry: unknown): unknown {
 }
 
 const mark: StandIn = (env, [name, options]) => {
-  const startTime = Number(valueAt(options, 'startTime') ?? env.nowMs());
+  const startTime = Number(getValueAtPath(options, 'startTime') ?? env.nowMs());
   return add(
     env,
-    Reflect.construct(PerformanceMark, [name, { detail: valueAt(options, 'detail'), startTime }]),
+    Reflect.construct(PerformanceMark, [name, { detail: getValueAtPath(options, 'detail'), startTime }]),
   );
 };
 

@@ -1,6 +1,6 @@
 /** The timers of Node.js for simulated processes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { isAbortSignal, valueAt } from '../../lib/validate.ts';
+import { isAbortSignal, getValueAtPath } from '../../lib/validate.ts';
 import type { ProcessEnvironment, StandIns } from './fakes.ts';
 
 /** As in Node.js, a timer with a longer delay fires at once. */
@@ -95,13 +95,13 @@ function callOf(run: unknown, args: readonly unknown[]): (this: unknown) => void
 }
 
 function abortError(signal: unknown): Error {
-  const error = new Error('The operation was aborted', { cause: valueAt(signal, 'reason') });
+  const error = new Error('The operation was aborted', { cause: getValueAtPath(signal, 'reason') });
   return Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
 }
 
 /** Resolves after `ms`, unless the signal in its options is aborted before. */
 function pause(env: ProcessEnvironment, ms: number, value: unknown, options: unknown): Promise<unknown> {
-  const signal = valueAt(options, 'signal');
+  const signal = getValueAtPath(options, 'signal');
   return new Promise((resolve, reject) => {
     const waiting = new Timer(env, ms, () => {
       if (isAbortSignal(signal)) signal.removeEventListener('abort', abort);
@@ -121,7 +121,7 @@ function nothing(): void {}
 
 /** Fakes the promise version of `setInterval`. As in Node.js, ticks accumulate while the consumer is busy. */
 async function* ticks(env: ProcessEnvironment, [ms, value, options]: readonly unknown[]): AsyncGenerator {
-  const signal = valueAt(options, 'signal');
+  const signal = getValueAtPath(options, 'signal');
   let due = 0;
   let wake = nothing;
   const count = (): void => {

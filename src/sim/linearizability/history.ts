@@ -11,10 +11,19 @@
  *   {"process":3,"op":"txn","ops":[{"op":"get","key":"a","value":"1"},{"op":"set","key":"b","value":"2"}],…}
  */
 import { defined, unreachable } from '../../lib/assert.ts';
-import { textOf, withoutByteOrderMark } from '../../lib/bytes.ts';
+import { decodeUtf8, stripByteOrderMark } from '../../lib/bytes.ts';
 import { CorruptionError } from '../../lib/errors.ts';
 import { LineSplitter } from '../../lib/line-splitter.ts';
-import { type Shape, flag, listOf, misfit, object, oneOf, parseJson, text } from '../../lib/validate.ts';
+import {
+  type Validator,
+  expectBoolean,
+  expectList,
+  throwValidationError,
+  expectObject,
+  expectEnum,
+  parseJson,
+  expectText,
+} from '../../lib/validate.ts';
 
 /** An operation on one key, with its response. The response counts only if the outcome is `ok`. */
 export type Step =
@@ -188,7 +197,7 @@ export class HistoryReader {
 
   #read(line: Uint8Array): void {
     this.#lineCount += 1;
-    const json = textOf(this.#lineCount === 1 ? withoutByteOrderMark(line) : line);
+    const json = decodeUtf8(this.#lineCount === 1 ? stripByteOrderMark(line) : line);
     if (json === undefined) throw new HistoryError(this.#lineCount, 'it is not UTF-8');
     if (json.trim() === '') return;
     const operation = this.#parse(json);
@@ -213,23 +222,27 @@ export class HistoryReader {
   }
 }
 
-const outcomeOf = oneOf('ok', 'fail', 'unknown');
-const actionKind = oneOf('get', 'set', 'delete', 'cas', 'txn');
-const stepKind = oneOf('get', 'set', 'delete', 'cas');
-const anyText = text();
-const integer: Shape<number> = (value, name) =>
-  typeof value === 'number' && Number.isSafeInteger(value) ? value : misfit(value, name, 'a whole number');
-const textOrNull: Shape<string | undefined> = (value, name) =>
+const outcomeOf = expectEnum('ok', 'fail', 'unknown');
+const actionKind = expectEnum('get', 'set', 'delete', 'cas', 'txn');
+const stepKind = expectEnum('get', 'set', 'delete', 'cas');
+const anyText = expectText();
+const integer: Validator<number> = (value, name) =>
+  typeof value === 'number' && Number.isSafeInteger(value)
+    ? value
+    : throwValidationError(value, name, 'a whole number');
+const textOrNull: Validator<string | undefined> = (value, name) =>
   value === null ? undefined : anyText(value, name);
 
 function timeOf(value: unknown, name: string): bigint {
   const isTime = typeof value === 'string' ? /^-?[0-9]{1,19}$/.test(value) : Number.isSafeInteger(value);
-  return isTime ? BigInt(String(value)) : misfit(value, name, 'nanoseconds as a string of digits');
+  return isTime
+    ? BigInt(String(value))
+    : throwValidationError(value, name, 'nanoseconds as a string of digits');
 }
 
 /** Parses an operation. Ignores fields that its kind does not have. */
 function operationOf(json: unknown): Operation {
-  const fields = object(json, 'it');
+  const fields = expectObject(json, 'it');
   const outcome = outcomeOf(fields['outcome'], 'outcome');
   const process = integer(fields['process'], 'process');
   const hasResponse = outcome === 'ok';
@@ -238,7 +251,7 @@ function operationOf(json: unknown): Operation {
     hasResponse || (fields['end'] ?? undefined) !== undefined ? timeOf(fields['end'], 'end') : undefined;
   if (end !== undefined && end < start) throw new CorruptionError(`end is ${end}, before start ${start}`);
   const kind = actionKind(fields['op'], 'op');
-  const steps = listOf((step) => stepOf(object(step, 'a step'), hasResponse));
+  const steps = expectList((step) => stepOf(expectObject(step, 'a step'), hasResponse));
   const action: Action =
     kind === 'txn' ? { kind, steps: steps(fields['ops'], 'ops') } : stepOf(fields, hasResponse);
   return { process, action, start, end, outcome };
@@ -254,10 +267,10 @@ function stepOf(fields: Readonly<Record<string, unknown>>, hasResponse: boolean)
       return { kind, key, value: anyText(fields['value'], 'value') };
     case 'delete': {
       const existed = hasResponse ? (fields['existed'] ?? undefined) : undefined;
-      return { kind, key, existed: existed === undefined ? undefined : flag(existed, 'existed') };
+      return { kind, key, existed: existed === undefined ? undefined : expectBoolean(existed, 'existed') };
     }
     case 'cas': {
-      const swapped = hasResponse ? flag(fields['swapped'], 'swapped') : undefined;
+      const swapped = hasResponse ? expectBoolean(fields['swapped'], 'swapped') : undefined;
       const expected = textOrNull(fields['expected'], 'expected');
       return { kind, key, expected, value: anyText(fields['value'], 'value'), swapped };
     }

@@ -2,7 +2,7 @@
  * Mutants of the safety hooks in node/safety-hooks.ts, most of them bugs of real systems. Like the mutants of the Raft rules,
  * they are used in lessons, and prove that the simulator finds such bugs.
  */
-import { shortageOf } from '../../lib/errors.ts';
+import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
 import { DUTIES, type Duties } from '../../node/safety-hooks.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';
@@ -35,7 +35,7 @@ export const BROKEN_DUTIES: readonly BrokenDuty[] = [
   broken(
     'gives-up-without-a-descriptor',
     'A node that has no free file descriptor takes that for a disk failure, and stops.',
-    { waitsAfter: (error) => shortageOf(error) === 'space' },
+    { waitsAfter: (error) => getExhaustedResource(error) === 'space' },
   ),
   // All four Raft packages on npm have this bug. etcd offers it as the flag --unsafe-no-fsync.
   broken('never-syncs', 'A node treats its writes as durable without a sync.', {

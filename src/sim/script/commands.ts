@@ -4,8 +4,8 @@
  */
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { MessageAct, TimeAct } from '../time-travel/api.ts';
-import { durationOf } from '../../lib/duration.ts';
-import { nearest } from '../../lib/nearest.ts';
+import { parseDuration } from '../../lib/duration.ts';
+import { findNearestWord } from '../../lib/nearest.ts';
 import { LEADER, groupsOf, nodeOf, selectorOf } from '../engine/selectors.ts';
 import { type Act, type Change, type NodeAct, RUN_MS_MAX, TIME_WORDS } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
@@ -158,7 +158,7 @@ export function parseCommand(text: string, commands: readonly StageCommand[] = C
     forms.push(behind === '' ? word : form);
   }
   if (forms.length > 0) return { kind: 'error', why: howToType(name, rest, forms) };
-  const near = nearest(
+  const near = findNearestWord(
     name,
     commands.map(({ form }) => split(form)[0]),
   );
@@ -178,14 +178,14 @@ export function isUseOf({ form, parse }: StageCommand, text: string): boolean {
 function howToType(name: string, rest: string, forms: readonly string[]): string {
   const [, condition = ''] =
     (name === 'expect' ? /^(.+)$/ : /^until\s+(.+?)(?:\s+within\s.*)?$/).exec(rest) ?? [];
-  const meant = nearest(
+  const meant = findNearestWord(
     condition,
     CONDITIONS.map(({ form }) => form),
   );
   if (meant !== undefined && parseCondition(condition) === undefined)
     return `There is no condition "${condition.slice(0, WORD_CHARACTERS_MAX)}": did you mean "${meant}"?`;
   if (forms.length <= 3) return `Type it like this: ${forms.join(', or ')}`;
-  const near = nearest(`${name} ${rest}`, forms);
+  const near = findNearestWord(`${name} ${rest}`, forms);
   if (near !== undefined) return `Type it like this: ${near}`;
   // Long forms, and those with a number, are suggested once their beginning is typed.
   const others = forms
@@ -253,7 +253,7 @@ function onLink(
 }
 
 function delay(amount: string): LinkFaults | undefined {
-  const delayMs = durationOf(amount);
+  const delayMs = parseDuration(amount);
   return delayMs === undefined ? undefined : { delayMs };
 }
 
@@ -311,7 +311,7 @@ function parseFailure(rest: string): Act | undefined {
 
 function parseDelay(rest: string): Act | undefined {
   const [, count, duration = '', prefix = ''] = /^([1-9]\d{0,8})\s+(\S+)(?:\s+(\S+))?$/.exec(rest) ?? [];
-  const delayMs = durationOf(duration) ?? 0;
+  const delayMs = parseDuration(duration) ?? 0;
   if (delayMs === 0) return undefined;
   return { kind: 'requestFault', fault: { effect: 'delay', count: Number(count), delayMs, prefix } };
 }
@@ -327,7 +327,7 @@ function parseLoad(rest: string): Act | undefined {
 }
 
 function runFor(rest: string): Act | undefined {
-  const ms = durationOf(rest);
+  const ms = parseDuration(rest);
   return ms === undefined ? undefined : { kind: 'runFor', ms };
 }
 
@@ -335,7 +335,7 @@ function runFor(rest: string): Act | undefined {
 function runUntil(rest: string): Act | undefined {
   const [, condition = '', within = ''] = /^until\s+(.*?)(?:\s+within\s+(\S+))?$/.exec(rest) ?? [];
   const until = parseCondition(condition);
-  const ms = within === '' ? RUN_MS_MAX : durationOf(within);
+  const ms = within === '' ? RUN_MS_MAX : parseDuration(within);
   return until === undefined || ms === undefined ? undefined : { kind: 'runFor', ms, until };
 }
 

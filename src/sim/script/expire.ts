@@ -1,6 +1,6 @@
 /** The command `expire`, which ends one lease at once. */
 import type { StoreClient } from '../../client/store-client.ts';
-import { latin1OfText } from '../../lib/bytes.ts';
+import { textToLatin1 } from '../../lib/bytes.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { refusal } from '../../net/rejection.ts';
 
@@ -16,7 +16,7 @@ const HEX_DIGITS_MIN = 14;
  * @throws OxideError `bad_request` if the word names no lease
  */
 export async function expireLease(word: string, client: StoreClient): Promise<void> {
-  const found = await client.query({ kind: 'row', key: latin1OfText(word) });
+  const found = await client.query({ kind: 'row', key: textToLatin1(word) });
   if (found.kind !== 'row') throw refusal(found);
   const remedy = 'name a key that has a lease, or the id of a lease, such as 77 or 0x4d';
   if (found.row?.lease === 0n) throw new OxideError('bad_request', `key "${word}" has no lease: ${remedy}`);

@@ -1,9 +1,9 @@
 /** Faults that a test injects into the next requests of the clients of the test server, in every protocol. */
 import type { Clock } from '../../client/clock.ts';
 import type { Operation, Query } from '../../kv/operation.ts';
-import { latin1OfText } from '../../lib/bytes.ts';
-import { refuse } from '../../lib/errors.ts';
-import { type KeyRange, keyOnly, keysWith, overlaps } from '../../lib/key-range.ts';
+import { textToLatin1 } from '../../lib/bytes.ts';
+import { throwBadRequest } from '../../lib/errors.ts';
+import { type KeyRange, createSingleKeyRange, createPrefixRange, overlaps } from '../../lib/key-range.ts';
 import { type NodeService, type Reply, type Request, failed } from '../../net/protocol.ts';
 import { operationIn } from '../../net/request-kinds.ts';
 
@@ -42,7 +42,7 @@ export class RequestFaults {
   add(fault: RequestFault): void {
     const count = [...this.#waiting.values()].reduce((sum, left) => sum + left, this.#delayed.size);
     if (count + fault.count > REQUESTS_MAX)
-      refuse(`Faults can wait for at most ${REQUESTS_MAX} requests: choose fewer, or send "reset"`);
+      throwBadRequest(`Faults can wait for at most ${REQUESTS_MAX} requests: choose fewer, or send "reset"`);
     this.#waiting.set({ ...fault }, fault.count);
   }
 
@@ -88,7 +88,7 @@ export class RequestFaults {
     const writesKeys = request.kind === 'write' && ranges.length > 0;
     return [...this.#waiting.keys()].find(({ effect, prefix }) => {
       if (effect === 'loseResponse' && !writesKeys) return false;
-      const keys = keysWith(latin1OfText(prefix));
+      const keys = createPrefixRange(textToLatin1(prefix));
       return prefix === '' || ranges.some((range) => overlaps(range, keys));
     });
   }
@@ -121,7 +121,7 @@ function listRanges(call: Operation | Query): readonly KeyRange[] {
       ...[...call.success, ...call.failure].flatMap(listRanges),
     ];
   if ('range' in call) return [call.range];
-  return 'key' in call ? [keyOnly(call.key)] : [];
+  return 'key' in call ? [createSingleKeyRange(call.key)] : [];
 }
 
 /** Whether a call may add data. As in etcd, a put in either branch of a transaction counts. */

@@ -4,7 +4,7 @@
  */
 import type { ShownCluster } from '../time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
-import { messageOf, OxideError } from '../../lib/errors.ts';
+import { getErrorMessage, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
 import { type StageAnswer, type Act, actText } from './action.ts';
 import { type StageCommand, parseCommand } from './commands.ts';
@@ -81,7 +81,7 @@ async function perform(
     await nextLineAfter(act, answered);
   } catch (error) {
     const isExpected = error instanceof OxideError || error instanceof ExpectationFailure;
-    throw isExpected ? new ScriptFailure(line, messageOf(error)) : error;
+    throw isExpected ? new ScriptFailure(line, getErrorMessage(error)) : error;
   }
 }
 
@@ -117,7 +117,7 @@ export async function endOf(answered: Promise<StageAnswer>): Promise<string> {
     const { text } = await answered;
     return text === '' ? 'ok' : `ok, ${text}`;
   } catch (error) {
-    return `${verdictOf(error)}: ${messageOf(error)}`;
+    return `${verdictOf(error)}: ${getErrorMessage(error)}`;
   }
 }
 

@@ -3,7 +3,7 @@ import { pause } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import { compactHistory } from '../../cluster/calls.ts';
 import { NEWEST_REVISION, deletionOf, putOf } from '../../kv/operation.ts';
-import { unlessExpected } from '../../lib/errors.ts';
+import { ignoreExpectedError } from '../../lib/errors.ts';
 import type { NodeService } from '../../net/protocol.ts';
 import { type WatchFault, WatchFaults } from '../../net/watch-faults.ts';
 import type { VirtualCluster } from '../time-travel/virtual-cluster.ts';
@@ -154,7 +154,7 @@ export class TestExecutor implements TestServerContext {
     try {
       await this.#cluster.reset();
     } catch (error) {
-      unlessExpected(error);
+      ignoreExpectedError(error);
       return false;
     }
     // A pending membership change may have been committed once a majority was back.

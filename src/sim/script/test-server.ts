@@ -2,7 +2,7 @@
  * A store for testing programs in any language. It is an in-memory cluster whose clock follows real time. Scripts (commands.ts)
  * control its time and inject faults.
  */
-import { messageOf } from '../../lib/errors.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
 import { addressText } from '../../net/address.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
@@ -131,7 +131,7 @@ export class TestStore {
         const { text } = await this.#executor.perform(act);
         answers.push(text === '' ? 'ok' : text);
       } catch (error) {
-        answers.push(`line ${number}: ${messageOf(error)}`);
+        answers.push(`line ${number}: ${getErrorMessage(error)}`);
         return { kind: 'failed', text: answers.join('\n') };
       }
     }

@@ -15,7 +15,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { StorageError, messageOf } from '../../lib/errors.ts';
+import { StorageError, getErrorMessage } from '../../lib/errors.ts';
 import type { Directory, DiskImage } from '../engine/disk.ts';
 import { type DataChange, type DiskFile, afterCut, newFile, readAll } from '../engine/disk-file.ts';
 import { DATA_DIRECTORY, type DiskHome } from '../engine/sim-disk.ts';
@@ -95,7 +95,9 @@ export class DiskDirectory implements DiskHome {
     try {
       run();
     } catch (error) {
-      throw new StorageError(`Cannot keep "${this.#path}" up to date: ${messageOf(error)}`, { cause: error });
+      throw new StorageError(`Cannot keep "${this.#path}" up to date: ${getErrorMessage(error)}`, {
+        cause: error,
+      });
     }
   }
 }

@@ -5,16 +5,16 @@
 import { OxideError } from '../../lib/errors.ts';
 import {
   type Codec,
-  type Layout,
-  codecOf,
+  type Schema,
+  createCodec,
   flag,
   float,
-  listOf,
+  array,
   mark,
   natural,
-  oneOf,
+  enumeration,
   optional,
-  objectOf,
+  struct,
   text,
   variants,
   via,
@@ -61,13 +61,13 @@ const HASH_CHARS = 16;
 export const BEGINNING: Position = { step: 0, atMs: 0, actCount: 0, hash: '' };
 
 const node = natural(1, NODES_MAX);
-const nodes = listOf(node, NODES_MAX);
-const faults: Layout<LinkFaults> = objectOf({
+const nodes = array(node, NODES_MAX);
+const faults: Schema<LinkFaults> = struct({
   blocked: optional(flag),
   loss: optional(float(0)),
   delayMs: optional(float(0)),
 });
-const anyAct: Layout<VirtualAct> = variants({
+const anyAct: Schema<VirtualAct> = variants({
   add: [1, { node }],
   remove: [2, { node }],
   start: [3, { node, bootMs: natural(0, BOOT_MS_MAX) }],
@@ -75,7 +75,7 @@ const anyAct: Layout<VirtualAct> = variants({
   wipe: [5, { node }],
   freeze: [6, { node }],
   thaw: [7, { node }],
-  partition: [8, { groups: listOf(nodes, NODES_MAX) }],
+  partition: [8, { groups: array(nodes, NODES_MAX) }],
   isolate: [9, { node }],
   rejoin: [10, { node }],
   heal: [11, {}],
@@ -83,12 +83,12 @@ const anyAct: Layout<VirtualAct> = variants({
   message: [
     13,
     {
-      act: oneOf('hold', 'release', 'drop', 'deliver', 'duplicate'),
+      act: enumeration('hold', 'release', 'drop', 'deliver', 'duplicate'),
       which: via(line, selectorText, selectorOf),
     },
   ],
-  disk: [14, { node, disk: oneOf('healthy', 'slow', 'full', 'failing') }],
-  clock: [15, { node, clock: oneOf('normal', 'fast', 'slow', 'gaining', 'losing') }],
+  disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],
+  clock: [15, { node, clock: enumeration('normal', 'fast', 'slow', 'gaining', 'losing') }],
   command: [16, { text: words }],
   request: [17, { node, id: natural(1), forward: flag, repeat: optional(mark), request }],
   cutPower: [18, { node }],
@@ -99,19 +99,19 @@ const anyAct: Layout<VirtualAct> = variants({
  * Most actions follow the previous one after a whole number of milliseconds. They use `passedMs`, which takes a byte or two,
  * instead of the eight bytes of `atMs`.
  */
-const step = objectOf({
+const step = struct({
   steps: natural(0, STEPS_MAX),
   passedMs: optional(natural()),
   atMs: optional(float()),
   hash: text(HASH_CHARS),
   act: anyAct,
 });
-type Step = typeof step extends Layout<infer T> ? T : never;
+type Step = typeof step extends Schema<infer T> ? T : never;
 
 /**
  * The schema of a list of actions. `actCount` counts from the first action in the list, which need not be the first of the run.
  */
-export const acts: Layout<readonly RecordedAct[]> = via(listOf(step, ACTS_MAX), stepsOf, actsOf);
+export const acts: Schema<readonly RecordedAct[]> = via(array(step, ACTS_MAX), stepsOf, actsOf);
 
 function stepsOf(recorded: readonly RecordedAct[]): readonly Step[] {
   return recorded.map(({ position, act: done }, i) => {
@@ -131,7 +131,7 @@ function actsOf(steps: readonly Step[]): readonly RecordedAct[] {
   });
 }
 
-const ACTS: Codec<readonly RecordedAct[]> = codecOf('acts', acts);
+const ACTS: Codec<readonly RecordedAct[]> = createCodec('acts', acts);
 
 export class Recording {
   /** Older actions are encoded in frames of {@link ACTS_PER_FRAME}, because they would take ten times the memory as objects. */

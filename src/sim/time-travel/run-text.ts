@@ -9,13 +9,13 @@ import { crc32 } from '../../lib/crc32.ts';
 import { OxideError } from '../../lib/errors.ts';
 import {
   type Codec,
-  codecOf,
+  createCodec,
   float,
-  listOf,
+  array,
   mark,
   natural,
-  oneOf,
-  objectOf,
+  enumeration,
+  struct,
   optional,
 } from '../../lib/codec/schema.ts';
 import { line } from '../../net/watch-codec.ts';
@@ -46,21 +46,21 @@ const VERSION = /^\d+\.\d+\.\d+[\w.+-]{0,40}$/;
 const FOUNDERS_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
 
-const RUN: Codec<SharedRun> = codecOf(
+const RUN: Codec<SharedRun> = createCodec(
   'run',
-  objectOf({
+  struct({
     version: line,
     seed: natural(0, SEED_MAX),
     nodes: natural(1, FOUNDERS_MAX),
-    eager: listOf(natural(1, FOUNDERS_MAX), FOUNDERS_MAX),
-    engine: oneOf('memory', 'lsm'),
+    eager: array(natural(1, FOUNDERS_MAX), FOUNDERS_MAX),
+    engine: enumeration('memory', 'lsm'),
     quiesceAfterMs: optional(natural()),
     acts,
-    position: objectOf({ step: natural(0, STEPS_MAX), atMs: float(0), actCount: natural(), hash: line }),
+    position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actCount: natural(), hash: line }),
     broken: optional(line),
     singleEntries: optional(mark),
     omitsNoop: optional(mark),
-    extensions: optional(listOf(oneOf(...EXTENSIONS), EXTENSIONS.length)),
+    extensions: optional(array(enumeration(...EXTENSIONS), EXTENSIONS.length)),
   }),
 );
 

@@ -5,7 +5,7 @@
 import type { ClusterIdentity } from '../../cluster/identity.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { given } from '../../lib/options.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
 import type { Breaker, NodeHost } from '../engine/host.ts';
 import type { Beginning, TimeAct, TimeControl, TimedCommand, VirtualAct } from './api.ts';
@@ -187,7 +187,7 @@ export class TimeTravel implements TimeControl {
       nodes: nodes.length,
       eager,
       engine: identity.engine,
-      ...given({ ...choices, quiesceAfterMs }),
+      ...omitUndefined({ ...choices, quiesceAfterMs }),
       acts: run.actsBefore(position),
       position,
     });

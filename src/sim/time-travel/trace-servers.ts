@@ -94,8 +94,8 @@ export class TraceServers {
     return {
       ...describeRaft(seen),
       log: updateLog(known?.log ?? [], seen.base.index, last.index, changed),
-      electionTimer: hasTimer ? { startMs, deadlineMs: clock.whenItShows(deadlineMs) } : undefined,
-      trustsLeaderUntilMs: heardMs === undefined ? undefined : clock.whenItShows(heardMs + ELECTION_MS),
+      electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
+      trustsLeaderUntilMs: heardMs === undefined ? undefined : clock.toTrueTime(heardMs + ELECTION_MS),
       isAbstaining: seen.isAbstaining,
     };
   }

@@ -457,7 +457,7 @@ export class VirtualCluster implements ShownCluster {
   #observed(id: number, result: Extract<HostResult, { readonly kind: 'up' }>): void {
     const { scheduler } = this.#run;
     const { clock } = scheduler.node(id);
-    for (const event of result.events) this.#log({ ...event, node: id, atMs: clock.whenItShows(event.atMs) });
+    for (const event of result.events) this.#log({ ...event, node: id, atMs: clock.toTrueTime(event.atMs) });
     const node = this.#nodes.find(id);
     if (node?.state === 'starting') {
       // Callers that await the node's start continue at this moment of virtual time.

@@ -2,7 +2,7 @@
 import { Members } from '../../cluster/members.ts';
 import { removalText } from '../../cluster/node-news.ts';
 import { noNode } from '../../cluster/options.ts';
-import { OxideError, messageOf } from '../../lib/errors.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { NODES_MAX } from '../../net/faults.ts';
 import type { VirtualAct } from './api.ts';
 import type { ClusterData } from './cluster-data.ts';
@@ -136,7 +136,7 @@ export class VirtualNodes {
       const note = await this.servers?.add(id);
       if (note !== undefined) logPorts(id, note);
     } catch (error) {
-      logPorts(id, messageOf(error));
+      logPorts(id, getErrorMessage(error));
     }
     return undefined;
   }

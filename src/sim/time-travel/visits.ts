@@ -6,8 +6,8 @@ import type { Outcome, Step } from '../linearizability/history.ts';
 import type { VisitListener } from './api.ts';
 import type { Operation } from '../../kv/operation.ts';
 import { defined, unreachable } from '../../lib/assert.ts';
-import { displayText, fromLatin1 } from '../../lib/bytes.ts';
-import { singleKeyOf } from '../../lib/key-range.ts';
+import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
+import { getSingleKey } from '../../lib/key-range.ts';
 import { operationIn } from '../../net/request-kinds.ts';
 import type { ClientHistory, RecordedRequest } from '../linearizability/client-history.ts';
 
@@ -119,7 +119,7 @@ function stepOf(request: Request): Step | undefined {
 
 function writeStepOf(operation: Operation): Step | undefined {
   if (operation.kind === 'deleteRange') {
-    const key = singleKeyOf(operation.range);
+    const key = getSingleKey(operation.range);
     return key === undefined ? undefined : { kind: 'delete', key: shown(key) };
   }
   if (operation.kind !== 'put' || operation.lease !== 0n || operation.ignoreValue) return undefined;
@@ -131,7 +131,7 @@ function writeStepOf(operation: Operation): Step | undefined {
 
 /** Decodes a key or value for display. */
 function shown(bytes: string): string {
-  return displayText(fromLatin1(bytes));
+  return decodeUtf8Lossy(fromLatin1(bytes));
 }
 
 /** Returns the step with the result of its reply filled in. */
@@ -140,7 +140,7 @@ function answered(step: Step, answer: Exclude<Answer, 'lost'>): Step {
   switch (step.kind) {
     case 'get': {
       const row = result?.kind === 'row' ? result.row : undefined;
-      return { ...step, value: row && displayText(row.value) };
+      return { ...step, value: row && decodeUtf8Lossy(row.value) };
     }
     case 'set':
       return step;

@@ -2,7 +2,7 @@
  * Reads blocks of tables. `table-writer.ts` describes the format. A block in memory stays encoded, and versions are decoded on
  * demand.
  */
-import { latin1, latin1At } from '../../lib/bytes.ts';
+import { latin1, readLatin1 } from '../../lib/bytes.ts';
 import { CorruptionError, DiskDamageError } from '../../lib/errors.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
@@ -293,7 +293,7 @@ export class Block {
     }
     const length = end - this.#at;
     if (!(length >= 0) || flags > ALL_FLAGS) throw this.#inconsistent(start, 'a version is out of bounds');
-    return { key, revision, sub, created, version, lease, value: latin1At(bytes, this.#at, end) };
+    return { key, revision, sub, created, version, lease, value: readLatin1(bytes, this.#at, end) };
   }
 
   #restart(index: number): number {

@@ -13,9 +13,9 @@
  */
 import { laterFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
-import { concatBytes, equalBytes, fromLatin1, textOf, utf8 } from '../../lib/bytes.ts';
+import { concatBytes, equalBytes, fromLatin1, decodeUtf8, utf8 } from '../../lib/bytes.ts';
 import { crc32Combine } from '../../lib/crc32.ts';
-import { type Shape, ifValid, natural, parseJson, objectOf } from '../../lib/validate.ts';
+import { type Validator, tryValidate, expectNatural, parseJson, expectFields } from '../../lib/validate.ts';
 import { crc32 } from '../checksum.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
@@ -48,10 +48,10 @@ export interface StreamHeader {
   readonly tables: readonly PlacedTable[];
 }
 
-const HEADER: Shape<StreamHeader> = objectOf({
-  index: natural(),
-  term: natural(),
-  state: objectOf({ bytes: natural(1), crc32: natural(0, 0xffff_ffff) }),
+const HEADER: Validator<StreamHeader> = expectFields({
+  index: expectNatural(),
+  term: expectNatural(),
+  state: expectFields({ bytes: expectNatural(1), crc32: expectNatural(0, 0xffff_ffff) }),
   tables: TABLES,
 });
 
@@ -116,7 +116,7 @@ export function decodeHeader(
       why: laterFormat(format, STREAM_FORMAT),
     };
   }
-  const header = ifValid(HEADER, parseJson(textOf(json)));
+  const header = tryValidate(HEADER, parseJson(decodeUtf8(json)));
   if (header === undefined) return damaged('its header has invalid fields');
   const { index, term } = header;
   if (index !== identity.index || term !== identity.term)

@@ -3,7 +3,13 @@
  * tables are orphans until a manifest names them.
  */
 import { at } from '../../lib/assert.ts';
-import { CorruptionError, DiskDamageError, StorageError, messageOf, shortageOf } from '../../lib/errors.ts';
+import {
+  CorruptionError,
+  DiskDamageError,
+  StorageError,
+  getErrorMessage,
+  getExhaustedResource,
+} from '../../lib/errors.ts';
 import type { FileSystem } from '../fs.ts';
 import { BlockCache } from './block-cache.ts';
 import { mergeRuns, withinHorizon } from './merge.ts';
@@ -36,7 +42,7 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
     if (error instanceof DiskDamageError) return { kind: 'damaged', table: culprit, message: error.message };
     if (error instanceof CorruptionError) return { kind: 'corrupt', table: culprit, message: error.message };
     if (error instanceof StorageError)
-      return { kind: 'failed', shortage: shortageOf(error), message: messageOf(error) };
+      return { kind: 'failed', shortage: getExhaustedResource(error), message: getErrorMessage(error) };
     throw error;
   } finally {
     for (const table of tables) table.close();

@@ -5,9 +5,9 @@ import { at, unreachable } from '../../lib/assert.ts';
 import {
   CorruptionError,
   DiskDamageError,
-  type Shortage,
+  type ExhaustedResource,
   StorageError,
-  shortageOf,
+  getExhaustedResource,
 } from '../../lib/errors.ts';
 import { freeBytesOf, removeQuietly } from '../files.ts';
 import { runCompaction } from './compaction.ts';
@@ -26,7 +26,7 @@ import type { Tree } from './tree.ts';
 const BACKOFF_MIN = 64;
 const BACKOFF_MAX = 4096;
 
-const SHORTAGE_NAMES: Readonly<Record<Shortage, string>> = {
+const SHORTAGE_NAMES: Readonly<Record<ExhaustedResource, string>> = {
   space: 'space on the disk',
   descriptors: 'file descriptors',
   memory: 'memory',
@@ -56,7 +56,7 @@ export class Compactions {
   /** `#wait` counts the calls left before the next attempt, and `#backoff` is the length of the next wait. */
   #wait = 0;
   #backoff = BACKOFF_MIN;
-  #shortage: Shortage = 'space';
+  #shortage: ExhaustedResource = 'space';
 
   /** @param compactor runs the jobs on another thread; without one they run here, in slices */
   constructor(tree: Tree, compactor: Compactor | undefined) {
@@ -196,14 +196,14 @@ export class Compactions {
     try {
       return run();
     } catch (error) {
-      const shortage = error instanceof StorageError ? shortageOf(error) : undefined;
+      const shortage = error instanceof StorageError ? getExhaustedResource(error) : undefined;
       if (shortage === undefined) throw error;
       this.#waitFor(shortage);
       return false;
     }
   }
 
-  #waitFor(shortage: Shortage): void {
+  #waitFor(shortage: ExhaustedResource): void {
     this.#shortage = shortage;
     this.#wait = this.#backoff;
     this.#backoff = Math.min(2 * this.#backoff, BACKOFF_MAX);

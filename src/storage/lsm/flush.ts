@@ -2,7 +2,7 @@
  * Writes a checkpoint: the memtable becomes a table of level 0, and the state a file of its own. One edit of the manifest names
  * both, which makes the checkpoint atomic.
  */
-import { EVERYTHING } from '../../lib/key-range.ts';
+import { ALL_KEYS } from '../../lib/key-range.ts';
 import type { Checkpoint } from '../checkpoint.ts';
 import { removeQuietly } from '../files.ts';
 import type { MemoryEngine } from '../memory-engine.ts';
@@ -32,7 +32,7 @@ export function* flush(options: FlushOptions): Generator<undefined, void> {
   const stateNumber = tableNumber + 1;
   let isCommitting = false;
   try {
-    const runs = memtables.map((memtable) => memtable.changes(EVERYTHING, 0, Number.MAX_SAFE_INTEGER));
+    const runs = memtables.map((memtable) => memtable.changes(ALL_KEYS, 0, Number.MAX_SAFE_INTEGER));
     // Tombstones are kept, because they hide older versions in the tables.
     const metas = yield* writeTables(fs, withinHorizon(mergeRuns(runs), horizon, false), {
       directory,

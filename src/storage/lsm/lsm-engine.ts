@@ -7,7 +7,7 @@
  * of each level. The first result is the answer.
  */
 import { assert, at } from '../../lib/assert.ts';
-import { EVERYTHING, type KeyRange } from '../../lib/key-range.ts';
+import { ALL_KEYS, type KeyRange } from '../../lib/key-range.ts';
 import { CheckpointSteps } from '../checkpoint-steps.ts';
 import type { Checkpoint } from '../checkpoint.ts';
 import { MemoryEngine } from '../memory-engine.ts';
@@ -128,7 +128,7 @@ export class LsmEngine implements VersionEngine {
   }
 
   history(horizon: number): Generator<undefined, History> {
-    const run = this.#opened(mergeRuns(this.#runs(EVERYTHING, () => true)));
+    const run = this.#opened(mergeRuns(this.#runs(ALL_KEYS, () => true)));
     return spooledHistory(this.#tree, run, { horizon, upTo: this.#lastRevision });
   }
 

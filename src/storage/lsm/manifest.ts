@@ -10,7 +10,7 @@
  * means corruption. If a crash left a torn tail or an edit without its mark, the state is written to a new manifest.
  */
 import { assert, at } from '../../lib/assert.ts';
-import { textOf, utf8 } from '../../lib/bytes.ts';
+import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { laterFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
@@ -246,7 +246,7 @@ function readCurrent(
     if (fs.exists(left)) fs.remove(left);
     return undefined;
   }
-  const line = textOf(readFile(fs, path)) ?? '';
+  const line = decodeUtf8(readFile(fs, path)) ?? '';
   const parts = /^((MANIFEST-\d{6,}) (\d+)) ([0-9a-f]{8})\n$/.exec(line);
   const text = parts?.[1] ?? '';
   const sum = hex32(crc32(utf8(text)));
@@ -268,7 +268,7 @@ function checkTorn(
 }
 
 function apply(path: string, offset: number, state: TreeState, payload: Uint8Array): TreeState {
-  const parsed = parseEdit(textOf(payload));
+  const parsed = parseEdit(decodeUtf8(payload));
   if (parsed.kind === 'newer') {
     throw new StorageError(`Cannot open manifest "${path}": ${laterFormat(parsed.format, LSM_FORMAT)}`);
   }

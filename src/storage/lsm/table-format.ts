@@ -4,14 +4,14 @@
  */
 import {
   type Codec,
-  type Layout,
-  codecOf,
+  type Schema,
+  createCodec,
   custom,
   latin1,
   natural,
-  objectOf,
+  struct,
 } from '../../lib/codec/schema.ts';
-import type { Shortage } from '../../lib/errors.ts';
+import type { ExhaustedResource } from '../../lib/errors.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';
 
 /** The description of a table in the manifest. It has enough information to choose tables without opening them. */
@@ -34,7 +34,7 @@ export interface TableMeta {
 /** The description of a table in the table itself. */
 export type Properties = Omit<TableMeta, 'number' | 'bytes' | 'crc32'> & { readonly blocks: number };
 
-const key: Layout<string> = custom(latin1, {
+const key: Schema<string> = custom(latin1, {
   bytesMin: 1,
   write(writer, value) {
     writer.natural(value.length);
@@ -42,9 +42,9 @@ const key: Layout<string> = custom(latin1, {
   },
   read: (reader) => reader.characters(reader.natural(0, Number.MAX_SAFE_INTEGER)),
 });
-export const PROPERTIES: Codec<Properties> = codecOf(
+export const PROPERTIES: Codec<Properties> = createCodec(
   'properties',
-  objectOf({
+  struct({
     blocks: natural(),
     versions: natural(),
     obsolete: natural(),
@@ -156,7 +156,7 @@ export type CompactionResult =
   /** An input table is damaged. `message` names the file and the offset. */
   | { readonly kind: 'damaged' | 'corrupt'; readonly table: number; readonly message: string }
   /** The disk failed. If `shortage` is set, a resource was exhausted and the job may be retried. */
-  | { readonly kind: 'failed'; readonly shortage: Shortage | undefined; readonly message: string };
+  | { readonly kind: 'failed'; readonly shortage: ExhaustedResource | undefined; readonly message: string };
 
 /** Runs compactions on another thread, one at a time. It calls `done` once, later, on the calling thread. */
 export interface Compactor {

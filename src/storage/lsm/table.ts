@@ -3,8 +3,8 @@
  * used, and can be released and read again. Data blocks are checked when they are read into the shared cache.
  */
 import { assert, at } from '../../lib/assert.ts';
-import { shortageOf } from '../../lib/errors.ts';
-import { EVERYTHING, type KeyRange } from '../../lib/key-range.ts';
+import { getExhaustedResource } from '../../lib/errors.ts';
+import { ALL_KEYS, type KeyRange } from '../../lib/key-range.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { hex32 } from '../wal/record.ts';
 import type { Version } from '../version-engine.ts';
@@ -88,7 +88,7 @@ export class Table {
   }
 
   /** Iterates over all versions in a key range. */
-  forward(range: KeyRange = EVERYTHING): Run {
+  forward(range: KeyRange = ALL_KEYS): Run {
     return new BatchRun(this.#forward(range));
   }
 
@@ -240,7 +240,7 @@ export class Table {
       try {
         return this.#fs.open(this.#path, 'read');
       } catch (error) {
-        if (shortageOf(error) !== 'descriptors' || !this.#spare()) throw error;
+        if (getExhaustedResource(error) !== 'descriptors' || !this.#spare()) throw error;
       }
     }
   }

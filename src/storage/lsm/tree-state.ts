@@ -3,16 +3,16 @@
  * keeps as they are. All fields are checked on reading: they may come from a damaged disk or, for tables, from a peer.
  */
 import {
-  type Shape,
-  ifValid,
-  listOf,
-  natural,
-  object,
-  optional,
+  type Validator,
+  tryValidate,
+  expectList,
+  expectNatural,
+  expectObject,
+  allowMissing,
   parseJson,
-  objectOf,
-  text,
-  via,
+  expectFields,
+  expectText,
+  mapValidator,
 } from '../../lib/validate.ts';
 import { EMPTY_LEVELS, type Levels, type PlacedTable, allTables, editLevels } from './levels.ts';
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
@@ -53,37 +53,43 @@ export interface TreeEdit {
   readonly nextNumber: number;
 }
 
-const uint32 = natural(0, 0xffff_ffff);
+const uint32 = expectNatural(0, 0xffff_ffff);
 // oxlint-disable-next-line no-control-regex -- every byte is one of these
-const key = text(/^[\0-\xff]*$/);
-const table: Shape<TableMeta> = via(
-  objectOf({
-    number: natural(1),
-    bytes: natural(1),
+const key = expectText(/^[\0-\xff]*$/);
+const table: Validator<TableMeta> = mapValidator(
+  expectFields({
+    number: expectNatural(1),
+    bytes: expectNatural(1),
     crc32: uint32,
     first: key,
     last: key,
-    revisionMin: natural(),
-    revisionMax: natural(),
-    versions: natural(1),
-    obsolete: natural(),
+    revisionMin: expectNatural(),
+    revisionMax: expectNatural(),
+    versions: expectNatural(1),
+    obsolete: expectNatural(),
   }),
   (meta) => {
     const { first, last, revisionMin, revisionMax, versions, obsolete } = meta;
     return first <= last && revisionMin <= revisionMax && obsolete <= versions ? meta : undefined;
   },
 );
-export const TABLES: Shape<readonly PlacedTable[]> = listOf(
-  objectOf({ level: natural(0, LEVELS_MAX - 1), meta: table, horizon: natural() }),
+export const TABLES: Validator<readonly PlacedTable[]> = expectList(
+  expectFields({ level: expectNatural(0, LEVELS_MAX - 1), meta: table, horizon: expectNatural() }),
 );
-const EDIT: Shape<TreeEdit> = objectOf({
+const EDIT: Validator<TreeEdit> = expectFields({
   added: TABLES,
-  removed: listOf(natural()),
-  checkpoint: optional(
-    objectOf({ index: natural(), term: natural(), number: natural(), bytes: natural(), crc32: uint32 }),
+  removed: expectList(expectNatural()),
+  checkpoint: allowMissing(
+    expectFields({
+      index: expectNatural(),
+      term: expectNatural(),
+      number: expectNatural(),
+      bytes: expectNatural(),
+      crc32: uint32,
+    }),
   ),
-  horizon: optional(natural()),
-  nextNumber: natural(),
+  horizon: allowMissing(expectNatural()),
+  nextNumber: expectNatural(),
 });
 
 export const EMPTY_STATE: TreeState = {
@@ -125,8 +131,8 @@ export function parseEdit(
   | { readonly kind: 'edit'; readonly edit: TreeEdit }
   | { readonly kind: 'newer'; readonly format: number }
   | { readonly kind: 'bad' } {
-  const { format, ...fields } = ifValid(object, parseJson(json)) ?? {};
+  const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format > LSM_FORMAT) return { kind: 'newer', format };
-  const edit = format === LSM_FORMAT ? ifValid(EDIT, fields) : undefined;
+  const edit = format === LSM_FORMAT ? tryValidate(EDIT, fields) : undefined;
   return edit === undefined ? { kind: 'bad' } : { kind: 'edit', edit };
 }

@@ -96,7 +96,7 @@ function copyIfLonger(
   try {
     replaceFile(fs, log.aside, name, [bytes]);
   } catch (error) {
-    if (!(error instanceof StorageError) || !error.isShortage) throw error;
+    if (!(error instanceof StorageError) || !error.isResourceExhausted) throw error;
   }
 }
 

@@ -10,7 +10,7 @@
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { equalBytes } from '../../lib/bytes.ts';
-import { StorageError, messageOf, onlyOnce } from '../../lib/errors.ts';
+import { StorageError, getErrorMessage, runWithoutRetry } from '../../lib/errors.ts';
 import { syncNames, withFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder } from './record.ts';
@@ -307,7 +307,7 @@ export class Wal {
   #run(action: string, call: () => void): void {
     assert(!this.#isClosed, 'The log is closed');
     if (this.#failure !== undefined) {
-      const first = messageOf(this.#failure);
+      const first = getErrorMessage(this.#failure);
       throw new StorageError(
         `Cannot ${action} log "${this.#directory}": it failed before and is not trusted: ${first}`,
         {
@@ -332,7 +332,7 @@ function orPostpone<T>(call: () => T, undo?: () => void): T {
   try {
     return call();
   } catch (error) {
-    if (!(error instanceof StorageError) || !error.isShortage) throw error;
+    if (!(error instanceof StorageError) || !error.isResourceExhausted) throw error;
     undo?.();
     throw new Postponed(error.message, { cause: error });
   }
@@ -343,7 +343,7 @@ function createSegment(fs: FileSystem, directory: string, number: number, previo
   const file = fs.open(`${directory}/${segmentName(number)}`, 'create');
   try {
     file.write(encodeSegmentHeader(number, previousBytes), 0);
-    onlyOnce(() => file.sync());
+    runWithoutRetry(() => file.sync());
     syncNames(fs, directory);
     return file;
   } catch (error) {

@@ -3,7 +3,7 @@
  * gets a new fixture, and the old fixtures never change.
  */
 import { type Txn, isOlder, putOf, txnOf } from '../../../src/kv/operation.ts';
-import { keysWith } from '../../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { readFileSync, readdirSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
@@ -163,7 +163,7 @@ test('entries without a budget are replayed without a limit, and the same reques
   );
   const compares = nest(() =>
     txnOf(
-      Array.from({ length: 60 }, () => isOlder(keysWith('k/'), 1000)),
+      Array.from({ length: 60 }, () => isOlder(createPrefixRange('k/'), 1000)),
       [],
     ),
   );

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { concatBytes, latin1, utf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { keyOnly } from '../../../src/lib/key-range.ts';
+import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
 import { rowOfLease, rowOfVersion } from '../../../src/kv/etcd-rows.ts';
 import type { KeyValue } from '../../../src/kv/operation.ts';
 import { type Query, type QueryResult, leaseFor, putOf } from '../../../src/kv/operation.ts';
@@ -189,7 +189,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     ]);
     solo.node.stop();
     const again = start(fs, engine);
-    const page = { ...EVERYTHING, range: keyOnly('soon') };
+    const page = { ...EVERYTHING, range: createSingleKeyRange('soon') };
     expect(ask(again, page)).toMatchObject({ rows: [{ key: 'soon' }] });
     for (let i = 0; i < 10; i++) again.turn(1000);
     expect(ask(again, page)).toMatchObject({ rows: [] });

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { failureOf } from '../../../src/client/etcd/failures.ts';
-import { valueAt } from '../../../src/lib/validate.ts';
+import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { EtcdError, REFUSALS } from '../../../src/net/etcd-errors.ts';
 import { failed } from '../../../src/net/protocol.ts';
 import { runHere } from '../../cli/fake-context.ts';
@@ -65,9 +65,9 @@ describe('authentication with etcd', () => {
         if (token !== valid) throw new EtcdError('unauthenticated', 'etcdserver: invalid auth token');
         return found();
       }
-      const watch_id = valueAt(request, 'create_request', 'watch_id');
+      const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
       if (watch_id === undefined) return undefined;
-      const isAllowed = token === valid && valueAt(request, 'create_request', 'key') !== 'private';
+      const isAllowed = token === valid && getValueAtPath(request, 'create_request', 'key') !== 'private';
       send({ watch_id, created: true, canceled: !isAllowed, cancel_reason: isAllowed ? '' : DENIED });
       return isAllowed ? { watch_id, events: [put('a', 5)] } : undefined;
     });
@@ -181,8 +181,8 @@ test('an etcd that issues no token because it has no leader is not mistaken for 
 test('a scan asks for fewer keys per page when a response would be too large', async () => {
   const limits: unknown[] = [];
   const etcd = await FakeEtcd.open(({ request }) => {
-    const steps = valueAt(request, 'success');
-    const limit = valueAt(Array.isArray(steps) ? steps[0] : undefined, 'request_range', 'limit');
+    const steps = getValueAtPath(request, 'success');
+    const limit = getValueAtPath(Array.isArray(steps) ? steps[0] : undefined, 'request_range', 'limit');
     limits.push(limit);
     if (Number(limit) > 100) throw REFUSALS.rangeTooLarge;
     return found(row('a', '1'), row('b', '2'));
@@ -193,12 +193,12 @@ test('a scan asks for fewer keys per page when a response would be too large', a
 
 /** Lists the start revisions of the watches that were created. */
 const beginnings = (etcd: FakeEtcd): readonly unknown[] =>
-  etcd.asked.flatMap(({ request }) => valueAt(request, 'create_request', 'start_revision') ?? []);
+  etcd.asked.flatMap(({ request }) => getValueAtPath(request, 'create_request', 'start_revision') ?? []);
 
 describe('a watch on etcd', () => {
   test('resumes after the last change that was read, even within a fragmented response and far behind the store', async () => {
     const etcd = await FakeEtcd.open(({ request, send }) => {
-      const watch_id = valueAt(request, 'create_request', 'watch_id');
+      const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
       if (watch_id === undefined) return undefined;
       const answer = { watch_id, header: { revision: 99 } };
       send({ ...answer, created: true });
@@ -222,10 +222,10 @@ describe('a watch on etcd', () => {
   test('is cancelled at the member while its reader is slow, and resumes after the buffered changes', async () => {
     const long = 'x'.repeat(600_000);
     const etcd = await FakeEtcd.open(({ request, send }) => {
-      const watch_id = valueAt(request, 'create_request', 'watch_id');
+      const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
       if (watch_id === undefined) return undefined;
       send({ watch_id, created: true });
-      const first = Number(valueAt(request, 'create_request', 'start_revision'));
+      const first = Number(getValueAtPath(request, 'create_request', 'start_revision'));
       for (let revision = first; revision < first + 3; revision++)
         send({ watch_id, events: [put('a', revision, long)] });
       return undefined;
@@ -233,7 +233,7 @@ describe('a watch on etcd', () => {
     const changes = (await open(etcd)).watch('', { after: 4 })[Symbol.asyncIterator]();
     const next = async (): Promise<number> => (await changes.next()).value?.revision ?? 0;
     expect(await next()).toBe(5);
-    while (valueAt(etcd.asked.at(-1)?.request, 'cancel_request') === undefined) await sleep(1);
+    while (getValueAtPath(etcd.asked.at(-1)?.request, 'cancel_request') === undefined) await sleep(1);
     expect(beginnings(etcd)).toEqual([5]);
     expect([await next(), await next(), await next()]).toEqual([6, 7, 8]);
     expect(beginnings(etcd)).toEqual([5, 8]);
@@ -242,7 +242,7 @@ describe('a watch on etcd', () => {
 
   test('reports that the changes it missed were compacted', async () => {
     const etcd = await FakeEtcd.open(({ request }) => ({
-      watch_id: valueAt(request, 'create_request', 'watch_id'),
+      watch_id: getValueAtPath(request, 'create_request', 'watch_id'),
       canceled: true,
       compact_revision: 40,
       header: { revision: 50 },

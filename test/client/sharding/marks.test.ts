@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { shardsAmong } from '../../../src/client/sharding/shard-ids.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { OxideError, unlessExpected } from '../../../src/lib/errors.ts';
+import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
 import { often } from '../../support/often.ts';
 import { Bench } from './bench.ts';
 
@@ -83,7 +83,7 @@ test('while one cluster is unreachable, either the others know its shard number 
       const look = async (): Promise<void> => {
         found = [...(await shardsAmong(some, bench.clock))];
       };
-      await bench.run(() => look().catch(unlessExpected));
+      await bench.run(() => look().catch(ignoreExpectedError));
       known.push(found !== undefined);
       if (found === undefined) continue;
       const whole = async (): Promise<void> => {

@@ -14,7 +14,7 @@ import type {
 } from '../../../src/kv/operation.ts';
 import { unreachable } from '../../../src/lib/assert.ts';
 import { fromLatin1, latin1 } from '../../../src/lib/bytes.ts';
-import { contains, type KeyRange, singleKeyOf } from '../../../src/lib/key-range.ts';
+import { contains, type KeyRange, getSingleKey } from '../../../src/lib/key-range.ts';
 
 /** A transaction whose branches have been chosen. All its compares see the state from before the transaction. */
 interface Path {
@@ -63,7 +63,7 @@ export class ModelShard {
   }
 
   #in(range: KeyRange): readonly KeyValue[] {
-    const only = singleKeyOf(range);
+    const only = getSingleKey(range);
     if (only === undefined) return [...this.rows.values()].filter(({ key }) => contains(range, key));
     const row = this.rows.get(only);
     return row === undefined ? [] : [row];

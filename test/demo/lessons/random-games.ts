@@ -43,7 +43,7 @@ async function playGame(seed: number, stage: Stage): Promise<Game> {
 
 /** Generates a command from its syntax in the help, with random nodes and another value. */
 function exampleOf(form: string, random: Random): string {
-  const names = random.shuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
+  const names = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
   const value = random.pick(['1', '2', `${LONG}1`, `${LONG}2`]);
   return form
     .replaceAll(/\bn(\d)/g, (_, id: string) => at(names, Number(id) - 1))

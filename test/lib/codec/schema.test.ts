@@ -1,43 +1,43 @@
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../../src/lib/assert.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
-import { jsonOf } from '../../../src/lib/codec/json.ts';
+import { createJsonCodec } from '../../../src/lib/codec/json.ts';
 import {
-  type Layout,
+  type Schema,
   bigInteger,
   bigNatural,
   bit,
   bytes,
   checked,
-  codecOf,
+  createCodec,
   custom,
   flag,
   float,
   integer,
   latin1,
-  listOf,
+  array,
   mark,
   natural,
   nearestInteger,
   nested,
-  objectOf,
-  oneOf,
+  struct,
+  enumeration,
   optional,
   orUndefined,
-  possible,
+  maybe,
   prefixed,
   text,
   variants,
   via,
 } from '../../../src/lib/codec/schema.ts';
-import { protobufOf } from '../../../src/lib/codec/protobuf.ts';
+import { createProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { anyValueOf } from '../../support/any-value.ts';
 
 const hex = (value: Uint8Array): string => Buffer.from(value).toString('hex');
 
 describe('natural()', () => {
-  const codec = codecOf('number', natural());
+  const codec = createCodec('number', natural());
 
   test('takes as few bytes as it needs, up to the largest safe integer', () => {
     for (let power = 0; power <= 53; power++) {
@@ -54,10 +54,10 @@ describe('natural()', () => {
   });
 });
 
-describe('objectOf()', () => {
-  const thing = codecOf(
+describe('struct()', () => {
+  const thing = createCodec(
     'thing',
-    objectOf({
+    struct({
       shown: bit,
       left: optional(natural()),
       number: natural(),
@@ -82,9 +82,9 @@ describe('objectOf()', () => {
   });
 });
 
-describe('codecOf()', () => {
+describe('createCodec()', () => {
   test('restores long and short byte strings in order, from an encoding with its own buffer', () => {
-    const codec = codecOf('list', listOf(bytes()));
+    const codec = createCodec('list', array(bytes()));
     const parts = [5_000, 3, 0, 4_096, 4_097, 70_000].map((length) => new Uint8Array(length).fill(length));
     const encoded = codec.encode(parts);
     expect(encoded.buffer.byteLength).toBe(encoded.length);
@@ -93,7 +93,7 @@ describe('codecOf()', () => {
   });
 
   test('encodeShared() produces the same bytes, and later calls do not change them', () => {
-    const codec = codecOf('list', listOf(bytes()));
+    const codec = createCodec('list', array(bytes()));
     const random = new Random('shared');
     const lists = Array.from({ length: 500 }, (_, i) =>
       Array.from({ length: random.int(0, 4) }, () =>
@@ -104,16 +104,16 @@ describe('codecOf()', () => {
     expect(new Set(shared.map(({ buffer }) => buffer)).size).toBeLessThan(100);
     for (const [i, list] of lists.entries())
       expect(hex(shared[i] ?? new Uint8Array())).toBe(hex(codec.encode(list)));
-    const numbers = codecOf('numbers', listOf(natural()));
+    const numbers = createCodec('numbers', array(natural()));
     expect(() => numbers.encodeShared([1, -1])).toThrow(AssertionError);
     expect(numbers.decode(numbers.encodeShared([1, 2]))).toEqual([1, 2]);
   });
 
   test('encodes a value while another is being encoded, and after an encoding has failed', () => {
-    const inner = codecOf('inner', text(10));
-    const outer = codecOf(
+    const inner = createCodec('inner', text(10));
+    const outer = createCodec(
       'outer',
-      listOf(
+      array(
         via(
           bytes(),
           (value: string) => inner.encode(value),
@@ -122,13 +122,13 @@ describe('codecOf()', () => {
       ),
     );
     expect(outer.decode(outer.encode(['a', 'b']))).toEqual(['a', 'b']);
-    const numbers = codecOf('numbers', listOf(natural()));
+    const numbers = createCodec('numbers', array(natural()));
     expect(() => numbers.encode([1, -1])).toThrow(AssertionError);
     expect(numbers.decode(numbers.encode([1, 2]))).toEqual([1, 2]);
   });
 
   test('rejects NaN, and accepts infinity', () => {
-    const codec = codecOf('float', float());
+    const codec = createCodec('float', float());
     expect(codec.decode(codec.encode(-Infinity))).toBe(-Infinity);
     expect(codec.decodeIfValid(codec.encode(Number.NaN))).toBeUndefined();
   });
@@ -136,18 +136,18 @@ describe('codecOf()', () => {
 
 describe('nested()', () => {
   type Tree = { readonly kind: 'leaf' } | { readonly kind: 'node'; readonly children: readonly Tree[] };
-  const children = listOf(nested((): Layout<Tree> => tree, 1, 3));
-  const tree: Layout<Tree> = variants({ leaf: [1, {}], node: [2, { children }] });
-  const codec = codecOf('tree', tree);
-  const treeOf = (depth: number): Tree =>
-    depth === 0 ? { kind: 'leaf' } : { kind: 'node', children: [treeOf(depth - 1), { kind: 'leaf' }] };
+  const children = array(nested((): Schema<Tree> => tree, 1, 3));
+  const tree: Schema<Tree> = variants({ leaf: [1, {}], node: [2, { children }] });
+  const codec = createCodec('tree', tree);
+  const buildTree = (depth: number): Tree =>
+    depth === 0 ? { kind: 'leaf' } : { kind: 'node', children: [buildTree(depth - 1), { kind: 'leaf' }] };
 
   test('allows nesting up to the limit, and no deeper', () => {
-    expect(codec.decode(codec.encode(treeOf(3)))).toEqual(treeOf(3));
-    expect(() => codec.encode(treeOf(4))).toThrow('Nested too deeply');
+    expect(codec.decode(codec.encode(buildTree(3)))).toEqual(buildTree(3));
+    expect(() => codec.encode(buildTree(4))).toThrow('Nested too deeply');
     const deep = Uint8Array.from(Array.from({ length: 100_000 }, () => [2, 1, 0, 0, 0]).flat());
     expect(() => codec.decode(deep)).toThrow('nested deeper than 3');
-    expect(codec.decode(codec.encode(treeOf(3)))).toEqual(treeOf(3));
+    expect(codec.decode(codec.encode(buildTree(3)))).toEqual(buildTree(3));
   });
 });
 
@@ -155,12 +155,12 @@ describe('each of the readers', () => {
   type Tree =
     | { readonly kind: 'leaf'; readonly mark?: true }
     | { readonly kind: 'node'; readonly of: readonly Tree[] };
-  const tree: Layout<Tree> = variants({
+  const tree: Schema<Tree> = variants({
     leaf: [0, { mark: optional(mark) }],
-    node: [7, { of: listOf(nested((): Layout<Tree> => tree, 1, 9)) }],
+    node: [7, { of: array(nested((): Schema<Tree> => tree, 1, 9)) }],
   });
-  const everything = objectOf({
-    naturals: listOf(natural()),
+  const everything = struct({
+    naturals: array(natural()),
     small: natural(5, 9),
     integer,
     nearest: nearestInteger,
@@ -171,23 +171,23 @@ describe('each of the readers', () => {
     text: text(50),
     latin1,
     flag,
-    bits: objectOf({ bit }),
-    name: oneOf('a', undefined, 'b'),
-    possible: possible(natural()),
-    optional: optional(listOf(flag)),
+    bits: struct({ bit }),
+    name: enumeration('a', undefined, 'b'),
+    possible: maybe(natural()),
+    optional: optional(array(flag)),
     orUndefined: orUndefined(text(3)),
-    lists: listOf(listOf(listOf(oneOf('x', 'y')))),
+    lists: array(array(array(enumeration('x', 'y')))),
     checked: checked(natural(), (it) => (it % 2 === 0 ? undefined : 'odd')),
     via: via(natural(), (value: string) => Number(value), String),
     tree,
     custom: custom(latin1, { bytesMin: 0, write: (to, it) => to.latin1(it), read: (from) => from.latin1() }),
-    prefixed: prefixed(9, listOf(natural())),
+    prefixed: prefixed(9, array(natural())),
   });
 
   test('reads back what was written', () => {
-    const binary = codecOf('everything', everything);
-    const protobuf = protobufOf(everything);
-    const json = jsonOf(everything);
+    const binary = createCodec('everything', everything);
+    const protobuf = createProtobufCodec(everything);
+    const json = createJsonCodec(everything);
     const random = new Random('everything');
     for (let i = 0; i < 500; i++) {
       const value = anyValueOf(everything, random);

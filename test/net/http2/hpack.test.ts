@@ -177,7 +177,7 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
   let reader = new FieldReader();
   for (let round = 0; round < rounds; round++) {
     const parts = [encodeFields([field(), field()]), huffman, Buffer.of(random.int(0x80, 0xff))];
-    const block = Buffer.concat(random.shuffled(parts));
+    const block = Buffer.concat(random.toShuffled(parts));
     // This also covers literals that are added to the table.
     if (random.chance(0.5)) block[0] = (block[0] ?? 0) | 0x40;
     for (let i = random.int(0, 3); i > 0; i--) block[random.int(0, block.length - 1)] = random.int(0, 255);

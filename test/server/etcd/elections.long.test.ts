@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { isObject, valueAt } from '../../../src/lib/validate.ts';
+import { isObject, getValueAtPath } from '../../../src/lib/validate.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { Etcd } from '../../bench/etcd.ts';
 import { play } from '../../support/words.ts';
@@ -49,7 +49,7 @@ class Wanderer {
         client.makeUnaryRequest(path, encode, decode, request, (why, value) => resolve([why, value]));
       });
       if (error === null) return answer;
-      if (valueAt(error, 'code') !== 14 || performance.now() > endMs) throw error;
+      if (getValueAtPath(error, 'code') !== 14 || performance.now() > endMs) throw error;
       this.#next += 1;
       await new Promise((resolve) => void setTimeout(resolve, 20));
     }
@@ -78,7 +78,7 @@ test('only one client at a time holds a lock, at any node and while the leader d
       await new Promise((resolve) => void setTimeout(resolve, 1));
       expect(holder).toBe(id);
       holder = undefined;
-      await client.call('/v3lockpb.Lock/Unlock', { key: valueAt(taken, 'key') });
+      await client.call('/v3lockpb.Lock/Unlock', { key: getValueAtPath(taken, 'key') });
     }
     client.close();
   };

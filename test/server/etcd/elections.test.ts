@@ -2,7 +2,7 @@
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
-import { valueAt } from '../../../src/lib/validate.ts';
+import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { failed } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
@@ -121,7 +121,7 @@ describe('a client that waits for a lock', () => {
     call.send({ name: b('l') });
     await client.call(UNLOCK, { key: b('l/7') });
     const { answers } = await call.outcome;
-    const key = Buffer.from(String(valueAt(answers[0], 'key')), 'base64').toString();
+    const key = Buffer.from(String(getValueAtPath(answers[0], 'key')), 'base64').toString();
     expect(key).toMatch(/^l\/1[0-9a-f]{13}$/);
     expect(service.machine.get(key)).toBe('');
   });
@@ -163,7 +163,9 @@ describe('a client that waits for a lock', () => {
 
 /** Returns the values that an observer has received. */
 function values({ answers }: Call): readonly string[] {
-  return answers.map((answer) => Buffer.from(String(valueAt(answer, 'kv', 'value')), 'base64').toString());
+  return answers.map((answer) =>
+    Buffer.from(String(getValueAtPath(answer, 'kv', 'value')), 'base64').toString(),
+  );
 }
 
 describe('an observer of an election', () => {

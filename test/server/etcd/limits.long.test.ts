@@ -1,7 +1,7 @@
 /** Tests etcd's API with very large responses and after the loss of the leader. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
-import { valueAt } from '../../../src/lib/validate.ts';
+import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
@@ -43,8 +43,8 @@ describe('responses', () => {
     expect(code).toBe(0);
     expect(answers).toMatchObject([{ header: { revision: '52' }, count: '50' }]);
     expect(answers[0]).not.toHaveProperty('more');
-    const kvs = valueAt(answers[0], 'kvs');
-    const lengths = Array.isArray(kvs) ? kvs.map((row) => String(valueAt(row, 'value')).length) : [];
+    const kvs = getValueAtPath(answers[0], 'kvs');
+    const lengths = Array.isArray(kvs) ? kvs.map((row) => String(getValueAtPath(row, 'value')).length) : [];
     expect(lengths).toEqual(Array.from({ length: 50 }, () => Math.ceil(MIB / 3) * 4));
     const limited = await client.call('/etcdserverpb.KV/Range', { ...range, limit: 20, keys_only: false });
     expect(limited.answers).toMatchObject([{ more: true, count: '50' }]);

@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
-import { valueAt } from '../../../src/lib/validate.ts';
+import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
@@ -109,7 +109,7 @@ describe('admission control', () => {
 
 /** Whether a watch has not received the third revision yet. */
 function isBehind({ answers }: Call): boolean {
-  return Number(valueAt(valueAt(answers.at(-1), 'header'), 'revision')) < 3;
+  return Number(getValueAtPath(getValueAtPath(answers.at(-1), 'header'), 'revision')) < 3;
 }
 
 describe('responses', () => {

@@ -1,7 +1,7 @@
 /** Every method of etcd's API gives the same response over gRPC and through the JSON gateway. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { leaseFor, putOf } from '../../../src/kv/operation.ts';
-import { valueAt } from '../../../src/lib/validate.ts';
+import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { failed } from '../../../src/net/protocol.ts';
 import { NO_LEADER, TIMED_OUT } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
@@ -353,7 +353,7 @@ describe('data that only native clients can create', () => {
 describe('calls', () => {
   test('a lease id that the node generates is a safe integer in JSON', async () => {
     const { answers } = await client.call('/etcdserverpb.Lease/LeaseGrant', { TTL: 5 });
-    const ID = String(valueAt(answers[0], 'ID'));
+    const ID = String(getValueAtPath(answers[0], 'ID'));
     expect(Number.isSafeInteger(Number(ID))).toBe(true);
     expect(BigInt(ID).toString(16)).toHaveLength(14);
   });
@@ -374,7 +374,7 @@ describe('calls', () => {
     const members = [{ id: 3, role: 'voter', address: '10.0.0.3:8001', client: '0.0.0.0:9003' }] as const;
     service.intercept = () => ({ kind: 'status', status: { ...STATUS, members } });
     const { answers } = await client.call('/etcdserverpb.Cluster/MemberList', {});
-    expect(valueAt(answers[0], 'members')).toEqual([
+    expect(getValueAtPath(answers[0], 'members')).toEqual([
       { ID: '3', name: 'n3', peerURLs: ['http://10.0.0.3:8001'], clientURLs: ['http://127.0.0.1:9003'] },
     ]);
   });

@@ -6,7 +6,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import { type Operation, putOf } from '../../../src/kv/operation.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
-import { keysWith } from '../../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type {
   NodeFacts,
@@ -356,7 +356,7 @@ function deleteMuch(create: Create): {
   const client = new Client(store);
   client.create({ ...EVERYTHING, prev_kv: true, ...create });
   client.create(EVERYTHING);
-  store.apply({ kind: 'deleteRange', range: keysWith('big/'), prevKv: false });
+  store.apply({ kind: 'deleteRange', range: createPrefixRange('big/'), prevKv: false });
   store.put('last');
   store.run();
   const answers = client.answers.filter(({ watch_id, events }) => watch_id === 0 && events.length > 0);
@@ -418,7 +418,7 @@ test('no other response comes between the fragments of a revision', async () => 
       client.create({ ...EVERYTHING, prev_kv: true, fragment: random.chance(0.7) });
     const begin = store.facts.revision + 1;
     const end = (): number => store.facts.revision;
-    store.apply({ kind: 'deleteRange', range: keysWith('big/'), prevKv: false });
+    store.apply({ kind: 'deleteRange', range: createPrefixRange('big/'), prevKv: false });
     for (let round = 0; round < 100; round++) {
       if (round < 50 && random.chance(0.3)) store.put('small');
       if (random.chance(0.1)) client.create({ key: 'none' });

@@ -2,7 +2,7 @@
 import { Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { fromLatin1, utf8 } from '../../../src/lib/bytes.ts';
-import { keysWith } from '../../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { ListenError } from '../../../src/net/address.ts';
 import { LIMITS, type Reply } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
@@ -82,7 +82,7 @@ describe('json lines: requests and replies', () => {
     ]);
     const { query } =
       service.requests.flatMap((request) => (request.kind === 'query' ? [request] : [])).at(-1) ?? {};
-    expect(query).toMatchObject({ kind: 'page', range: keysWith('x'), limit: 1000 });
+    expect(query).toMatchObject({ kind: 'page', range: createPrefixRange('x'), limit: 1000 });
   });
 
   test('Cas writes if the value is the expected one, where null means absent', async () => {

@@ -3,7 +3,7 @@ import { type Socket, connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { putOf } from '../../../src/kv/operation.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';
-import { keysWith } from '../../../src/lib/key-range.ts';
+import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import {
   type RemoteReply,
   callFields,
@@ -74,7 +74,11 @@ class Talk {
   }
 
   watch(id: number, prefix: string): this {
-    return this.send({ kind: 'watch', id, watch: { range: keysWith(prefix), after: 1, prevKv: false } });
+    return this.send({
+      kind: 'watch',
+      id,
+      watch: { range: createPrefixRange(prefix), after: 1, prevKv: false },
+    });
   }
 
   /** Returns the events that a watch has received. */

@@ -73,9 +73,9 @@ describe('NodeClock', () => {
     for (let i = 0; i < 1000; i++) {
       clock.setRate(0.95 + random.ratio() * 0.1, i);
       const deadlineMs = clock.read(i) + random.ratio() * 500;
-      expect(clock.read(clock.whenItShows(deadlineMs))).toBeCloseTo(deadlineMs, 6);
+      expect(clock.read(clock.toTrueTime(deadlineMs))).toBeCloseTo(deadlineMs, 6);
     }
-    expect(clock.whenItShows(Infinity)).toBe(Infinity);
+    expect(clock.toTrueTime(Infinity)).toBe(Infinity);
   });
 });
 

@@ -1,7 +1,7 @@
 /** Tests that what typical programs do besides using the store either works in a simulation or is reported. */
 import { setInterval as ticks, setTimeout as sleep } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
-import { OxideError, messageOf } from '../../../src/lib/errors.ts';
+import { OxideError, getErrorMessage } from '../../../src/lib/errors.ts';
 import { simulate } from '../../../src/simulate.ts';
 import { failureOf } from './failure.ts';
 
@@ -45,7 +45,7 @@ test('a service keeps running when its callers are killed, and dead callers get 
     // Vitest waits for each `expect().rejects`, even in a process that was killed.
     const server = async (): Promise<void> => {
       await database.insert();
-      const why = await database.refuse().catch(messageOf);
+      const why = await database.refuse().catch(getErrorMessage);
       expect(why).toBe('No');
     };
     await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));

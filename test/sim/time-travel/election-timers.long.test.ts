@@ -19,7 +19,7 @@ test('the eager nodes lead terms 1, 2 and 3 in their order, with 200 seeds', () 
   };
   for (let seed = 1; seed <= 200; seed++) {
     const random = new Random(seed);
-    const eager = random.shuffled(nodes).slice(0, random.int(3, 5));
+    const eager = random.toShuffled(nodes).slice(0, random.int(3, 5));
     const extensions = seed % 2 === 0 ? [] : undefined;
     const settings = {
       seed,

@@ -12,7 +12,7 @@ import type { VirtualAct } from '../../../src/sim/time-travel/api.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { breaker } from '../../../src/sim/mutants/index.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
-import { textOf, utf8 } from '../../../src/lib/bytes.ts';
+import { decodeUtf8, utf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { writeOf } from '../../../src/net/request-kinds.ts';
 
@@ -153,7 +153,7 @@ describe('a run as text', () => {
     const [written, changes] = [client.set('w/a', '1'), client.watch('w/', { after: 0 })];
     const heard: string[] = [];
     const reading = (async () => {
-      for await (const { value } of changes) heard.push(String(textOf(value ?? new Uint8Array(0))));
+      for await (const { value } of changes) heard.push(String(decodeUtf8(value ?? new Uint8Array(0))));
     })();
     await stage.perform({ kind: 'runFor', ms: 100 });
     await written;

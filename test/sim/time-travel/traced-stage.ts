@@ -48,7 +48,7 @@ export async function playRandomly(
   const random = new Random(`trace/${seed}`);
   await play(stage, 'run until leader');
   for (let i = 0; i < actCount; i++) {
-    const [a = '', b = ''] = random.shuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
+    const [a = '', b = ''] = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
     const line = random.pick(ACTS).replace('A', a).replace('B', b).replace('V', String(i));
     await play(stage, line).catch((error: unknown) => {
       if (!(error instanceof OxideError)) throw error;

@@ -1,6 +1,6 @@
 /** Tests the tree as a whole: which files it keeps, when it deletes them, and which errors it reports. */
 import { describe, expect, test } from 'vitest';
-import { EVERYTHING } from '../../../src/lib/key-range.ts';
+import { ALL_KEYS } from '../../../src/lib/key-range.ts';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -185,7 +185,7 @@ function finished(shouldSave: boolean) {
     writer.next();
     writer.delete(`key${String(key).padStart(5, '0')}`);
   }
-  const versions = (): number => [...store.engine.changes(EVERYTHING, 0, NOW)].length;
+  const versions = (): number => [...store.engine.changes(ALL_KEYS, 0, NOW)].length;
   save(store, { index: index + 1, term: 1 });
   store.engine.compact(writer.revision);
   if (shouldSave) save(store, { index: index + 2, term: 1 });
@@ -204,7 +204,7 @@ describe('history', () => {
       save(store, { index: 100 + i, term: 1 });
     }
     workOut(store.engine);
-    const alive = [...model.scan(EVERYTHING, NOW)];
+    const alive = [...model.scan(ALL_KEYS, NOW)];
     expect(versions()).toBe(alive.length);
     expect(answersOf(store.engine, writer.revision)).toEqual(answersOf(model, writer.revision));
     store.close();
@@ -229,7 +229,7 @@ describe('history', () => {
     }
     store.engine.compact(490);
     save(store, { index: 1, term: 1 });
-    expect([...store.engine.changes(EVERYTHING, 0, NOW)].length).toBe(11);
+    expect([...store.engine.changes(ALL_KEYS, 0, NOW)].length).toBe(11);
     expect(store.engine.get('hot', 490)?.revision).toBe(490);
   });
 });
@@ -371,8 +371,8 @@ describe('compaction', () => {
   test('an iterator keeps the tables that it reads until it ends', () => {
     const { fs, store, writer, model, random, index } = grown();
     const revision = writer.revision;
-    const expected = Array.from(model.scan(EVERYTHING, revision), shown);
-    const open = store.engine.scan(EVERYTHING, revision);
+    const expected = Array.from(model.scan(ALL_KEYS, revision), shown);
+    const open = store.engine.scan(ALL_KEYS, revision);
     const first = open.next();
     for (let i = 1; i < 10; i++) {
       scatter(writer, random, { count: 60 });

@@ -1,7 +1,7 @@
 /** Tests power cuts at every call of short scenarios, and at random calls of long random scenarios. */
 import { describe, expect, test } from 'vitest';
 
-import { StorageError, codeOf } from '../../../src/lib/errors.ts';
+import { StorageError, getErrorCode } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, Intercept } from '../../../src/sim/engine/disk.ts';
@@ -311,7 +311,8 @@ class Torture {
         return;
       } catch (error) {
         isStanding = !(error instanceof PowerCut);
-        if (isStanding && !(error instanceof StorageError && codeOf(error.cause) === 'EIO')) throw error;
+        if (isStanding && !(error instanceof StorageError && getErrorCode(error.cause) === 'EIO'))
+          throw error;
       }
     }
   }

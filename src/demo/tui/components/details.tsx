@@ -2,7 +2,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';
-import { bytesText } from '../../../lib/units.ts';
+import { formatBytes } from '../../../lib/units.ts';
 import type { Size } from '../layout.ts';
 import { alignLeft, clip, formatNode, makePrintable, wrap } from '../text.ts';
 import { type AreaProps, Lines, Muted, Panel, Span } from './theme.tsx';
@@ -90,7 +90,7 @@ function listRaftState({ raft, local }: Status): readonly Row[] {
 function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: Status): readonly Row[] {
   return [
     'Data directory',
-    ['log file', `${bytesText(walBytes)}, disk ${storage}`],
+    ['log file', `${formatBytes(walBytes)}, disk ${storage}`],
     ['snapshot', snapshotIndex === 0 ? 'none yet' : `up to index ${snapshotIndex}`],
     ['keys', `${keys} at revision ${revision}`],
     ...listEngine(engine),
@@ -99,16 +99,16 @@ function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine 
 
 function listEngine(engine: EngineStats): readonly Row[] {
   if (engine.kind === 'memory')
-    return [['in memory', `${engine.versions} versions, ${bytesText(engine.bytes)}`]];
+    return [['in memory', `${engine.versions} versions, ${formatBytes(engine.bytes)}`]];
   const { memtableBytes, memtableBytesMax, pressurePercent } = engine;
   const levels = engine.levels.slice(0, engine.levels.findLastIndex(({ tables }) => tables > 0) + 1);
   const totalBytes = levels.reduce((sum, { bytes }) => sum + bytes, 0);
   return [
     pressurePercent > 0 ? `LSM tree, slowing writes by ${pressurePercent} %` : 'LSM tree',
-    ['memtable', `${drawBar(memtableBytes / memtableBytesMax)} ${bytesText(memtableBytes)}`],
+    ['memtable', `${drawBar(memtableBytes / memtableBytesMax)} ${formatBytes(memtableBytes)}`],
     ...levels.map(({ tables, bytes }, level): Row => [
       `level ${level}`,
-      tables === 0 ? 'empty' : `${drawBar(bytes / totalBytes)} ${bytesText(bytes)} in ${tables}`,
+      tables === 0 ? 'empty' : `${drawBar(bytes / totalBytes)} ${formatBytes(bytes)} in ${tables}`,
     ]),
     ['flushes', engine.flushesDone],
     ['compactions', engine.compacting ?? engine.compactionsDone],

@@ -14,7 +14,7 @@ import { isIPv4 } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { gzipSync } from 'node:zlib';
 import { packageFile } from '../../../cluster/package-files.ts';
-import { messageOf } from '../../../lib/errors.ts';
+import { getErrorMessage } from '../../../lib/errors.ts';
 import { Classroom, parseReport } from '../../lessons/classroom.ts';
 
 /** If the default port is in use, the server takes the next free one. */
@@ -92,7 +92,7 @@ export class PageServer {
         if (!(error instanceof Error && 'code' in error && error.code === 'EADDRINUSE')) break;
       }
     }
-    throw new Error(`Cannot serve the page: ${messageOf(failure)}. Choose another --host or --port`, {
+    throw new Error(`Cannot serve the page: ${getErrorMessage(failure)}. Choose another --host or --port`, {
       cause: failure,
     });
   }

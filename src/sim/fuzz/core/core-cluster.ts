@@ -384,7 +384,7 @@ export class CoreCluster {
   #schedule(node: Replica): void {
     const { deadlineMs } = node.core;
     if (deadlineMs === Infinity || node.isPaused) return;
-    const delayMs = Math.max(0, node.clock.whenItShows(deadlineMs) - this.time.nowMs);
+    const delayMs = Math.max(0, node.clock.toTrueTime(deadlineMs) - this.time.nowMs);
     const lateMs = this.timerLateMs * node.lateness;
     if (this.time.nowMs + delayMs + lateMs >= node.tickAtMs) return;
     node.tickAtMs = this.#later(node, delayMs + lateMs, () => this.#tick(node));

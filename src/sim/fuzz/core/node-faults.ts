@@ -208,7 +208,7 @@ function turnover(fault: FaultContext): string | undefined {
   const write = (leader: Replica): void => cluster.request(leader, 'propose', 1, 4);
   const handOver = (leader: Replica): void => cluster.transfer(leader, 0);
   const back = random.chance(0.5)
-    ? random.shuffled(cluster.nodes).find((node) => cluster.wipe(node))
+    ? random.toShuffled(cluster.nodes).find((node) => cluster.wipe(node))
     : undefined;
   ask(0.5, write);
   ask(0.1, handOver);

@@ -129,7 +129,7 @@ export class RealLog {
   }
 
   #isShortage(error: unknown): boolean {
-    return error instanceof StorageError && error.isShortage && !this.#store.hasFailed;
+    return error instanceof StorageError && error.isResourceExhausted && !this.#store.hasFailed;
   }
 
   /** Runs a function, and cuts the power in one of the next `callsMax` file system calls, if the function makes that many. */
@@ -151,7 +151,7 @@ export class RealLog {
     try {
       ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));
     } catch (error) {
-      if (!(error instanceof StorageError) || !error.isShortage) throw error;
+      if (!(error instanceof StorageError) || !error.isResourceExhausted) throw error;
       // A node on a full disk can start after space was freed.
       this.setRoom(Infinity);
       ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));

@@ -26,7 +26,7 @@ export function playShape(fault: FaultContext): string {
   const shape = random.pick(suitable);
   // The voters come first, because the moves refer to them.
   const { config } = (cluster.leader ?? random.pick(cluster.nodes)).memory;
-  const order = random.shuffled(cluster.nodes);
+  const order = random.toShuffled(cluster.nodes);
   const voters = order.filter(({ id }) => config.voters.includes(id));
   // Most scenarios begin by electing the first node. That is usually the current leader, because other nodes would not be
   // elected.
