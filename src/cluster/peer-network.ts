@@ -68,8 +68,8 @@ export class PeerNetwork {
       connected: (peer) => this.#connected(peer),
       disconnected,
       isKnown: (peer) => node.isKnown(peer),
-      refused: (peer, run) => node.refuseDuplicate(peer, run),
-      unauthenticated: (host, what) => node.refuseConnection(host, what),
+      refused: (peer, run) => node.rejectDuplicate(peer, run),
+      unauthenticated: (host, what) => node.rejectConnection(host, what),
     });
     return network.kind === 'loopback' ? { host: LOOPBACK, port: this.#sockets.port } : undefined;
   }

@@ -4,7 +4,7 @@
  */
 import { latin1 } from '../lib/bytes.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
-import { decodeLogRecord, emptyReplay, replayRecord } from '../node/log-replay.ts';
+import { decodeLogRecord, createEmptyReplay, replayRecord } from '../node/log-replay.ts';
 import type { Entry } from '../raft/entry.ts';
 import { readIdentity } from '../storage/data-directory.ts';
 import { fileBytes, readFile, withFile } from '../storage/files.ts';
@@ -62,7 +62,7 @@ function findNewestConfig(fs: FileSystem, wal: string, isNeeded: boolean): Entry
   const read = (number: number): Uint8Array => readFile(fs, `${wal}/${segmentName(number)}`);
   if (!isNeeded && !numbers.some((number) => Buffer.from(read(number)).includes('"witnesses":')))
     return undefined;
-  const replay = emptyReplay();
+  const replay = createEmptyReplay();
   for (const number of numbers) {
     const found = readSegment(read(number), number, {
       previous: undefined,

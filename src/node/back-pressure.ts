@@ -11,7 +11,7 @@ const BYTES_PER_MS_MIN = 1024;
 /** Unused budget is kept for this long. */
 const SAVED_MS = 50;
 /** The minimum length of a pause. All waiting writes are retried after each pause. */
-const SHUT_MS_MIN = 5;
+const PAUSE_MS_MIN = 5;
 
 /** The back-pressure of one node. Followers measure the rate too, in case they become leader. */
 export class BackPressure {
@@ -55,15 +55,15 @@ export class BackPressure {
     return this.#nowMs >= this.opensAtMs ? 'open' : 'shut';
   }
 
-  applied(bytes: number): void {
+  recordApplied(bytes: number): void {
     this.#appliedBytes += bytes;
   }
 
-  admitted(bytes: number): void {
+  recordAdmitted(bytes: number): void {
     if (this.#pressurePercent === 0) return;
     this.#budgetBytes -= bytes;
     if (this.#budgetBytes > 0) return;
-    this.opensAtMs = this.#nowMs + Math.max(SHUT_MS_MIN, -this.#budgetBytes / this.#slowedBytesPerMs);
+    this.opensAtMs = this.#nowMs + Math.max(PAUSE_MS_MIN, -this.#budgetBytes / this.#slowedBytesPerMs);
   }
 
   get #slowedBytesPerMs(): number {

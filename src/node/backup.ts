@@ -20,7 +20,7 @@ import type { Raft } from '../raft/raft.ts';
 import { type BoltBucket, type BoltPart, type BoltRow, boltFile } from '../storage/bolt-file.ts';
 import { sorted } from '../storage/history.ts';
 import type { History } from '../storage/version-engine.ts';
-import { type ExclusionContext, exclusionOf } from './readiness.ts';
+import { type ExclusionContext, findExclusionReason } from './readiness.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 /** Concurrent backups are limited, because each keeps versions in memory that compaction would otherwise free. */
@@ -29,8 +29,8 @@ const BACKUPS_MAX = 4;
  * The number of steps in one call. They take about two milliseconds, during which heartbeats and clients wait. A time limit is
  * not used, because it would also count the time that other processes take.
  */
-const STEPS_A_SLICE = 2;
-const LEASES_A_SLICE = 1024;
+const STEPS_PER_SLICE = 2;
+const LEASES_PER_SLICE = 1024;
 
 const CLOSED = failed('closed', 'The backup is closed');
 const DISK_FULL =
@@ -58,8 +58,8 @@ export class Backups {
   /** See `NodeService.backup`. */
   open(): Backup {
     const backup = new OpenBackup(this.#node, () => this.#open.delete(backup));
-    const refusal = this.#refusal();
-    if (refusal !== undefined) backup.end(refusal);
+    const rejection = this.#findRejection();
+    if (rejection !== undefined) backup.end(rejection);
     else {
       this.#open.add(backup);
       backup.begin();
@@ -73,12 +73,12 @@ export class Backups {
     for (const backup of this.#open) backup.end(why);
   }
 
-  #refusal(): ErrorReply | undefined {
+  #findRejection(): ErrorReply | undefined {
     const { raft } = this.#node;
     if (this.#closed !== undefined) return this.#closed;
     // Without a leader, a node backs up the state that it has, as etcd does, because that may be the last copy. A node that has
     // lost data has no such state.
-    const why = exclusionOf(this.#node) ?? raft.lossObstacle;
+    const why = findExclusionReason(this.#node) ?? raft.lossObstacle;
     if (why !== undefined) return failed('unavailable', why);
     if (this.#open.size < BACKUPS_MAX) return undefined;
     return failed('overloaded', `${BACKUPS_MAX} backups are already in progress`);
@@ -94,7 +94,7 @@ class OpenBackup implements Backup {
   constructor(node: BackupContext, onEnd: () => void) {
     this.#node = node;
     this.#onEnd = onEnd;
-    this.#steps = backupOf(node);
+    this.#steps = generateBackup(node);
   }
 
   /** Captures the state that the backup will contain. */
@@ -103,7 +103,7 @@ class OpenBackup implements Backup {
   }
 
   next(): BackupPart | ErrorReply | undefined {
-    for (let count = 0; count < STEPS_A_SLICE && this.#end === undefined; count++) {
+    for (let count = 0; count < STEPS_PER_SLICE && this.#end === undefined; count++) {
       const part = this.#step();
       if (part !== undefined) return { kind: 'part', ...part };
     }
@@ -137,18 +137,18 @@ class OpenBackup implements Backup {
 }
 
 /** Generates a backup in steps of about a millisecond each. The steps that sort and plan yield no part. */
-function* backupOf(node: BackupContext): Generator<BoltPart | undefined, void> {
+function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, void> {
   const { machine, checkpoints } = node;
   const { compactedRevision, count } = machine.store;
-  const meta = metaRows(node);
+  const meta = buildMetaRows(node);
   const held = [...machine.leases.values()];
   const history = yield* checkpoints.engine.history(compactedRevision);
   try {
     if (history.keys !== count) throw new OxideError('unavailable', REPLACED);
     // The first step only captures the state, and must yield no part, even if the store is empty.
     yield undefined;
-    const leases = yield* leasesOf(held, machine.leases);
-    yield* boltFile(bucketsOf(history, leases, meta));
+    const leases = yield* collectLeases(held, machine.leases);
+    yield* boltFile(buildBuckets(history, leases, meta));
   } finally {
     history.close();
   }
@@ -157,7 +157,7 @@ function* backupOf(node: BackupContext): Generator<BoltPart | undefined, void> {
 /**
  * Collects the leases in the order of their keys in the file. A lease that was revoked after the backup began gets one second.
  */
-function* leasesOf(
+function* collectLeases(
   leases: readonly Lease[],
   table: Readonly<LeaseTable>,
 ): Generator<undefined, readonly EtcdLease[]> {
@@ -166,7 +166,7 @@ function* leasesOf(
     const id = leaseIdOf(lease.id);
     const remainingSeconds = Math.max(1, Math.ceil(table.remainingMs(lease) / 1000));
     found.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
-    if (found.length % LEASES_A_SLICE === 0) yield undefined;
+    if (found.length % LEASES_PER_SLICE === 0) yield undefined;
   }
   const inOrder = yield* sorted(found, compareLeases);
   // A client may have chosen the id that the backup assigns to the lease of a single key.
@@ -180,26 +180,26 @@ function compareLeases({ id: a }: EtcdLease, { id: b }: EtcdLease): number {
 }
 
 /** Returns all buckets of an etcd database, sorted by name. etcd's tools need some of them even if they are empty. */
-function bucketsOf(
+function buildBuckets(
   history: History,
   leases: readonly EtcdLease[],
   meta: readonly BoltRow[],
 ): readonly BoltBucket[] {
   const rows: Readonly<Record<string, () => Iterable<BoltRow>>> = {
-    key: () => mapped(history.versions(), rowOfVersion),
-    lease: () => mapped(leases, rowOfLease),
+    key: () => mapIterable(history.versions(), rowOfVersion),
+    lease: () => mapIterable(leases, rowOfLease),
     meta: () => meta,
   };
   const names = ['alarm', 'auth', 'authRoles', 'authUsers', 'cluster', 'key', 'lease', 'members'];
   return [...names, 'members_removed', 'meta'].map((name) => ({ name, rows: rows[name] ?? (() => []) }));
 }
 
-function* mapped<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIterator<U> {
+function* mapIterable<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIterator<U> {
   for (const item of items) yield to(item);
 }
 
 /** Returns the contents of the `meta` bucket: the log position, which a restore replaces, and the compacted revision. */
-function metaRows({ machine, raft }: BackupContext): readonly BoltRow[] {
+function buildMetaRows({ machine, raft }: BackupContext): readonly BoltRow[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;
   const compacted = revisionKey(compactedRevision, 0);

@@ -14,13 +14,13 @@ import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
 /** The number of boot ids that a directory keeps. A peer that knows only older ones accepts the directory unchecked. */
-const LIVES_MAX = 64;
+const BOOT_IDS_MAX = 64;
 /** The interval at which the age is incremented. A copy that is more recent than this is not detected. */
 const AGE_MS = 300_000;
 const NAME = /^life\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
 
 /** The boot ids of one directory, which the caller has locked. */
-export class Lives {
+export class BootIds {
   readonly #fs: FileSystem;
   readonly #directory: string;
   /** The boot ids, oldest first. The last is the current one. */
@@ -32,12 +32,12 @@ export class Lives {
   constructor(fs: FileSystem, directory: string, run: number) {
     this.#fs = fs;
     this.#directory = directory;
-    const before = livesIn(fs, directory);
-    const life = { generation: (before.at(-1)?.generation ?? 0) + 1, age: 0, run };
+    const before = readBootIds(fs, directory);
+    const bootId = { generation: (before.at(-1)?.generation ?? 0) + 1, age: 0, run };
     const [oldest, ...others] = before;
-    const isKept = before.length < LIVES_MAX && this.#create(life, oldest === undefined);
-    if (!isKept && oldest !== undefined) this.#rename(oldest, life);
-    this.all = isKept ? [...before, life] : [...others, life];
+    const isKept = before.length < BOOT_IDS_MAX && this.#create(bootId, oldest === undefined);
+    if (!isKept && oldest !== undefined) this.#rename(oldest, bootId);
+    this.all = isKept ? [...before, bootId] : [...others, bootId];
     fs.syncDirectory(directory);
   }
 
@@ -47,8 +47,8 @@ export class Lives {
    */
   get isPresent(): boolean {
     const { run } = defined(this.all.at(-1), 'the present life');
-    const found = livesIn(this.#fs, this.#directory);
-    const isOver = found.some((life) => life.run === run) && found.at(-1)?.run !== run;
+    const found = readBootIds(this.#fs, this.#directory);
+    const isOver = found.some((bootId) => bootId.run === run) && found.at(-1)?.run !== run;
     if (!isOver) return found.at(-1)?.run === run;
     throw new StorageError(
       `Another process has started on "${this.#directory}", whose lock was removed: only one process may write there, so this one stops`,
@@ -72,9 +72,9 @@ export class Lives {
   }
 
   /** @returns false when there is no space for another file */
-  #create(life: Life, isNeeded: boolean): boolean {
+  #create(bootId: Life, isNeeded: boolean): boolean {
     try {
-      this.#fs.open(this.#pathOf(life), 'create').close();
+      this.#fs.open(this.#getPath(bootId), 'create').close();
       return true;
     } catch (error) {
       if (isNeeded || !(error instanceof StorageError && error.isResourceExhausted)) throw error;
@@ -83,21 +83,21 @@ export class Lives {
   }
 
   #rename(from: Life, to: Life): void {
-    this.#fs.rename(this.#pathOf(from), this.#pathOf(to));
+    this.#fs.rename(this.#getPath(from), this.#getPath(to));
   }
 
-  #pathOf({ generation, age, run }: Life): string {
+  #getPath({ generation, age, run }: Life): string {
     return `${this.#directory}/life.${generation}.${age}.${run}`;
   }
 }
 
 /** Reads the boot ids of the data directory at `path`, oldest first. */
-export function livesIn(fs: FileSystem, path: string): readonly Life[] {
-  const lives = fs.list(path).flatMap((name) => {
+export function readBootIds(fs: FileSystem, path: string): readonly Life[] {
+  const bootIds = fs.list(path).flatMap((name) => {
     const [, generation, age, run] = NAME.exec(name) ?? [];
     return generation === undefined
       ? []
       : [{ generation: Number(generation), age: Number(age), run: Number(run) }];
   });
-  return lives.toSorted((a, b) => a.generation - b.generation);
+  return bootIds.toSorted((a, b) => a.generation - b.generation);
 }

@@ -8,7 +8,7 @@ import type { Raft } from '../raft/raft.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
 import type { Outbox } from './outbox.ts';
 
-export interface LongWorkContext {
+export interface BusyHeartbeatContext {
   readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'raft'>;
   readonly raft: Pick<Raft, 'keepAlives' | 'step'>;
@@ -17,12 +17,12 @@ export interface LongWorkContext {
   readonly nowMs: number;
 }
 
-export class LongWork {
-  readonly #node: LongWorkContext;
+export class BusyHeartbeat {
+  readonly #node: BusyHeartbeatContext;
   /** The time at which this class last sent heartbeats. */
   #sentMs = -Infinity;
 
-  constructor(node: LongWorkContext) {
+  constructor(node: BusyHeartbeatContext) {
     this.#node = node;
   }
 
@@ -44,7 +44,7 @@ export class LongWork {
   }
 
   /** Call this after work that may have been long, with the time at which the work began. */
-  done(begunMs: number): void {
+  finishWork(begunMs: number): void {
     const { env, raft, nowMs: turnMs } = this.#node;
     const nowMs = env.nowMs();
     const tookMs = nowMs - begunMs;

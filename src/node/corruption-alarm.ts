@@ -10,26 +10,26 @@ import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 
-const NOTE = 'contradiction.json';
+const ALARM_FILE = 'contradiction.json';
 
 /** Records the alarm durably. @throws StorageError */
-export function noteContradiction(fs: FileSystem, directory: string, why: string): void {
-  writeSealedJson(fs, directory, NOTE, { why });
+export function writeCorruptionAlarm(fs: FileSystem, directory: string, why: string): void {
+  writeSealedJson(fs, directory, ALARM_FILE, { why });
 }
 
 /** Returns the reason of the recorded alarm, or undefined if there is none. */
-export function notedContradiction(fs: FileSystem, directory: string): string | undefined {
-  const path = `${directory}/${NOTE}`;
+export function readCorruptionAlarm(fs: FileSystem, directory: string): string | undefined {
+  const path = `${directory}/${ALARM_FILE}`;
   return fs.exists(path) ? readSealedJson(fs, path, expectFields({ why: expectText() })).why : undefined;
 }
 
 /** @throws ContradictionError if an alarm is recorded; the message names the remedy */
-export function refuseContradiction(fs: FileSystem, directory: string): void {
-  const why = notedContradiction(fs, directory);
+export function checkCorruptionAlarm(fs: FileSystem, directory: string): void {
+  const why = readCorruptionAlarm(fs, directory);
   if (why === undefined) return;
   throw new ContradictionError(
     `Cannot open "${directory}", whose data contradict those of other nodes: ${why}. To keep their data, save the keys that only this node has ` +
       `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, and add it again on an empty directory. ` +
-      `To keep the data of this node, stop the other nodes and delete "${directory}/${NOTE}"`,
+      `To keep the data of this node, stop the other nodes and delete "${directory}/${ALARM_FILE}"`,
   );
 }

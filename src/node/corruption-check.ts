@@ -11,16 +11,16 @@ import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { majority } from '../raft/quorum.ts';
 
 /** The interval between checks, as long as the log grows. */
-const AUDIT_MS = 10_000;
+const CHECK_INTERVAL_MS = 10_000;
 
-type Audit = EnvelopeOf<'audit'>;
+type CheckMessage = EnvelopeOf<'audit'>;
 
-export interface StateAuditOptions {
+export interface CorruptionCheckOptions {
   readonly id: NodeId;
   readonly machine: Pick<StateMachine, 'applied' | 'stateHash'>;
   /** Returns all members, including this node. */
   readonly members: () => readonly NodeId[];
-  readonly send: (to: NodeId, audit: Audit) => void;
+  readonly send: (to: NodeId, message: CheckMessage) => void;
   /** Reports a mismatch as an event. */
   readonly report: (text: string) => void;
 }
@@ -29,15 +29,15 @@ export interface StateAuditOptions {
  * The methods throw DiskDamageError if this node's state differs from that of a majority. That error is justified because the
  * hash acts as a checksum, and the majority that agrees on it keeps its data.
  */
-export class StateAudit {
-  readonly #options: StateAuditOptions;
+export class CorruptionCheck {
+  readonly #options: CorruptionCheckOptions;
   #index: LogIndex = 0;
   /** The hashes of the states at `#index`, including this node's. */
   #hashes: Map<NodeId, string> = new Map();
   #nextMs = -Infinity;
   #differing: readonly NodeId[] = [];
 
-  constructor(options: StateAuditOptions) {
+  constructor(options: CorruptionCheckOptions) {
     this.#options = options;
   }
 
@@ -49,30 +49,30 @@ export class StateAudit {
   }
 
   /** Starts a check if one is due. Call it on the leader, with the last index of its log. */
-  lead(nowMs: number, last: LogIndex): void {
+  startIfDue(nowMs: number, last: LogIndex): void {
     if (nowMs < this.#nextMs || last <= this.#index) return;
-    this.#nextMs = nowMs + AUDIT_MS;
+    this.#nextMs = nowMs + CHECK_INTERVAL_MS;
     this.#begin(last);
     this.#sendToAll({ kind: 'audit', index: last, hash: '' });
-    this.applied(this.#options.machine.applied);
+    this.onApplied(this.#options.machine.applied);
   }
 
   /** Call this when the state machine has applied the entry at `index`, and no later one. */
-  applied(index: LogIndex): void {
+  onApplied(index: LogIndex): void {
     const { id, machine } = this.#options;
     if (index !== this.#index || index === 0 || this.#hashes.has(id)) return;
     const hash = machine.stateHash();
     this.#hashes.set(id, hash);
     this.#sendToAll({ kind: 'audit', index, hash });
-    this.#judge();
+    this.#compareHashes();
   }
 
   /** Handles a message in which another node requests the hash at an index, or sends its own hash. */
-  receive(from: NodeId, { index, hash }: Audit): void {
+  receive(from: NodeId, { index, hash }: CheckMessage): void {
     this.#begin(index);
     if (index === this.#index && hash !== '') this.#hashes.set(from, hash);
-    this.applied(this.#options.machine.applied);
-    this.#judge();
+    this.onApplied(this.#options.machine.applied);
+    this.#compareHashes();
   }
 
   /** Starts the check at `index`, unless that check or a newer one has already started. */
@@ -82,7 +82,7 @@ export class StateAudit {
     this.#hashes = new Map();
   }
 
-  #judge(): void {
+  #compareHashes(): void {
     const { id, report } = this.#options;
     const own = this.#hashes.get(id);
     const members = this.#options.members();
@@ -90,7 +90,7 @@ export class StateAudit {
     if (own === undefined || received.length < majority(members.length)) return;
     const before = this.#differing;
     this.#differing = received.filter((member) => this.#hashes.get(member) !== own);
-    if (this.#differing.some((other) => this.#supporters(other, received) >= majority(members.length)))
+    if (this.#differing.some((other) => this.#countMatching(other, received) >= majority(members.length)))
       throw new DiskDamageError(
         `At entry ${this.#index} the state of a majority differs from that of this node`,
       );
@@ -99,11 +99,11 @@ export class StateAudit {
   }
 
   /** Counts the nodes that have the same state as node `id`, including that node. */
-  #supporters(id: NodeId, received: readonly NodeId[]): number {
+  #countMatching(id: NodeId, received: readonly NodeId[]): number {
     return received.filter((member) => this.#hashes.get(member) === this.#hashes.get(id)).length;
   }
 
-  #sendToAll(audit: Audit): void {
-    for (const to of this.#options.members()) if (to !== this.#options.id) this.#options.send(to, audit);
+  #sendToAll(message: CheckMessage): void {
+    for (const to of this.#options.members()) if (to !== this.#options.id) this.#options.send(to, message);
   }
 }

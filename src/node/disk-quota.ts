@@ -24,8 +24,8 @@ import type { NodeEnv, NodeOptions } from './env.ts';
 import type { EventSink, NodeEventDetail } from './events.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { LogStore } from './log-store.ts';
-import type { Figures } from './metrics.ts';
-import type { Duties } from './safety-hooks.ts';
+import type { Metrics } from './metrics.ts';
+import type { SafetyHooks } from './safety-hooks.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 /** The interval at which waiting writes are retried. */
@@ -54,41 +54,42 @@ const SEGMENT_BYTES_MIN = 2 ** 20;
 /** The reason why a node cannot write for now. `directory` means that its data directory was deleted or replaced. */
 export type WriteObstacle = ExhaustedResource | 'directory';
 
-export const SHORTAGES: Readonly<Record<WriteObstacle, { readonly what: string; readonly remedy: string }>> =
-  {
-    space: { what: 'the disk is full', remedy: 'make room' },
-    descriptors: {
-      what: 'no file descriptor is free',
-      remedy: 'raise the limit (ulimit -n) or close connections',
-    },
-    memory: { what: 'the operating system is out of memory', remedy: 'stop other programs' },
-    directory: {
-      what: 'its data directory was deleted or replaced while it ran',
-      remedy: 'save the keys with "oxide-kv export" before you stop it',
-    },
-  };
+export const OBSTACLE_TEXTS: Readonly<
+  Record<WriteObstacle, { readonly what: string; readonly remedy: string }>
+> = {
+  space: { what: 'the disk is full', remedy: 'make room' },
+  descriptors: {
+    what: 'no file descriptor is free',
+    remedy: 'raise the limit (ulimit -n) or close connections',
+  },
+  memory: { what: 'the operating system is out of memory', remedy: 'stop other programs' },
+  directory: {
+    what: 'its data directory was deleted or replaced while it ran',
+    remedy: 'save the keys with "oxide-kv export" before you stop it',
+  },
+};
 
-export interface DiskRoomContext extends EventSink {
+export interface DiskQuotaContext extends EventSink {
   readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'directory' | 'reserveBytes'>;
-  readonly duties: Pick<Duties, 'waitsAfter'>;
+  readonly safetyHooks: Pick<SafetyHooks, 'waitsAfter'>;
   readonly fs: FileSystem;
-  readonly figures: Pick<Figures, 'syncs'>;
-  readonly handshakes: Pick<Handshakes, 'lives'>;
-  readonly checkpoints: Pick<Checkpoints, 'mergeBytes'>;
+  readonly metrics: Pick<Metrics, 'syncs'>;
+  readonly handshakes: Pick<Handshakes, 'bootIds'>;
+  readonly checkpoints: Pick<Checkpoints, 'estimateMergeBytes'>;
   readonly store: Pick<LogStore, 'write' | 'sync' | 'hasFailed' | 'isInPlace'>;
   readonly machine: Pick<StateMachine, 'store'>;
   readonly raft: Pick<Raft, 'step'>;
   /** Installs the snapshot that is part of a write. */
   readonly snapshots: { install(snapshot: InstalledSnapshot): void };
   /** Tells how much disk space the next snapshot needs. */
-  readonly saving: { readonly roomBytes: number };
-  /** The time of the current turn, which {@link DiskRoom.persisted} advances after a sync. */
+  readonly snapshotter: { readonly neededBytes: number };
+  /** The time of the current turn, which {@link DiskQuota.reportPersisted} advances after a sync. */
   nowMs: number;
 }
 
-export class DiskRoom {
-  readonly #node: DiskRoomContext;
+export class DiskQuota {
+  readonly #node: DiskQuotaContext;
   #waiting: Write[] = [];
   #retryAtMs = Infinity;
   #resumeAtMs = Infinity;
@@ -101,7 +102,7 @@ export class DiskRoom {
   #isGone = false;
   #checkDirectoryAtMs = -Infinity;
   /** Whether the last report to the core said that a resource is exhausted. */
-  #reportedShort = false;
+  #hasReportedExhaustion = false;
   #checkSpaceAtMs = -Infinity;
   /** The free space on the disk at the last check, or Infinity if the file system does not report it. */
   freeBytes: number = Infinity;
@@ -110,7 +111,7 @@ export class DiskRoom {
   /** The reason why the node has stopped using the disk, or undefined if it has not. */
   failure: string | undefined;
 
-  constructor(node: DiskRoomContext) {
+  constructor(node: DiskQuotaContext) {
     this.#node = node;
   }
 
@@ -125,7 +126,7 @@ export class DiskRoom {
   }
 
   /** The reason why client writes are rejected, or undefined if they are accepted. */
-  get shortage(): WriteObstacle | undefined {
+  get writeObstacle(): WriteObstacle | undefined {
     if (this.isWaiting) return this.#obstacle;
     return this.#isLow ? 'space' : undefined;
   }
@@ -138,7 +139,7 @@ export class DiskRoom {
     if (isGone === this.#isGone) return;
     this.#isGone = isGone;
     this.#obstacle = 'directory';
-    const { what, remedy } = SHORTAGES.directory;
+    const { what, remedy } = OBSTACLE_TEXTS.directory;
     if (isGone) this.#logEvent(`${what}: it acknowledges nothing more, and serves reads; ${remedy}`);
     else this.#logEvent('has its data directory again');
   }
@@ -146,7 +147,7 @@ export class DiskRoom {
   #isDirectoryGone(): boolean {
     const { handshakes, store } = this.#node;
     try {
-      return !handshakes.lives.isPresent || !store.isInPlace;
+      return !handshakes.bootIds.isPresent || !store.isInPlace;
     } catch (error) {
       const code = error instanceof StorageError ? getErrorCode(error.cause) : undefined;
       if (code === undefined) throw error;
@@ -158,12 +159,12 @@ export class DiskRoom {
   #checkSpace(nowMs: number): void {
     if (nowMs < this.#checkSpaceAtMs || this.failure !== undefined) return;
     this.#checkSpaceAtMs = nowMs + CHECK_SPACE_MS;
-    const { fs, options, checkpoints, machine, saving } = this.#node;
+    const { fs, options, checkpoints, machine, snapshotter } = this.#node;
     const { directory, reserveBytes = RESERVE_BYTES } = options;
     this.freeBytes = freeBytesOf(fs, directory);
     if (reserveBytes === 0) return;
     this.spareBytes =
-      this.freeBytes - reserveBytes - saving.roomBytes - checkpoints.mergeBytes(machine.store);
+      this.freeBytes - reserveBytes - snapshotter.neededBytes - checkpoints.estimateMergeBytes(machine.store);
     // Writes resume only when a second reserve is free. Without this hysteresis, the next write would stop them again.
     const isLow = this.spareBytes < (this.#isLow ? reserveBytes : 0);
     if (isLow === this.#isLow) return;
@@ -184,9 +185,9 @@ export class DiskRoom {
   /** See {@link NodeStatus}. */
   get state(): NodeStatus['storage'] {
     if (this.failure !== undefined) return 'failed';
-    const shortage = this.shortage ?? this.#pausedFor;
-    if (shortage === undefined) return 'ok';
-    return shortage === 'space' ? 'full' : 'short';
+    const writeObstacle = this.writeObstacle ?? this.#pausedFor;
+    if (writeObstacle === undefined) return 'ok';
+    return writeObstacle === 'space' ? 'full' : 'short';
   }
 
   /**
@@ -194,19 +195,19 @@ export class DiskRoom {
    */
   get problem(): string | undefined {
     if (this.failure !== undefined) return undefined;
-    const shortage = this.shortage ?? this.#pausedFor;
-    if (shortage !== undefined)
-      return `It cannot complete its writes, ${this.describe(shortage)}: ${SHORTAGES[shortage].remedy}`;
+    const writeObstacle = this.writeObstacle ?? this.#pausedFor;
+    if (writeObstacle !== undefined)
+      return `It cannot complete its writes, ${this.describe(writeObstacle)}: ${OBSTACLE_TEXTS[writeObstacle].remedy}`;
     const { options, machine } = this.#node;
     if (this.spareBytes >= WARNING_BYTES + machine.store.bytes * WARNING_RATIO) return undefined;
-    return `Its disk is nearly full: "${options.directory}" has ${mebibytes(this.freeBytes)} left, and ${mebibytes(this.freeBytes - this.spareBytes)} of it are reserved for the next snapshot and for elections; free some space soon`;
+    return `Its disk is nearly full: "${options.directory}" has ${formatMebibytes(this.freeBytes)} left, and ${formatMebibytes(this.freeBytes - this.spareBytes)} of it are reserved for the next snapshot and for elections; free some space soon`;
   }
 
   /** Describes an obstacle. For a lack of space, the text includes the directory and its free bytes. */
-  describe(shortage: WriteObstacle): string {
-    const { what } = SHORTAGES[shortage];
-    if (shortage !== 'space') return what;
-    return `${what} ("${this.#node.options.directory}" has ${mebibytes(this.freeBytes)} left)`;
+  describe(writeObstacle: WriteObstacle): string {
+    const { what } = OBSTACLE_TEXTS[writeObstacle];
+    if (writeObstacle !== 'space') return what;
+    return `${what} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left)`;
   }
 
   /** Stops all writing permanently. */
@@ -236,7 +237,7 @@ export class DiskRoom {
   write(write: Write, nowMs: number): boolean {
     if (this.#waiting.length === 0 && this.#attempt([write], nowMs)) return true;
     if (!this.isWaiting) {
-      const { what, remedy } = SHORTAGES[this.#obstacle];
+      const { what, remedy } = OBSTACLE_TEXTS[this.#obstacle];
       this.#logEvent(
         `cannot write, ${what}: it acknowledges nothing until it can, and serves reads; ${remedy}`,
         this.#obstacle === 'space' ? { kind: 'diskSpace', isLow: true } : undefined,
@@ -246,9 +247,9 @@ export class DiskRoom {
     const { append, snapshot, lost } = this.#waiting.at(-1) ?? {};
     if ((append ?? snapshot ?? lost) === undefined) this.#waiting.pop();
     if (this.#waiting.length >= WAITING_MAX)
-      throw new StorageError(`Too many writes are waiting: ${SHORTAGES[this.#obstacle].what}`);
+      throw new StorageError(`Too many writes are waiting: ${OBSTACLE_TEXTS[this.#obstacle].what}`);
     this.#waiting.push(write);
-    this.#reportShortage(nowMs);
+    this.#reportExhaustion(nowMs);
     return false;
   }
 
@@ -260,22 +261,22 @@ export class DiskRoom {
     this.#checkDirectory(nowMs);
     const seq = this.#writeWaiting(nowMs);
     this.#checkSpace(nowMs);
-    if (seq !== undefined || this.#reportedShort !== (this.shortage !== undefined))
-      this.#reportShortage(nowMs);
-    if (seq !== undefined) this.persisted(seq);
+    if (seq !== undefined || this.#hasReportedExhaustion !== (this.writeObstacle !== undefined))
+      this.#reportExhaustion(nowMs);
+    if (seq !== undefined) this.reportPersisted(seq);
   }
 
   /** Reports to the core that every write up to `seq` is durable. */
-  persisted(seq: number): void {
+  reportPersisted(seq: number): void {
     const { raft, env } = this.#node;
     // The sync may have blocked the thread for a long time, and the core needs the current time.
     this.#node.nowMs = Math.max(this.#node.nowMs, env.nowMs());
     raft.step(this.#node.nowMs, { kind: 'persisted', seq });
   }
 
-  #reportShortage(nowMs: number): void {
-    this.#reportedShort = this.shortage !== undefined;
-    this.#node.raft.step(nowMs, { kind: 'shortage', isShort: this.#reportedShort });
+  #reportExhaustion(nowMs: number): void {
+    this.#hasReportedExhaustion = this.writeObstacle !== undefined;
+    this.#node.raft.step(nowMs, { kind: 'shortage', isShort: this.#hasReportedExhaustion });
   }
 
   /** @returns the sequence number of the newest write that became durable, or undefined if none did */
@@ -294,14 +295,14 @@ export class DiskRoom {
   }
 
   /** Returns whether an error only means that a resource is exhausted, so that the node may continue. */
-  isShortage(error: unknown): error is StorageError {
-    const { duties, store } = this.#node;
-    return error instanceof StorageError && duties.waitsAfter(error) && !store.hasFailed;
+  isResourceExhausted(error: unknown): error is StorageError {
+    const { safetyHooks, store } = this.#node;
+    return error instanceof StorageError && safetyHooks.waitsAfter(error) && !store.hasFailed;
   }
 
   /** Returns whether an error is caused by an exhausted resource or by the deletion of the directory. */
   #isObstacle(error: unknown): error is StorageError {
-    if (this.isShortage(error)) return true;
+    if (this.isResourceExhausted(error)) return true;
     if (!(error instanceof StorageError) || this.#node.store.hasFailed) return false;
     this.#checkDirectoryAtMs = -Infinity;
     this.#checkDirectory(this.#node.nowMs);
@@ -309,7 +310,7 @@ export class DiskRoom {
   }
 
   /** Runs work that will be retried anyway, and ignores a failure that is caused by an exhausted resource. */
-  ignoreShortage(run: () => void): void {
+  ignoreExhaustion(run: () => void): void {
     try {
       run();
     } catch (error) {
@@ -333,7 +334,7 @@ export class DiskRoom {
   }
 
   /** Records that background work has succeeded again. */
-  resumed(): void {
+  markResumed(): void {
     this.#pausedFor = undefined;
   }
 
@@ -342,7 +343,7 @@ export class DiskRoom {
   }
 
   #attempt(writes: readonly Write[], nowMs: number): boolean {
-    const { store, snapshots, figures, env } = this.#node;
+    const { store, snapshots, metrics, env } = this.#node;
     if (this.#isGone) {
       this.#retryAtMs = nowMs + RETRY_MS;
       return false;
@@ -360,11 +361,11 @@ export class DiskRoom {
     }
     const begunMs = env.nowMs();
     store.sync();
-    figures.syncs.add(env.nowMs() - begunMs);
+    metrics.syncs.add(env.nowMs() - begunMs);
     return true;
   }
 }
 
-function mebibytes(bytes: number): string {
+function formatMebibytes(bytes: number): string {
   return `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 }

@@ -6,7 +6,7 @@ import type { LogIndex, NodeId } from '../raft/entry.ts';
 import type { Rules } from '../raft/rules.ts';
 import type { CheckpointStore } from '../storage/checkpoint.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import type { Duties } from './safety-hooks.ts';
+import type { SafetyHooks } from './safety-hooks.ts';
 
 /** The interfaces through which a node reaches the outside. The simulator implements them too. */
 export interface NodeEnv {
@@ -26,7 +26,7 @@ export interface NodeEnv {
   /** Sends all replies so far. The node calls it before the thread blocks in a sync. */
   readonly flushReplies: () => void;
   /** Is called within a turn when the peers of this node have changed. It must not call back into the node. */
-  readonly contactsChanged?: (contacts: readonly Contact[]) => void;
+  readonly onContactsChanged?: (contacts: readonly Contact[]) => void;
   /** Returns one sentence for each current problem of the environment, such as an unreachable peer or an expiring certificate. */
   readonly problems?: () => readonly string[];
 }
@@ -60,7 +60,7 @@ export interface NodeOptions {
   readonly raft?: Partial<RaftConfig>;
   /** Only lessons and tests override the Raft rules and the safety hooks. */
   readonly rules?: Rules;
-  readonly duties?: Duties;
+  readonly safetyHooks?: SafetyHooks;
   /**
    * Whether the initial member with the lowest id starts an election in a new cluster as soon as a majority is connected, instead
    * of after an election timeout. Default false.
@@ -71,7 +71,7 @@ export interface NodeOptions {
    * data, so members that were added later need time to connect and reject it. It waits again when a peer reconnects after a
    * rejection. Default 0.
    */
-  readonly listensAloneMs?: number;
+  readonly soleVoterWaitMs?: number;
   readonly requestTimeoutMs: number;
   /** A snapshot is saved after this many entries, or later if the store is large, or sooner if the engine's memory is full. */
   readonly snapshotEntries: number;

@@ -128,7 +128,7 @@ const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
 };
 
 /** Returns the level of an event of the Raft core. The leader reports membership changes for the whole cluster. */
-export function levelOf(event: Event, isLeader: boolean): EventLevel {
+export function getEventLevel(event: Event, isLeader: boolean): EventLevel {
   if (event.kind === 'config' && isLeader) return 1;
   // A pre-vote is not binding, and the candidate reports its result.
   return event.kind === 'vote' && event.pre ? 3 : LEVELS[event.kind];
@@ -182,7 +182,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
     case 'term':
       return `moves to term ${event.term}: ${event.why}`;
     case 'noQuorum':
-      return `${namesOf(event.by)} cannot elect a leader: ${event.why}`;
+      return `${formatNodeNames(event.by)} cannot elect a leader: ${event.why}`;
     case 'vote': {
       const verb = event.granted ? 'grants' : 'refuses';
       const what = event.pre ? 'pre-vote' : 'vote';
@@ -219,7 +219,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
 }
 
 /** An empty list stands for the node itself, whose vote is not on its disk yet. */
-function namesOf(ids: readonly number[]): string {
+function formatNodeNames(ids: readonly number[]): string {
   return ids.length === 0 ? 'it' : ids.map((id) => `n${id}`).join(' ');
 }
 

@@ -14,20 +14,20 @@ import { type Config, bootstrapConfig, isVoter, membersOf } from '../raft/member
 import { majority } from '../raft/quorum.ts';
 import { defined } from '../lib/assert.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import { DUTIES, type Duties } from './safety-hooks.ts';
+import { SAFETY_HOOKS, type SafetyHooks } from './safety-hooks.ts';
 import type { NodeOptions } from './env.ts';
-import { Lives } from './boot-ids.ts';
-import { PeerBook } from './peer-store.ts';
+import { BootIds } from './boot-ids.ts';
+import { PeerStore } from './peer-store.ts';
 
 type Hello = EnvelopeOf<'hello'>;
-type Refusal = EnvelopeOf<'refusal'>;
+type Rejection = EnvelopeOf<'refusal'>;
 
 /** The maximum number of non-members that are tracked. A new one replaces the oldest. */
 const NON_MEMBERS_MAX = 64;
 /** Hellos to a peer that does not respond back off from the heartbeat interval up to this interval. */
 const HELLO_MS_MAX = 200;
 /** The interval between hellos to a peer that is rejected, or that skips the handshake. */
-const REFUSED_MS = 1000;
+const REJECTED_HELLO_MS = 1000;
 /** The maximum number of unanswered hellos to a non-member. After that, the non-member must begin the handshake itself. */
 const TRIES_MAX = 16;
 /** The remedy when a node that was started with `--join` seems to belong to another cluster. */
@@ -43,9 +43,9 @@ interface Peer {
   /** Whether the peer's hello was accepted. */
   isKnown: boolean;
   /** Whether the peer has accepted this node's hello. */
-  hasOurs: boolean;
+  hasAcceptedOurHello: boolean;
   /** Whether the peer has accepted a hello since this node last started, perhaps on an earlier connection. */
-  knowsThisRun: boolean;
+  knowsThisBoot: boolean;
   /** The peer's last accepted hello, perhaps from an earlier connection. */
   hello: Hello | undefined;
   /** Counts the connections to this peer. */
@@ -55,28 +55,28 @@ interface Peer {
   helloAfterMs: number;
   tries: number;
   /** The reason why this node rejects the peer. It is empty if the peer is not rejected. */
-  refused: string;
+  rejectReason: string;
   /** The last such reason that was logged. Each reason is logged once, however often the connection breaks. */
-  loggedRefused: string;
+  loggedRejectReason: string;
   /** The message with which the peer has rejected this node. */
-  refusal: Refusal | undefined;
+  refusal: Rejection | undefined;
   /** The last such reason that was logged. */
-  loggedRefusal: string;
+  loggedRejection: string;
   /** The reason that the peer reported when it stopped permanently. It is empty while the peer works. */
   alarm: string;
   /** The time at which a duplicate process last connected as this peer. */
   duplicateMs: number;
 }
 
-export interface HelloVerdict {
+export interface HelloResult {
   /** The rejection to send, or undefined if nothing is wrong. */
-  readonly refusal: Refusal | undefined;
+  readonly refusal: Rejection | undefined;
   /**
    * Whether the peer's messages are accepted. A removed member is accepted, but also gets a rejection that reports its removal.
    */
   readonly isAccepted: boolean;
   /** Whether the rejection is new, and should be logged. */
-  readonly isNews: boolean;
+  readonly isNew: boolean;
 }
 
 export interface HandshakeOptions extends Pick<
@@ -89,37 +89,37 @@ export interface HandshakeOptions extends Pick<
   /** See `Replica.run`. */
   readonly run: number;
   readonly heartbeatMs: number;
-  readonly duties?: Pick<Duties, 'isSameDirectory' | 'remembers'>;
+  readonly safetyHooks?: Pick<SafetyHooks, 'isSameDirectory' | 'remembers'>;
 }
 
 export class Handshakes {
   readonly #options: HandshakeOptions;
-  readonly #duties: Pick<Duties, 'isSameDirectory' | 'remembers'>;
-  readonly #book: PeerBook;
-  readonly lives: Readonly<Lives>;
+  readonly #safetyHooks: Pick<SafetyHooks, 'isSameDirectory' | 'remembers'>;
+  readonly #peerStore: PeerStore;
+  readonly bootIds: Readonly<BootIds>;
   readonly #peers: Map<NodeId, Peer> = new Map();
   #config: Config = bootstrapConfig([]);
   #configIndex: LogIndex = 0;
   #isCommitted = false;
   #since: LogIndex = 0;
 
-  /** There are no peers until {@link follow} is called. Throws if `peers.json` cannot be read or created. */
+  /** There are no peers until {@link setConfig} is called. Throws if `peers.json` cannot be read or created. */
   constructor(options: HandshakeOptions) {
     this.#options = options;
-    this.#duties = options.duties ?? DUTIES;
-    this.#book = new PeerBook(options.fs, options.directory, options.voters);
-    this.lives = new Lives(options.fs, options.directory, options.run);
+    this.#safetyHooks = options.safetyHooks ?? SAFETY_HOOKS;
+    this.#peerStore = new PeerStore(options.fs, options.directory, options.voters);
+    this.bootIds = new BootIds(options.fs, options.directory, options.run);
   }
 
   /** The initial voters of the cluster. The list is empty on a node that was added later. */
   get founders(): readonly NodeId[] {
-    return this.#book.founders;
+    return this.#peerStore.founders;
   }
 
   /** The other members, as recorded when a node last ran on this directory. */
   get knownPeers(): readonly NodeId[] {
-    const { founders, pinned } = this.#book;
-    return [...founders, ...pinned].filter((id) => id !== this.#options.id);
+    const { founders, recordedPeers } = this.#peerStore;
+    return [...founders, ...recordedPeers].filter((id) => id !== this.#options.id);
   }
 
   /**
@@ -128,7 +128,7 @@ export class Handshakes {
    * @param before the previous configuration, if the new one is not committed. This node keeps its identity as a member until its
    * own removal is committed, because the others may need its log (thesis §4.2.2).
    */
-  follow(config: Config, index: LogIndex, isCommitted: boolean, before: Config = config): void {
+  setConfig(config: Config, index: LogIndex, isCommitted: boolean, before: Config = config): void {
     const { id: self } = this.#options;
     this.#since = config.since.get(self) ?? before.since.get(self) ?? 0;
     this.#config = config;
@@ -142,7 +142,7 @@ export class Handshakes {
       if (this.#peers.get(id)?.since !== since) this.#resetPeer(id, since);
     }
     if (!isCommitted) return;
-    this.#book.keepOnly(members);
+    this.#peerStore.keepOnly(members);
     for (const [id, peer] of this.#peers)
       if (peer.since !== undefined && !members.includes(id)) this.#resetPeer(id, undefined);
   }
@@ -153,24 +153,24 @@ export class Handshakes {
   }
 
   /** Restarts the handshake after a peer has connected or reconnected. The peer does the same. */
-  connected(id: NodeId): void {
+  onConnected(id: NodeId): void {
     if (id === this.#options.id) return;
     this.#resetPeer(id, this.#peers.get(id)?.since).connection += 1;
   }
 
   /** Handles a message from a node without a handshake. That node may consider an earlier handshake still valid. */
-  skippedHandshake(id: NodeId, nowMs: number): void {
+  onSkippedHandshake(id: NodeId, nowMs: number): void {
     if (id === this.#options.id) return;
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
     if (peer.tries < TRIES_MAX) return;
     peer.tries = TRIES_MAX - 1;
-    peer.helloMs = nowMs + REFUSED_MS;
+    peer.helloMs = nowMs + REJECTED_HELLO_MS;
   }
 
   /** Returns whether the handshake with a peer is complete on both sides. */
   isListening(id: NodeId): boolean {
     const peer = this.#peers.get(id);
-    return peer !== undefined && peer.isKnown && peer.hasOurs;
+    return peer !== undefined && peer.isKnown && peer.hasAcceptedOurHello;
   }
 
   get listeners(): readonly NodeId[] {
@@ -178,7 +178,7 @@ export class Handshakes {
   }
 
   /** Returns the number of the current connection to this peer. */
-  connectionOf(id: NodeId): number {
+  getConnectionNumber(id: NodeId): number {
     return this.#peers.get(id)?.connection ?? 0;
   }
 
@@ -192,12 +192,12 @@ export class Handshakes {
    * late hello from an earlier boot may describe a directory that is gone, and the new directory does not contain the votes of
    * the old one (§5.2).
    */
-  knowsThisRun(id: NodeId): boolean {
-    return this.#peers.get(id)?.knowsThisRun ?? false;
+  knowsThisBoot(id: NodeId): boolean {
+    return this.#peers.get(id)?.knowsThisBoot ?? false;
   }
 
   /** Returns the last accepted hello of a node, which need not be a member yet, or undefined if there is none. */
-  helloOf(id: NodeId): Hello | undefined {
+  getHello(id: NodeId): Hello | undefined {
     return this.#peers.get(id)?.hello;
   }
 
@@ -210,16 +210,16 @@ export class Handshakes {
   }
 
   /** Returns the peers that need a hello now, and schedules their next one. Hellos are resent until the peer responds. */
-  due(nowMs: number): readonly NodeId[] {
-    const due: NodeId[] = [];
+  takeDuePeers(nowMs: number): readonly NodeId[] {
+    const takeDuePeers: NodeId[] = [];
     for (const [id, peer] of this.#peers) {
       if (!isWaiting(peer) || peer.helloMs > nowMs) continue;
-      due.push(id);
-      peer.helloMs = nowMs + (peer.refused === '' ? peer.helloAfterMs : REFUSED_MS);
+      takeDuePeers.push(id);
+      peer.helloMs = nowMs + (peer.rejectReason === '' ? peer.helloAfterMs : REJECTED_HELLO_MS);
       peer.helloAfterMs = Math.min(2 * peer.helloAfterMs, HELLO_MS_MAX);
       peer.tries += 1;
     }
-    return due;
+    return takeDuePeers;
   }
 
   hello(id: NodeId, client: string): Hello {
@@ -229,34 +229,34 @@ export class Handshakes {
       cluster: this.#options.cluster,
       founders: this.founders,
       incarnation: this.#options.incarnation,
-      lives: this.lives.all,
+      lives: this.bootIds.all,
       since: this.#since,
       client,
       address: this.#options.addresses?.get(this.#options.id) ?? '',
       engine: this.#options.engine(),
-      greeted: peer?.isKnown === true && peer.hello !== undefined ? currentLife(peer.hello).run : 0,
-      settled: peer?.hasOurs ?? false,
+      greeted: peer?.isKnown === true && peer.hello !== undefined ? getCurrentBootId(peer.hello).run : 0,
+      settled: peer?.hasAcceptedOurHello ?? false,
       yours: peer?.since ?? (this.#isCommitted ? this.#configIndex : 0),
     };
   }
 
   /** Returns one sentence for each current problem between this node and others. */
-  problems(nowMs: number): readonly string[] {
+  listProblems(nowMs: number): readonly string[] {
     const each = [...this.#peers].flatMap(([id, { alarm, duplicateMs }]) => [
-      ...this.#refusalsWith(id),
+      ...this.#describeRejections(id),
       ...(alarm === '' ? [] : [`n${id} has stopped: ${alarm}`]),
-      ...(nowMs - duplicateMs < DUPLICATE_MS ? [`It refuses a second n${id}: ${runsTwice(id)}`] : []),
+      ...(nowMs - duplicateMs < DUPLICATE_MS ? [`It refuses a second n${id}: ${describeDuplicate(id)}`] : []),
     ]);
-    return [...this.#lossOfMajority(), ...each];
+    return [...this.#describeMajorityLoss(), ...each];
   }
 
   /** Reports a problem if so many voters have lost their data that no majority is left to remove them and add them again. */
-  #lossOfMajority(): readonly string[] {
+  #describeMajorityLoss(): readonly string[] {
     const { voters } = this.#config;
-    const lost = voters.filter((id) => this.refusalOf(id) === this.#wiped(id));
+    const lost = voters.filter((id) => this.getRejectReason(id) === this.#describeWiped(id));
     if (lost.length === 0 || voters.length - lost.length >= majority(voters.length)) return [];
     return [
-      `Too many voters have lost their data, so members cannot be changed: start ${names(lost)} on their old directories; if ` +
+      `Too many voters have lost their data, so members cannot be changed: start ${formatNodeNames(lost)} on their old directories; if ` +
         `those are lost, start a new cluster from a backup, or from the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`,
     ];
   }
@@ -265,56 +265,56 @@ export class Handshakes {
    * The reason why a member rejects this node or is rejected by it, or undefined if there is no rejection. A node that knows no
    * members yet considers all peers.
    */
-  get peerRefusal(): string | undefined {
+  get peerRejection(): string | undefined {
     const { members } = this;
     return (members.length === 0 ? [...this.#peers.keys()] : members).flatMap((id) =>
-      this.#refusalsWith(id),
+      this.#describeRejections(id),
     )[0];
   }
 
   /** Returns one sentence for each rejection between this node and a peer, in either direction. */
-  #refusalsWith(id: NodeId): readonly string[] {
+  #describeRejections(id: NodeId): readonly string[] {
     const refusal = this.#peers.get(id)?.refusal;
-    const why = this.refusalOf(id);
-    const isRefused = refusal !== undefined && refusal.index >= this.#configIndex;
+    const why = this.getRejectReason(id);
+    const isRejected = refusal !== undefined && refusal.index >= this.#configIndex;
     return [
       ...(why === undefined ? [] : [`It refuses n${id}: ${why}`]),
-      ...(isRefused ? [rejectionBy(id, refusal)] : []),
+      ...(isRejected ? [formatRejection(id, refusal)] : []),
     ];
   }
 
   /** Returns the reason why this node rejects a peer, or undefined if it does not. */
-  refusalOf(id: NodeId): string | undefined {
-    const { isKnown, refused = '' } = this.#peers.get(id) ?? {};
+  getRejectReason(id: NodeId): string | undefined {
+    const { isKnown, rejectReason = '' } = this.#peers.get(id) ?? {};
     // An accepted peer with a rejection is a removed member, which is not a problem.
-    return refused === '' || isKnown === true ? undefined : refused;
+    return rejectReason === '' || isKnown === true ? undefined : rejectReason;
   }
 
   /** Handles a hello. @throws StorageError if the peer's directory cannot be recorded, in which case the peer is not accepted */
-  receive(from: NodeId, hello: Hello): HelloVerdict {
+  receive(from: NodeId, hello: Hello): HelloResult {
     const peer = this.#peers.get(from) ?? this.#resetPeer(from, undefined);
     // A late hello from an earlier boot of the peer is ignored.
     if (peer.isKnown && this.#isOutdated(from, peer, hello))
-      return { refusal: undefined, isAccepted: false, isNews: false };
-    const objection = this.#objection(from, peer, hello);
+      return { refusal: undefined, isAccepted: false, isNew: false };
+    const objection = this.#checkHello(from, peer, hello);
     const isAccepted = objection === undefined;
     peer.isKnown = isAccepted;
     if (isAccepted) {
-      peer.hasOurs = hello.greeted === this.#options.run;
-      peer.knowsThisRun ||= peer.hasOurs;
-      if (peer.hasOurs && peer.refusal === undefined) peer.loggedRefusal = '';
+      peer.hasAcceptedOurHello = hello.greeted === this.#options.run;
+      peer.knowsThisBoot ||= peer.hasAcceptedOurHello;
+      if (peer.hasAcceptedOurHello && peer.refusal === undefined) peer.loggedRejection = '';
       peer.hello = hello;
     }
-    const why = objection ?? this.#removalNotice(from, peer, hello);
-    const isNews = why !== undefined && why !== peer.loggedRefused;
-    peer.refused = why ?? '';
-    peer.loggedRefused = peer.refused;
-    const refusal = why === undefined ? undefined : this.#refusal(why, currentLife(hello).run);
-    return { refusal, isAccepted, isNews };
+    const why = objection ?? this.#describeRemoval(from, peer, hello);
+    const isNew = why !== undefined && why !== peer.loggedRejectReason;
+    peer.rejectReason = why ?? '';
+    peer.loggedRejectReason = peer.rejectReason;
+    const refusal = why === undefined ? undefined : this.#createRejection(why, getCurrentBootId(hello).run);
+    return { refusal, isAccepted, isNew };
   }
 
   /** Records that a peer has stopped permanently. Returns false if this was already known. */
-  alarmed(from: NodeId, why: string): boolean {
+  recordAlarm(from: NodeId, why: string): boolean {
     const peer = this.#peers.get(from);
     if (peer === undefined || peer.alarm === why) return false;
     peer.alarm = why;
@@ -324,33 +324,33 @@ export class Handshakes {
   /**
    * Creates the rejection for a duplicate process that connects as a live peer, and tells whether the rejection should be logged.
    */
-  refuseDuplicate(
+  rejectDuplicate(
     id: NodeId,
     run: number,
     nowMs: number,
-  ): { readonly refusal: Refusal; readonly isNews: boolean } {
+  ): { readonly refusal: Rejection; readonly isNew: boolean } {
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
-    const isNews = nowMs - peer.duplicateMs > DUPLICATE_MS;
+    const isNew = nowMs - peer.duplicateMs > DUPLICATE_MS;
     peer.duplicateMs = nowMs;
-    return { refusal: this.#refusal(runsTwice(id), run), isNews };
+    return { refusal: this.#createRejection(describeDuplicate(id), run), isNew };
   }
 
   /** Records that a peer rejects this node. Returns true if the rejection is new and not outdated. */
-  refusedBy(from: NodeId, refusal: Refusal): boolean {
+  recordRejection(from: NodeId, refusal: Rejection): boolean {
     const peer = this.#peers.get(from);
     const isMeant = refusal.run === this.#options.run && refusal.index >= this.#configIndex;
     if (peer === undefined || !isMeant) return false;
-    const isNews = peer.loggedRefusal !== refusal.why;
+    const isNew = peer.loggedRejection !== refusal.why;
     peer.refusal = refusal;
-    peer.loggedRefusal = refusal.why;
-    return isNews;
+    peer.loggedRejection = refusal.why;
+    return isNew;
   }
 
   /**
    * Whether a member rejects this node, because this node was removed or has lost its directory. Such a node lacks committed
    * entries and cannot win an election, so it does not start one, which would only disrupt the others (thesis §4.2.3).
    */
-  get isRefused(): boolean {
+  get isRejected(): boolean {
     return this.rejection !== undefined;
   }
 
@@ -358,75 +358,76 @@ export class Handshakes {
   get rejection(): string | undefined {
     for (const [id, { isKnown, refusal }] of this.#peers)
       if (isKnown && refusal !== undefined && refusal.index >= this.#configIndex)
-        return rejectionBy(id, refusal);
+        return formatRejection(id, refusal);
     return undefined;
   }
 
   /** Returns the reason to reject a hello, if there is one. Records the directory with which a member first connects. */
-  #objection(from: NodeId, peer: Peer, hello: Hello): string | undefined {
+  #checkHello(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const { cluster, id } = this.#options;
     if (from === id) return `n${from} is this node`;
     const { founders } = this;
     if (hello.cluster !== cluster) {
-      const joins = [hello, { founders, since: this.#since }].some(isNoMemberYet);
+      const joins = [hello, { founders, since: this.#since }].some(isWaitingToJoin);
       const remedy = joins ? `; ${JOINING}` : '';
       return `n${from} belongs to another cluster: to "${hello.cluster}", not to "${cluster}"${remedy}`;
     }
     const hasOtherFounders =
       founders.length > 0 && hello.founders.length > 0 && !isEqual(founders, hello.founders);
     if (hasOtherFounders)
-      return `n${from} was started as one of ${names(hello.founders)}, but this cluster began with ${names(founders)}`;
+      return `n${from} was started as one of ${formatNodeNames(hello.founders)}, but this cluster began with ${formatNodeNames(founders)}`;
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
-    if (hello.engine !== this.#options.engine()) return this.#wrongEngine(from, hello);
+    if (hello.engine !== this.#options.engine()) return this.#describeWrongEngine(from, hello);
     // The peer is a non-member, or it was added again and this node does not know that yet. Its directory is recorded later.
     if (peer.since === undefined || hello.since > peer.since) return undefined;
     const { incarnation } = hello;
-    const life = currentLife(hello);
+    const life = getCurrentBootId(hello);
     const shown = { since: peer.since, incarnation, ...life };
-    const known = this.#book.pinOf(from, peer.since);
+    const known = this.#peerStore.getDirectory(from, peer.since);
     // Every voter has recorded on disk that it is an initial member or was added, so a wiped one is recognized even on its first
     // connection.
     const isWiped = peer.since === 0 ? !hello.founders.includes(from) : hello.since < peer.since;
-    if (known === undefined && isWiped && isVoter(this.#config, from)) return this.#wiped(from);
+    if (known === undefined && isWiped && isVoter(this.#config, from)) return this.#describeWiped(from);
     // The hello may describe the directory from before the member was replaced, because the hello is late or the old node is back
     // with all its data. That directory is accepted but not recorded, since the new one may still come. A new directory has
     // neither `since` nor `founders`.
     const isOld = hello.since < peer.since && (hello.since > 0 || hello.founders.length > 0);
     if (known === undefined && isOld) return undefined;
-    if (known === undefined) this.#book.remember(from, shown);
-    else if (!this.#duties.isSameDirectory(known.incarnation, incarnation)) return this.#wiped(from);
-    else if (this.#isOutdated(from, peer, hello)) return this.#outdated(from);
-    else if (known.run !== life.run || known.age !== life.age) this.#book.follow(from, shown);
+    if (known === undefined) this.#peerStore.record(from, shown);
+    else if (!this.#safetyHooks.isSameDirectory(known.incarnation, incarnation))
+      return this.#describeWiped(from);
+    else if (this.#isOutdated(from, peer, hello)) return this.#describeOutdated(from);
+    else if (known.run !== life.run || known.age !== life.age) this.#peerStore.updateBootId(from, shown);
     if (known?.run !== life.run) peer.alarm = '';
     return undefined;
   }
 
   /** Explains why a node with another engine is rejected. The node that is not a voter yet is told to change its engine. */
-  #wrongEngine(from: NodeId, { engine }: Hello): string {
+  #describeWrongEngine(from: NodeId, { engine }: Hello): string {
     const { id, engine: ownEngine } = this.#options;
     const own = ownEngine();
     const [wrong, right] = isVoter(this.#config, id) ? [from, own] : [id, engine];
     return `n${from} uses the storage engine "${engine}", but n${id} uses "${own}": start n${wrong} with --engine ${right} on an empty directory`;
   }
 
-  #wiped(id: NodeId): string {
-    return `n${id} is on a new data directory, so it has lost its votes and acknowledgements: ${this.#remedy(id)}`;
+  #describeWiped(id: NodeId): string {
+    return `n${id} is on a new data directory, so it has lost its votes and acknowledgements: ${this.#describeRemedy(id)}`;
   }
 
   /** Returns whether a hello comes from an old copy of the peer's directory, which lacks its newest boot id. */
   #isOutdated(from: NodeId, { since }: Peer, { incarnation, lives }: Hello): boolean {
-    const known = since === undefined ? undefined : this.#book.pinOf(from, since);
-    return known?.incarnation === incarnation && !this.#duties.remembers(lives, known);
+    const known = since === undefined ? undefined : this.#peerStore.getDirectory(from, since);
+    return known?.incarnation === incarnation && !this.#safetyHooks.remembers(lives, known);
   }
 
-  #outdated(id: NodeId): string {
+  #describeOutdated(id: NodeId): string {
     return (
       `n${id} runs on an old copy of its data directory, or twice. An old copy lacks its latest votes and acknowledgements: ` +
-      `stop it, and if there is no newer one, ${this.#remedy(id)}`
+      `stop it, and if there is no newer one, ${this.#describeRemedy(id)}`
     );
   }
 
-  #remedy(id: NodeId): string {
+  #describeRemedy(id: NodeId): string {
     const known = this.#config.addresses.get(id) ?? '';
     const address = known === '' ? 'ADDR' : known;
     const add = `oxide-kv member add ${id} ${address}`;
@@ -434,14 +435,14 @@ export class Handshakes {
   }
 
   /** Returns the notice for a member that was removed, or undefined for any other node. */
-  #removalNotice(from: NodeId, peer: Peer, hello: Hello): string | undefined {
+  #describeRemoval(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const wasMember = hello.since > 0 || hello.founders.includes(from);
     if (!this.#isCommitted || peer.since !== undefined || !wasMember || hello.since > this.#configIndex)
       return undefined;
     return this.#config.voters.length === 0 ? undefined : `n${from} is no longer a member of this cluster`;
   }
 
-  #refusal(why: string, run: number): Refusal {
+  #createRejection(why: string, run: number): Rejection {
     return { kind: 'refusal', why, index: this.#configIndex, run };
   }
 
@@ -451,17 +452,17 @@ export class Handshakes {
     const peer: Peer = {
       since,
       isKnown: false,
-      hasOurs: false,
-      knowsThisRun: before?.knowsThisRun ?? false,
+      hasAcceptedOurHello: false,
+      knowsThisBoot: before?.knowsThisBoot ?? false,
       hello: before?.hello,
       connection: before?.connection ?? 0,
       helloMs: -Infinity,
       helloAfterMs: this.#options.heartbeatMs,
       tries: 0,
-      refused: '',
-      loggedRefused: before?.loggedRefused ?? '',
+      rejectReason: '',
+      loggedRejectReason: before?.loggedRejectReason ?? '',
       refusal: undefined,
-      loggedRefusal: before?.loggedRefusal ?? '',
+      loggedRejection: before?.loggedRejection ?? '',
       alarm: before?.alarm ?? '',
       duplicateMs: before?.duplicateMs ?? -Infinity,
     };
@@ -475,31 +476,31 @@ export class Handshakes {
   }
 }
 
-function currentLife({ lives }: Hello): Life {
+function getCurrentBootId({ lives }: Hello): Life {
   return defined(lives.at(-1), 'the present life');
 }
 
 /** Returns whether a node was started to join a cluster, and has not been added yet. */
-function isNoMemberYet({ founders, since }: Pick<Hello, 'founders' | 'since'>): boolean {
+function isWaitingToJoin({ founders, since }: Pick<Hello, 'founders' | 'since'>): boolean {
   return founders.length === 0 && since === 0;
 }
 
-function rejectionBy(id: NodeId, { why }: Refusal): string {
+function formatRejection(id: NodeId, { why }: Rejection): string {
   return `It is refused by n${id}: ${why}`;
 }
 
-function runsTwice(id: NodeId): string {
+function describeDuplicate(id: NodeId): string {
   return `n${id} runs twice: stop the one on a copy of the data directory, or give it an id of its own`;
 }
 
-function isWaiting({ isKnown, hasOurs, since, tries }: Peer): boolean {
-  return (!isKnown || !hasOurs) && (since !== undefined || tries < TRIES_MAX);
+function isWaiting({ isKnown, hasAcceptedOurHello, since, tries }: Peer): boolean {
+  return (!isKnown || !hasAcceptedOurHello) && (since !== undefined || tries < TRIES_MAX);
 }
 
 function isEqual(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id, i) => id === b[i]);
 }
 
-function names(ids: readonly NodeId[]): string {
+function formatNodeNames(ids: readonly NodeId[]): string {
   return ids.map((id) => `n${id}`).join(' ');
 }

@@ -12,7 +12,7 @@ import { RAFT_CONFIG } from '../raft/config.ts';
 import type { LogIndex, Term } from '../raft/entry.ts';
 import type { RequestOutcome, Proposal } from '../raft/messages.ts';
 import type { Raft } from '../raft/raft.ts';
-import type { DiskRoom } from './disk-quota.ts';
+import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
@@ -26,7 +26,7 @@ const HISTORY_RATIO_MAX = 1 / 4;
 /** The delay before a rejected compaction is proposed again. */
 const RETRY_MS = 200;
 /** The maximum number of leases that are revoked in one turn. */
-const LEASES_A_TURN_MAX = 128;
+const LEASES_PER_TURN_MAX = 128;
 
 /** A proposed compaction. Its `index` is known once it is committed. */
 interface Compacting {
@@ -34,18 +34,18 @@ interface Compacting {
   index: LogIndex | undefined;
 }
 
-export interface UpkeepContext {
+export interface LeaderTasksContext {
   readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions' | 'historyBytesMax'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases' | 'historyDue'>;
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'step'>;
-  readonly room: Pick<DiskRoom, 'isWriting' | 'shortage' | 'spareBytes'>;
+  readonly quota: Pick<DiskQuota, 'isWriting' | 'writeObstacle' | 'spareBytes'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
 
-export class Upkeep {
-  readonly #node: UpkeepContext;
+export class LeaderTasks {
+  readonly #node: LeaderTasksContext;
   readonly #clock: LeaseClock;
   /** The term in which this node leads. It is undefined until the node has applied an entry of that term. */
   #term: Term | undefined;
@@ -61,7 +61,7 @@ export class Upkeep {
   #leasesDueMs = Infinity;
   #nextId = -1;
 
-  constructor(node: UpkeepContext) {
+  constructor(node: LeaderTasksContext) {
     this.#node = node;
     const { leases } = node.machine;
     this.#clock = new LeaseClock(leases);
@@ -75,23 +75,23 @@ export class Upkeep {
 
   /** The time at which {@link propose} next has work to do. */
   get deadlineMs(): number {
-    return this.#node.room.isWriting ? this.#leasesDueMs : Infinity;
+    return this.#node.quota.isWriting ? this.#leasesDueMs : Infinity;
   }
 
   /** Proposes all due commands if this node leads, and returns whether there were any. Call it after applying entries. */
   propose(nowMs: number): boolean {
-    const { raft, machine, room } = this.#node;
+    const { raft, machine, quota } = this.#node;
     // The last entry in a leader's log is from its own term.
     const term = raft.isLeader ? raft.log.last.term : undefined;
-    const leadsIn = raft.log.term(machine.applied) === term ? term : undefined;
+    const leaderTerm = raft.log.term(machine.applied) === term ? term : undefined;
     // This runs even if nothing can be written, because this node must know when another node leads and runs the lease clock.
-    if (leadsIn !== this.#term) this.#lead(leadsIn, nowMs);
+    if (leaderTerm !== this.#term) this.#setLeaderTerm(leaderTerm, nowMs);
     this.#clock.follow(nowMs);
-    if (leadsIn === undefined || !room.isWriting) return false;
-    const proposals = this.#leasesDue(nowMs).map((operation) => this.#proposal(operation));
-    const revision = this.#historyDue(nowMs);
+    if (leaderTerm === undefined || !quota.isWriting) return false;
+    const proposals = this.#collectLeaseOperations(nowMs).map((operation) => this.#createProposal(operation));
+    const revision = this.#findCompactionRevision(nowMs);
     if (revision !== undefined) {
-      const proposal = this.#proposal({ kind: 'compact', revision });
+      const proposal = this.#createProposal({ kind: 'compact', revision });
       this.#compacting = { id: proposal.id, index: undefined };
       proposals.push(proposal);
     }
@@ -100,11 +100,12 @@ export class Upkeep {
   }
 
   /** Proposes the lease clock before this node stops. Returns whether it did, which only a leader with leases does. */
-  proposeLastNote(nowMs: number): boolean {
-    const { raft, machine, room } = this.#node;
-    const clockMs = this.#term !== undefined && room.isWriting ? this.#clock.noteDue(nowMs, true) : undefined;
+  proposeFinalLeaseClock(nowMs: number): boolean {
+    const { raft, machine, quota } = this.#node;
+    const clockMs =
+      this.#term !== undefined && quota.isWriting ? this.#clock.noteDue(nowMs, true) : undefined;
     if (clockMs === undefined) return false;
-    const note = this.#proposal({ kind: 'leaseClock', clockMs, applied: machine.applied });
+    const note = this.#createProposal({ kind: 'leaseClock', clockMs, applied: machine.applied });
     raft.step(nowMs, { kind: 'propose', proposals: [note] });
     return true;
   }
@@ -123,7 +124,7 @@ export class Upkeep {
     }
   }
 
-  #lead(term: Term | undefined, nowMs: number): void {
+  #setLeaderTerm(term: Term | undefined, nowMs: number): void {
     this.#term = term;
     this.#revoking.clear();
     this.#revocations.clear();
@@ -135,13 +136,13 @@ export class Upkeep {
     this.#leasesDueMs = Infinity;
   }
 
-  #leasesDue(nowMs: number): readonly Operation[] {
+  #collectLeaseOperations(nowMs: number): readonly Operation[] {
     const clock = this.#clock;
     this.#leasesDueMs = clock.nextDueMs(nowMs);
     if (nowMs < this.#leasesDueMs) return [];
     const { applied } = this.#node.machine;
     const operations: Operation[] = clock
-      .expired(nowMs, LEASES_A_TURN_MAX)
+      .expired(nowMs, LEASES_PER_TURN_MAX)
       .filter((id) => !this.#revoking.has(id))
       .map((id) => ({ kind: 'leaseRevoke', id, applied }));
     const clockMs = clock.noteDue(nowMs);
@@ -151,7 +152,7 @@ export class Upkeep {
   }
 
   /** Returns the revision up to which the history should be compacted, or undefined if no compaction is due. */
-  #historyDue(nowMs: number): number | undefined {
+  #findCompactionRevision(nowMs: number): number | undefined {
     const { machine, options, checkpoints } = this.#node;
     const { revision, compactedRevision, historyBytes } = machine.store;
     const index = this.#compacting?.index;
@@ -171,16 +172,16 @@ export class Upkeep {
 
   /** The size limit of the history. It is 0 on a full disk, where the history is the first thing to be dropped. */
   get #historyBytesMax(): number {
-    const { machine, options, raft, room } = this.#node;
+    const { machine, options, raft, quota } = this.#node;
     if (options.historyBytesMax !== undefined) return options.historyBytesMax;
-    if (raft.lacksWriteQuorum && (room.shortage ?? 'space') === 'space') return 0;
+    if (raft.lacksWriteQuorum && (quota.writeObstacle ?? 'space') === 'space') return 0;
     const { revision, compactedRevision, bytes } = machine.store;
     const overheadBytes = (revision - compactedRevision) * OLD_VERSION_BYTES;
     const usual = Math.max(HISTORY_BYTES_MAX + overheadBytes, bytes * HISTORY_RATIO_MAX);
-    return Math.max(0, Math.min(usual, room.spareBytes / 4));
+    return Math.max(0, Math.min(usual, quota.spareBytes / 4));
   }
 
-  #proposal(operation: Operation): Proposal {
+  #createProposal(operation: Operation): Proposal {
     const proposal = {
       id: this.#nextId--,
       payload: encodeCommand({ kind: 'operation', operation, session: undefined }),

@@ -23,13 +23,13 @@ import {
   type LogRecord,
   type Replay,
   decodeLogRecord,
-  emptyReplay,
-  endOf,
+  createEmptyReplay,
+  getLastIndex,
   replayAll,
   replayRecord,
 } from './log-replay.ts';
 
-const NOTE = 'lost.json';
+const LOSS_FILE = 'lost.json';
 const FIELDS = expectFields({
   index: allowMissing(expectNatural()),
   term: expectNatural(),
@@ -39,20 +39,20 @@ const FIELDS = expectFields({
 });
 
 /** The lost part of a log. */
-interface LossNote {
+interface LossRecord {
   readonly lost: LostLog;
   /** The node's vote in `lost.term`. */
   readonly vote: NodeId;
 }
 
-interface Note extends LossNote {
+interface LossFile extends LossRecord {
   /** The location at which the log must be truncated. It is undefined once that is done. */
   readonly cutting: WalPlace | undefined;
 }
 
-export interface LogOpening extends WalOpening {
-  /** The loss is undefined if nothing was lost, or after {@link removeLossNote}. */
-  readonly loss: LossNote | undefined;
+export interface OpenedLog extends WalOpening {
+  /** The loss is undefined if nothing was lost, or after {@link removeLossRecord}. */
+  readonly loss: LossRecord | undefined;
   /** The reason why the log was truncated at this start, or undefined if it was not. */
   readonly damage: string | undefined;
 }
@@ -74,20 +74,20 @@ export interface LogOptions {
  *
  * @throws CorruptionError when the log is damaged and may not be truncated, or when the extent of the loss is unknown
  */
-export function openLog(options: LogOptions): LogOpening {
+export function openLog(options: LogOptions): OpenedLog {
   const { fs, directory, mayLose, segmentBytesMax } = options;
   const wal = { fs, directory: `${directory}/wal`, segmentBytesMax };
-  let note = readNote(fs, directory);
-  if (note?.cutting !== undefined) note = cut(fs, directory, note, note.cutting);
+  let note = readLossFile(fs, directory);
+  if (note?.cutting !== undefined) note = truncateLog(fs, directory, note, note.cutting);
   try {
     return { ...Wal.open(wal), loss: note, damage: undefined };
   } catch (error) {
     if (!(error instanceof DiskDamageError)) throw error;
     const found = findDamage(fs, wal.directory);
-    const loss = found === undefined ? undefined : lossOf(found, note);
-    if (found === undefined || loss === undefined || !mayLose(membersBefore(found))) throw error;
-    writeNote(fs, directory, { ...loss, cutting: found.place });
-    note = cut(fs, directory, loss, found.place);
+    const loss = found === undefined ? undefined : computeLoss(found, note);
+    if (found === undefined || loss === undefined || !mayLose(findConfigBeforeDamage(found))) throw error;
+    writeLossFile(fs, directory, { ...loss, cutting: found.place });
+    note = truncateLog(fs, directory, loss, found.place);
     return { ...Wal.open(wal), loss: note, damage: getErrorMessage(error) };
   }
 }
@@ -99,46 +99,49 @@ export function openLog(options: LogOptions): LogOpening {
  * @returns false if peers could not restore the log, in which case nothing has changed
  * @throws CorruptionError if the end of the log is unknown
  */
-export function giveUpLog(options: LogOptions, begin: () => void): boolean {
+export function setLogAside(options: LogOptions, begin: () => void): boolean {
   const { fs, directory, mayLose } = options;
   const { wal, records, loss } = openLog(options);
   wal.close();
   const { replay } = replayAll(records, directory);
-  if (!mayLose(newestMembers(replay))) return false;
+  if (!mayLose(findNewestConfig(replay))) return false;
   begin();
   // The log was already set aside before a crash. The empty log that followed must not replace the files that were set aside.
-  if (loss !== undefined && endOf(replay) === 0) return true;
-  const hard = loss === undefined ? replay.hard : hardStateAfter(loss, replay.hard);
-  const index = Math.max(endOf(replay), findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base));
+  if (loss !== undefined && getLastIndex(replay) === 0) return true;
+  const hard = loss === undefined ? replay.hard : mergeHardState(loss, replay.hard);
+  const index = Math.max(
+    getLastIndex(replay),
+    findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base),
+  );
   const cutting = { segment: segmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
   const note = { lost: { index, term: hard.term }, vote: hard.vote };
-  writeNote(fs, directory, { ...note, cutting });
-  cut(fs, directory, note, cutting);
+  writeLossFile(fs, directory, { ...note, cutting });
+  truncateLog(fs, directory, note, cutting);
   return true;
 }
 
 /** Returns the newer of the hard states in the log and in the loss record, since the log may have lost the newest one. */
-export function hardStateAfter(loss: LossNote, hard: HardState): HardState {
+export function mergeHardState(loss: LossRecord, hard: HardState): HardState {
   const { term } = loss.lost;
   if (hard.term > term || (hard.term === term && hard.vote !== 0)) return hard;
   return { term, vote: loss.vote, commit: hard.commit };
 }
 
 /** Durably records a loss of entries that the leader has detected and local recovery has not. */
-export function noteLoss(fs: FileSystem, directory: string, loss: LossNote): void {
-  writeNote(fs, directory, { ...loss, cutting: undefined });
+export function recordLoss(fs: FileSystem, directory: string, loss: LossRecord): void {
+  writeLossFile(fs, directory, { ...loss, cutting: undefined });
 }
 
 /** Deletes the loss record. Call it once the lost entries are durable again. */
-export function removeLossNote(fs: FileSystem, directory: string): void {
-  fs.remove(`${directory}/${NOTE}`);
+export function removeLossRecord(fs: FileSystem, directory: string): void {
+  fs.remove(`${directory}/${LOSS_FILE}`);
   fs.syncDirectory(directory);
 }
 
-function cut(fs: FileSystem, directory: string, loss: LossNote, place: WalPlace): Note {
+function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, place: WalPlace): LossFile {
   setDamageAside(fs, { directory: `${directory}/wal`, aside: `${directory}/damaged`, place });
   const note = { lost: loss.lost, vote: loss.vote, cutting: undefined };
-  writeNote(fs, directory, note);
+  writeLossFile(fs, directory, note);
   return note;
 }
 
@@ -146,7 +149,7 @@ function cut(fs: FileSystem, directory: string, loss: LossNote, place: WalPlace)
  * Determines the lost part of the log. That part ends with the newest append after the damage. If there is no such append, its
  * end is unknown. It includes any earlier loss that has not been restored yet.
  */
-function lossOf({ newest }: WalDamage, earlier: LossNote | undefined): LossNote | undefined {
+function computeLoss({ newest }: WalDamage, earlier: LossRecord | undefined): LossRecord | undefined {
   const records = decodeAll(newest);
   const last = records?.at(-1);
   if (records === undefined || last === undefined) return undefined;
@@ -160,18 +163,18 @@ function lossOf({ newest }: WalDamage, earlier: LossNote | undefined): LossNote 
 }
 
 /** Returns the end of an earlier loss, or 0 if a log up to `last` has restored it. Its record stays until the next start. */
-function findUnrestoredIndex(earlier: LossNote | undefined, last: LogPosition): LogIndex {
+function findUnrestoredIndex(earlier: LossRecord | undefined, last: LogPosition): LogIndex {
   return earlier !== undefined && RULES.mustAbstain(earlier.lost, last) ? earlier.lost.index : 0;
 }
 
 /** Returns the newest configuration in the log before the damage. */
-function membersBefore({ before }: WalDamage): Config | undefined {
-  const replay: Replay = emptyReplay();
+function findConfigBeforeDamage({ before }: WalDamage): Config | undefined {
+  const replay: Replay = createEmptyReplay();
   for (const record of decodeAll(before) ?? []) if (replayRecord(replay, record) !== undefined) break;
-  return newestMembers(replay);
+  return findNewestConfig(replay);
 }
 
-function newestMembers({ entries }: Replay): Config | undefined {
+function findNewestConfig({ entries }: Replay): Config | undefined {
   const entry = entries.findLast(({ kind }) => kind === 'config');
   return entry === undefined ? undefined : decodeConfig(entry.payload);
 }
@@ -186,13 +189,13 @@ function decodeAll(records: readonly WalRecord[]): readonly LogRecord[] | undefi
   return decoded;
 }
 
-function writeNote(fs: FileSystem, directory: string, { lost, vote, cutting }: Note): void {
+function writeLossFile(fs: FileSystem, directory: string, { lost, vote, cutting }: LossFile): void {
   const index = Number.isFinite(lost.index) ? { index: lost.index } : {};
-  writeSealedJson(fs, directory, NOTE, { ...index, term: lost.term, vote, ...cutting });
+  writeSealedJson(fs, directory, LOSS_FILE, { ...index, term: lost.term, vote, ...cutting });
 }
 
-function readNote(fs: FileSystem, directory: string): Note | undefined {
-  const path = `${directory}/${NOTE}`;
+function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
+  const path = `${directory}/${LOSS_FILE}`;
   if (!fs.exists(path)) return undefined;
   const { index = Infinity, term, vote, segment, offset } = readSealedJson(fs, path, FIELDS);
   const cutting = segment === undefined || offset === undefined ? undefined : { segment, offset };

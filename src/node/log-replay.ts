@@ -21,7 +21,7 @@ const hard: Schema<HardState> = struct({ term: integer, vote: integer, commit: i
 /** The header of a write. If the write has entries, `after` is the index before the first one. */
 const HEAD = createCodec('write', struct({ hard, hasAppend: flag, after: integer }));
 const HEAD_BYTES = 33;
-const RESTART_FORM = createCodec(
+const RESTART_CODEC = createCodec(
   'restart',
   struct({ hard, base: struct({ index: integer, term: integer }), keep: flag }),
 );
@@ -32,7 +32,7 @@ export function encodeWrite(state: HardState, append: Write['append']): readonly
 }
 
 export function encodeRestart(restarted: Omit<Extract<LogRecord, { kind: 'restart' }>, 'kind'>): Uint8Array {
-  return RESTART_FORM.encode(restarted);
+  return RESTART_CODEC.encode(restarted);
 }
 
 /** A decoded record. A write without `entries` has only the hard state. */
@@ -59,19 +59,19 @@ export interface Replay {
   entries: Entry[];
 }
 
-export function emptyReplay(): Replay {
+export function createEmptyReplay(): Replay {
   return { hard: { term: 0, vote: 0, commit: 0 }, base: { index: 0, term: 0 }, entries: [] };
 }
 
 /** Returns the index of the last entry, or the index of the base if there are no entries. */
-export function endOf(replay: Replay): LogIndex {
+export function getLastIndex(replay: Replay): LogIndex {
   return replay.entries.at(-1)?.index ?? replay.base.index;
 }
 
 /** Decodes a record, whose entries are views into `payload`. If the record is malformed, returns the reason as a string. */
 export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | string {
   if (type === RESTART) {
-    const found = RESTART_FORM.decodeIfValid(payload);
+    const found = RESTART_CODEC.decodeIfValid(payload);
     if (found !== undefined) return { kind: 'restart', ...found };
   }
   const head = type === WRITE ? HEAD.decodeIfValid(payload.subarray(0, HEAD_BYTES)) : undefined;
@@ -87,7 +87,7 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
 /**
  * Replays one record.
  *
- * @param endAfter see `Duties.endAfterReplay`
+ * @param endAfter see `SafetyHooks.endAfterReplay`
  * @returns the reason why the record does not fit the log so far, or undefined if it fits
  */
 export function replayRecord(
@@ -110,13 +110,13 @@ export function replayRecord(
     replay.base = { index: after, term: 0 };
     replay.entries = [];
   }
-  if (after > endOf(replay)) return `entries are missing before ${after + 1}`;
+  if (after > getLastIndex(replay)) return `entries are missing before ${after + 1}`;
   if (after < replay.base.index) {
     // This write had to wait for disk space, and a checkpoint covered its beginning meanwhile.
     replay.entries = entries.filter(({ index }) => index > replay.base.index);
     return undefined;
   }
-  const end = endAfter(after + entries.length, endOf(replay));
+  const end = endAfter(after + entries.length, getLastIndex(replay));
   let next = after - replay.base.index;
   for (const entry of entries) replay.entries[next++] = entry;
   replay.entries.length = end - replay.base.index;
@@ -135,7 +135,7 @@ export function replayAll(
   directory: string,
   endAfter?: (appended: LogIndex, end: LogIndex) => LogIndex,
 ): { readonly replay: Replay; readonly segmentLast: Map<number, LogIndex> } {
-  const replay = emptyReplay();
+  const replay = createEmptyReplay();
   const segmentLast = new Map<number, LogIndex>();
   for (const { type, segment, payload } of records) {
     const record = decodeLogRecord(type, payload);
@@ -144,7 +144,7 @@ export function replayAll(
       throw new CorruptionError(
         `Cannot read write-ahead log of "${directory}", segment ${segment}: ${problem}`,
       );
-    segmentLast.set(segment, Math.max(segmentLast.get(segment) ?? 0, endOf(replay)));
+    segmentLast.set(segment, Math.max(segmentLast.get(segment) ?? 0, getLastIndex(replay)));
   }
   return { replay, segmentLast };
 }
@@ -152,7 +152,7 @@ export function replayAll(
 /** If `keep` is set, earlier entries stay. Otherwise the log restarts after `base`. */
 function restart(replay: Replay, base: LogPosition, keep: boolean): void {
   if (keep) {
-    const end = endOf(replay);
+    const end = getLastIndex(replay);
     if (end < base.index || (replay.entries.length === 0 && replay.base.index < base.index)) {
       replay.base = base;
       replay.entries = [];

@@ -11,14 +11,14 @@ import type { FileSystem } from '../storage/fs.ts';
 import type { WalCut } from '../storage/wal/recovery.ts';
 import type { Wal } from '../storage/wal/wal.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
-import type { Duties } from './safety-hooks.ts';
+import type { SafetyHooks } from './safety-hooks.ts';
 import {
-  type LogOpening,
+  type OpenedLog,
   type LogOptions,
-  hardStateAfter,
-  noteLoss,
+  mergeHardState,
+  recordLoss,
   openLog,
-  removeLossNote,
+  removeLossRecord,
 } from './log-damage.ts';
 import { RESTART, type Replay, WRITE, encodeRestart, encodeWrite, replayAll } from './log-replay.ts';
 
@@ -39,7 +39,7 @@ export interface LogStoreOptions extends LogOptions {
   readonly covered: Pick<Checkpoints, 'position'>;
   /** Whether a failed checksum may have hidden a newer checkpoint. A gap before the log then proves disk damage. */
   readonly mayHaveLostCheckpoint?: boolean;
-  readonly duties: Pick<Duties, 'endAfterReplay'>;
+  readonly safetyHooks: Pick<SafetyHooks, 'endAfterReplay'>;
 }
 
 /** Few segments are deleted per turn, because each deletion syncs the directory, which takes 100 ms on a busy disk. */
@@ -86,24 +86,24 @@ export class LogStore {
   }
 
   static #begin(
-    { wal, records, cut, loss, damage }: LogOpening,
+    { wal, records, cut, loss, damage }: OpenedLog,
     options: LogStoreOptions,
   ): { readonly store: LogStore; readonly recovered: Recovered } {
-    const { fs, directory, covered, duties } = options;
-    const { replay, segmentLast } = replayAll(records, directory, duties.endAfterReplay);
+    const { fs, directory, covered, safetyHooks } = options;
+    const { replay, segmentLast } = replayAll(records, directory, safetyHooks.endAfterReplay);
     const isIncomplete =
       loss !== undefined && RULES.mustAbstain(loss.lost, replay.entries.at(-1) ?? replay.base);
-    const isBehind = behindCheckpoint(replay, covered.position, { ...options, isIncomplete });
-    const hard = loss === undefined ? replay.hard : hardStateAfter(loss, replay.hard);
-    const isNews = hard !== replay.hard;
+    const continuesCheckpoint = trimToCheckpoint(replay, covered.position, { ...options, isIncomplete });
+    const hard = loss === undefined ? replay.hard : mergeHardState(loss, replay.hard);
+    const hasNewHardState = hard !== replay.hard;
     replay.hard = hard;
     const store = new LogStore(options, wal, hard, segmentLast);
     // The next entries follow the checkpoint, and must not be read as a continuation of the dropped log.
-    if (!isBehind || isNews) store.#appendRestart(covered.position, isBehind);
+    if (!continuesCheckpoint || hasNewHardState) store.#appendRestart(covered.position, continuesCheckpoint);
     wal.sync();
     const last = replay.entries.at(-1) ?? replay.base;
     const lost = loss !== undefined && RULES.mustAbstain(loss.lost, last) ? loss.lost : undefined;
-    if (loss !== undefined && lost === undefined) removeLossNote(fs, directory);
+    if (loss !== undefined && lost === undefined) removeLossRecord(fs, directory);
     return { store, recovered: { hard: replay.hard, entries: replay.entries, cut, lost, damage } };
   }
 
@@ -130,7 +130,7 @@ export class LogStore {
   write(write: Write, segmentBytesMax: number = Infinity): void {
     this.#hard = write.hard ?? this.#hard;
     if (write.lost !== undefined)
-      noteLoss(this.#fs, this.#directory, { lost: write.lost, vote: this.#hard.vote });
+      recordLoss(this.#fs, this.#directory, { lost: write.lost, vote: this.#hard.vote });
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
     // The current segment may have no record yet, because it is new, or because a failed write or a crash followed its header.
     const { segment, firstSegment } = this.#wal;
@@ -209,7 +209,7 @@ export function describeRecovery(recovered: Recovered, base: LogPosition): strin
  * @param log.isIncomplete whether records were lost, so that entries which they had replaced may have reappeared
  * @returns false if the log does not continue the snapshot, in which case it restarts after the snapshot
  */
-function behindCheckpoint(
+function trimToCheckpoint(
   replay: Replay,
   snapshot: LogPosition,
   log: LogStoreOptions & { readonly isIncomplete: boolean },

@@ -14,22 +14,25 @@ type Addition = Extract<MemberChange, { readonly address: string }>;
 /** What a node knows about its members and about the nodes that have connected to it. */
 export interface AdditionContext {
   readonly options: Pick<NodeOptions, 'id' | 'memberAddresses'>;
-  readonly handshakes: Pick<Handshakes, 'isKnown' | 'helloOf' | 'refusalOf'>;
+  readonly handshakes: Pick<Handshakes, 'isKnown' | 'getHello' | 'getRejectReason'>;
   readonly raft: Pick<Raft, 'log'>;
-  readonly peers: Pick<Peers, 'clientOf'>;
+  readonly peers: Pick<Peers, 'getClientAddress'>;
 }
 
 /** Returns the reason why an addition is invalid, with the correct command if that is known, or undefined if all are valid. */
-export function additionProblem(node: AdditionContext, changes: readonly MemberChange[]): string | undefined {
+export function validateAdditions(
+  node: AdditionContext,
+  changes: readonly MemberChange[],
+): string | undefined {
   const additions = changes.filter((change) => 'address' in change);
   for (const addition of additions) {
-    const problem = formProblem(node, addition) ?? placeProblem(node, addition, additions);
+    const problem = validateAddressFormat(node, addition) ?? findAdditionConflict(node, addition, additions);
     if (problem !== undefined) return `Cannot add n${addition.node}: ${problem}`;
   }
   return undefined;
 }
 
-function formProblem({ options }: AdditionContext, { address }: Addition): string | undefined {
+function validateAddressFormat({ options }: AdditionContext, { address }: Addition): string | undefined {
   const { memberAddresses: rule = 'any' } = options;
   if (rule === 'none' && address !== '')
     return 'it must not have an address, because the nodes of this cluster are threads of one process';
@@ -39,32 +42,34 @@ function formProblem({ options }: AdditionContext, { address }: Addition): strin
 }
 
 /** Compares an addition with the members, and with the node's own hello if it has connected already. */
-function placeProblem(
+function findAdditionConflict(
   { options, raft, peers, handshakes }: AdditionContext,
   { node, address }: Addition,
   additions: readonly Addition[],
 ): string | undefined {
   const members = membersOf(raft.log.config);
   if (members.includes(node)) return undefined;
-  const refusal = handshakes.refusalOf(node);
-  if (refusal !== undefined) return refusal;
-  const hello = handshakes.isKnown(node) ? handshakes.helloOf(node) : undefined;
+  const rejection = handshakes.getRejectReason(node);
+  if (rejection !== undefined) return rejection;
+  const hello = handshakes.isKnown(node) ? handshakes.getHello(node) : undefined;
   const command = (client: string): string => `run "oxide-kv member add ${node} ${client}"`;
   const own = hello?.address ?? '';
   const remedy = own === '' ? `${command('ADDR')} with the --addr of that node` : command(own);
   const { addresses } = raft.log.config;
   const owner =
-    members.find((id) => isSame(addresses.get(id), address)) ??
-    additions.find((other) => other.node !== node && isSame(other.address, address))?.node;
+    members.find((id) => isSameAddress(addresses.get(id), address)) ??
+    additions.find((other) => other.node !== node && isSameAddress(other.address, address))?.node;
   if (owner !== undefined) return `${address} is the address of n${owner}; ${remedy}`;
-  const host = [node, options.id, ...members].find((id) => isSame(peers.clientOf(id), address));
+  const host = [node, options.id, ...members].find((id) =>
+    isSameAddress(peers.getClientAddress(id), address),
+  );
   return host === undefined
     ? undefined
     : `${address} is the client port of n${host}, not a peer address; ${remedy}`;
 }
 
 /** Returns whether two addresses have the same host and port. An invalid address equals nothing. */
-function isSame(one: string | undefined, other: string): boolean {
+function isSameAddress(one: string | undefined, other: string): boolean {
   const [a, b] = [addressOf(one ?? ''), addressOf(other)];
   return a !== undefined && b !== undefined && addressText(a) === addressText(b);
 }

@@ -13,7 +13,7 @@ interface Heartbeat {
   readonly sentMs: number;
 }
 
-export class Figures implements NodeFigures {
+export class Metrics implements NodeFigures {
   readonly syncs: Histogram = new Histogram();
   readonly applies: Histogram = new Histogram();
   readonly roundTrips: Map<NodeId, Histogram> = new Map();
@@ -32,13 +32,13 @@ export class Figures implements NodeFigures {
   }
 
   /** Counts leader changes. Call it after each turn, with 0 if there is no leader. */
-  follow(leader: NodeId): void {
+  recordLeader(leader: NodeId): void {
     if (leader === this.#leader) return;
     if (leader !== 0) this.leaderChanges += 1;
     this.#leader = leader;
   }
 
-  sent(message: Message, nowMs: number): void {
+  recordSent(message: Message, nowMs: number): void {
     if (message.kind !== 'heartbeat' || message.round === 0 || message.quiesce === true) return;
     const { to, term, round } = message;
     const awaited = this.#awaited.get(to);
@@ -46,7 +46,7 @@ export class Figures implements NodeFigures {
     this.#awaited.set(to, { term, round, sentMs: nowMs });
   }
 
-  received(message: Message, nowMs: number): void {
+  recordReceived(message: Message, nowMs: number): void {
     if (message.kind !== 'heartbeatReply') return;
     const { from, term, round } = message;
     const awaited = this.#awaited.get(from);

@@ -16,15 +16,15 @@ const NAME = 'peers.json';
 const PEERS_MAX = 10_000;
 
 /** The data directory of a member, as identified by its hello. */
-export interface Pin extends Life {
+export interface PeerDirectory extends Life {
   /** The index at which the member was added, or 0 for an initial member. */
   readonly since: LogIndex;
   readonly incarnation: string;
 }
 
-export const BOOK: Validator<{
+export const PEERS_FILE: Validator<{
   readonly founders: readonly NodeId[];
-  readonly peers: readonly (Pin & { readonly id: NodeId })[];
+  readonly peers: readonly (PeerDirectory & { readonly id: NodeId })[];
 }> = expectFields({
   founders: expectList(expectNatural(1)),
   peers: expectList(
@@ -40,10 +40,10 @@ export const BOOK: Validator<{
   ),
 });
 
-export class PeerBook {
+export class PeerStore {
   readonly #fs: FileSystem;
   readonly #directory: string;
-  readonly #pins: Map<NodeId, Pin>;
+  readonly #directories: Map<NodeId, PeerDirectory>;
   /** The initial voters of the cluster, which never change. The list is empty on a node that was added later. */
   readonly founders: readonly NodeId[];
 
@@ -57,39 +57,39 @@ export class PeerBook {
     this.#fs = fs;
     this.#directory = directory;
     const path = `${directory}/${NAME}`;
-    const found = fs.exists(path) ? readSealedJson(fs, path, BOOK) : undefined;
+    const found = fs.exists(path) ? readSealedJson(fs, path, PEERS_FILE) : undefined;
     this.founders = found?.founders ?? founders.toSorted((a, b) => a - b);
-    this.#pins = new Map(found?.peers.map(({ id, ...pin }) => [id, pin]));
+    this.#directories = new Map(found?.peers.map(({ id, ...pin }) => [id, pin]));
     if (found === undefined) this.#write();
   }
 
   /** Returns the directory of the member that was added at `since`, or undefined if that member has not connected yet. */
-  pinOf(id: NodeId, since: LogIndex): Pin | undefined {
-    const pin = this.#pins.get(id);
+  getDirectory(id: NodeId, since: LogIndex): PeerDirectory | undefined {
+    const pin = this.#directories.get(id);
     return pin?.since === since ? pin : undefined;
   }
 
   /** The members whose directory is known. */
-  get pinned(): readonly NodeId[] {
-    return [...this.#pins.keys()];
+  get recordedPeers(): readonly NodeId[] {
+    return [...this.#directories.keys()];
   }
 
   /** Records a member's directory durably. If it throws StorageError, nothing is recorded. */
-  remember(id: NodeId, pin: Pin): void {
-    const before = this.#pins.get(id);
-    this.#pins.set(id, pin);
+  record(id: NodeId, pin: PeerDirectory): void {
+    const before = this.#directories.get(id);
+    this.#directories.set(id, pin);
     try {
       this.#write();
     } catch (error) {
-      if (before === undefined) this.#pins.delete(id);
-      else this.#pins.set(id, before);
+      if (before === undefined) this.#directories.delete(id);
+      else this.#directories.set(id, before);
       throw error;
     }
   }
 
   /** Updates the boot id of a member. If a resource is exhausted, the update stays in memory until the next write. */
-  follow(id: NodeId, pin: Pin): void {
-    this.#pins.set(id, pin);
+  updateBootId(id: NodeId, pin: PeerDirectory): void {
+    this.#directories.set(id, pin);
     try {
       this.#write();
     } catch (error) {
@@ -99,11 +99,11 @@ export class PeerBook {
 
   /** Forgets all nodes except `members`. The file is updated with the next write. */
   keepOnly(members: readonly NodeId[]): void {
-    for (const id of this.#pins.keys()) if (!members.includes(id)) this.#pins.delete(id);
+    for (const id of this.#directories.keys()) if (!members.includes(id)) this.#directories.delete(id);
   }
 
   #write(): void {
-    const peers = [...this.#pins].map(([id, pin]) => ({ id, ...pin }));
+    const peers = [...this.#directories].map(([id, pin]) => ({ id, ...pin }));
     writeSealedJson(this.#fs, this.#directory, NAME, { founders: this.founders, peers });
   }
 }

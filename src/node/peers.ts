@@ -8,14 +8,14 @@ import type { NodeId } from '../raft/entry.ts';
 import { type Config, membersOf } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { Contact, NodeOptions } from './env.ts';
-import type { DiskRoom } from './disk-quota.ts';
+import type { DiskQuota } from './disk-quota.ts';
 import type { EventSink } from './events.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { Outbox } from './outbox.ts';
-import { StateAudit } from './corruption-check.ts';
+import { CorruptionCheck } from './corruption-check.ts';
 
 /** A rejected connection is no longer reported as a problem after this time without another attempt. */
-const REFUSED_CONNECTION_MS = 10_000;
+const REJECTED_CONNECTION_MS = 10_000;
 
 export interface PeersContext extends EventSink {
   readonly options: Pick<NodeOptions, 'id'>;
@@ -23,14 +23,14 @@ export interface PeersContext extends EventSink {
   readonly handshakes: Handshakes;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
-  readonly room: Pick<DiskRoom, 'ignoreShortage'>;
+  readonly quota: Pick<DiskQuota, 'ignoreExhaustion'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
 
 export class Peers {
   readonly #node: PeersContext;
-  readonly audit: StateAudit;
+  readonly corruptionCheck: CorruptionCheck;
   /**
    * The peers whose connection broke or is new, so that messages in flight are lost. They have not been reported to the core yet.
    */
@@ -39,40 +39,40 @@ export class Peers {
   /** The reason why this node has stopped permanently. It is empty while the node works. */
   #alarm = '';
   /** A description of the last connection that lacked the cluster's secret. */
-  #refusedConnection = { text: '', atMs: -Infinity };
-  /** The configuration as of the last {@link follow}. */
+  #rejectedConnection = { text: '', atMs: -Infinity };
+  /** The configuration as of the last {@link adoptConfig}. */
   config: Config;
 
   constructor(node: PeersContext) {
     this.#node = node;
-    this.config = this.follow();
-    this.audit = new StateAudit({
+    this.config = this.adoptConfig();
+    this.corruptionCheck = new CorruptionCheck({
       id: node.options.id,
       machine: node.machine,
       members: () => membersOf(this.config),
-      send: (to, audit) => node.outbox.add(to, audit),
+      send: (to, corruptionCheck) => node.outbox.add(to, corruptionCheck),
       report: (text) => node.logEvent(1, 'corruptionCheck', text),
     });
   }
 
   /** Returns the address of a node's client port, or an empty string if it is unknown. */
-  clientOf(id: NodeId): string {
-    return id === this.#node.options.id ? this.#client : (this.#node.handshakes.helloOf(id)?.client ?? '');
+  getClientAddress(id: NodeId): string {
+    return id === this.#node.options.id ? this.#client : (this.#node.handshakes.getHello(id)?.client ?? '');
   }
 
   /** Returns the leader hint for clients, or undefined if `leader` is 0. */
-  hintOf(leader: NodeId): LeaderHint | undefined {
-    return leader === 0 ? undefined : { id: leader, client: this.clientOf(leader) };
+  getLeaderHint(leader: NodeId): LeaderHint | undefined {
+    return leader === 0 ? undefined : { id: leader, client: this.getClientAddress(leader) };
   }
 
   /** Returns one sentence for each current problem between this node and others. */
-  problems(nowMs: number): readonly string[] {
-    const { problem } = this.audit;
-    const { text, atMs } = this.#refusedConnection;
+  listProblems(nowMs: number): readonly string[] {
+    const { problem } = this.corruptionCheck;
+    const { text, atMs } = this.#rejectedConnection;
     return [
       ...(problem === undefined ? [] : [problem]),
-      ...this.#node.handshakes.problems(nowMs),
-      ...(nowMs - atMs < REFUSED_CONNECTION_MS ? [`It refuses ${text}`] : []),
+      ...this.#node.handshakes.listProblems(nowMs),
+      ...(nowMs - atMs < REJECTED_CONNECTION_MS ? [`It refuses ${text}`] : []),
     ];
   }
 
@@ -88,23 +88,23 @@ export class Peers {
   }
 
   /** Adopts the core's configuration, and returns it. */
-  follow(): Config {
+  adoptConfig(): Config {
     const { log } = this.#node.raft;
     const { config, configIndex, commit } = log;
     const isCommitted = configIndex <= commit;
     const before = isCommitted ? config : log.configAt(configIndex - 1);
-    this.#node.handshakes.follow(config, configIndex, isCommitted, before);
+    this.#node.handshakes.setConfig(config, configIndex, isCommitted, before);
     this.config = config;
     return config;
   }
 
-  connected(peer: NodeId): void {
-    this.#node.handshakes.connected(peer);
+  onConnected(peer: NodeId): void {
+    this.#node.handshakes.onConnected(peer);
     this.#node.outbox.drop(peer);
     this.#lost.add(peer);
   }
 
-  disconnected(peer: NodeId): void {
+  onDisconnected(peer: NodeId): void {
     this.#lost.add(peer);
   }
 
@@ -123,40 +123,40 @@ export class Peers {
 
   /** Sends the hellos that are due, and ages the boot id. Call it every turn. */
   advance(nowMs: number): void {
-    const { handshakes, raft, room } = this.#node;
-    this.#sendHello(handshakes.due(nowMs));
+    const { handshakes, raft, quota } = this.#node;
+    this.#sendHello(handshakes.takeDuePeers(nowMs));
     const last = raft.log.last.index;
-    if (!handshakes.lives.isDue(nowMs, last)) return;
-    room.ignoreShortage(() => {
-      handshakes.lives.age(nowMs, last);
+    if (!handshakes.bootIds.isDue(nowMs, last)) return;
+    quota.ignoreExhaustion(() => {
+      handshakes.bootIds.age(nowMs, last);
       this.#sendHello(handshakes.members);
     });
   }
 
   /** Handles a hello. If a resource is exhausted, the hello is ignored, and the peer will resend it. */
-  helloReceived(from: NodeId, hello: EnvelopeOf<'hello'>): void {
-    this.#node.room.ignoreShortage(() => this.#receive(from, hello));
+  onHello(from: NodeId, hello: EnvelopeOf<'hello'>): void {
+    this.#node.quota.ignoreExhaustion(() => this.#receive(from, hello));
   }
 
   #receive(from: NodeId, hello: EnvelopeOf<'hello'>): void {
-    const { refusal, isAccepted, isNews } = this.#node.handshakes.receive(from, hello);
+    const { refusal, isAccepted, isNew } = this.#node.handshakes.receive(from, hello);
     if (refusal !== undefined) this.#node.outbox.add(from, refusal);
-    if (refusal !== undefined && isNews)
+    if (refusal !== undefined && isNew)
       this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${refusal.why}`);
     if (isAccepted && hello.yours > 0) this.#node.raft.step(this.#node.nowMs, { kind: 'removedBefore' });
     if (isAccepted && !hello.settled) this.#sendHello([from]);
-    this.#reportRefusal();
+    this.#reportRejection();
   }
 
   /** Handles a message in which a peer rejects this node. */
-  refused(from: NodeId, refusal: EnvelopeOf<'refusal'>): void {
-    if (this.#node.handshakes.refusedBy(from, refusal))
+  onRejection(from: NodeId, refusal: EnvelopeOf<'refusal'>): void {
+    if (this.#node.handshakes.recordRejection(from, refusal))
       this.#node.logEvent(1, 'rejectedByPeer', `is refused by n${from}: ${refusal.why}`);
-    this.#reportRefusal();
+    this.#reportRejection();
   }
 
   /** Informs the core if a member rejects this node. */
-  #reportRefusal(): void {
+  #reportRejection(): void {
     const why = this.#node.handshakes.rejection;
     if (why !== undefined) this.#node.raft.step(this.#node.nowMs, { kind: 'refused', why });
   }
@@ -168,23 +168,23 @@ export class Peers {
   }
 
   /** Handles a message in which a peer reports that it has stopped permanently. */
-  stopped(from: NodeId, why: string): void {
-    if (this.#node.handshakes.alarmed(from, why))
+  onAlarm(from: NodeId, why: string): void {
+    if (this.#node.handshakes.recordAlarm(from, why))
       this.#node.logEvent(1, 'alarm', `hears that n${from} has stopped: ${why}`);
   }
 
   /** Returns the rejection for a duplicate process that connects as a live peer. */
-  refuseDuplicate(peer: NodeId, run: number, nowMs: number): Envelope {
-    const { refusal, isNews } = this.#node.handshakes.refuseDuplicate(peer, run, nowMs);
-    if (isNews) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${refusal.why}`);
+  rejectDuplicate(peer: NodeId, run: number, nowMs: number): Envelope {
+    const { refusal, isNew } = this.#node.handshakes.rejectDuplicate(peer, run, nowMs);
+    if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${refusal.why}`);
     return refusal;
   }
 
   /** Records a connection that lacks the cluster's secret. @param text names its address, and what it has instead */
-  refuseConnection(text: string, nowMs: number): void {
-    const isNews = nowMs - this.#refusedConnection.atMs > REFUSED_CONNECTION_MS;
-    this.#refusedConnection = { text, atMs: nowMs };
-    if (isNews) this.#node.logEvent(1, 'rejectPeer', `refuses ${text}`);
+  rejectConnection(text: string, nowMs: number): void {
+    const isNew = nowMs - this.#rejectedConnection.atMs > REJECTED_CONNECTION_MS;
+    this.#rejectedConnection = { text, atMs: nowMs };
+    if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses ${text}`);
   }
 
   #sendHello(ids: readonly NodeId[]): void {

@@ -52,7 +52,7 @@ interface Write {
 type Submit = (request: WriteRequest, options: SubmitOptions, done: (reply: Reply) => void) => void;
 
 /** The session is opened with the first write, and replaced after it has expired in the store. */
-export class OwnSession {
+export class ProxySession {
   readonly #submit: Submit;
   readonly #opening: WriteRequest;
   #session: Session | undefined;
@@ -73,9 +73,9 @@ export class OwnSession {
   }
 
   /** Fails the queued writes. They certainly had no effect. */
-  failWaiting(refusal: ErrorReply): void {
+  failWaiting(rejection: ErrorReply): void {
     for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
-      next.done(refusal);
+      next.done(rejection);
   }
 
   #sendWaiting(): void {

@@ -3,28 +3,28 @@ import type { StateMachine } from '../kv/state-machine.ts';
 import { type ErrorReply, type Reply, failed } from '../net/protocol.ts';
 import { membersOf } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
-import type { DiskRoom } from './disk-quota.ts';
+import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
-import { NEWEST, type Requests } from './requests.ts';
+import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
 
 /** The leader must respond, and this node catch up, within this time, so that a 600 ms health check still gets the reason. */
 const READY_MS_MAX = 500;
 
 export interface ExclusionContext {
   readonly options: Pick<NodeOptions, 'id'>;
-  readonly handshakes: Pick<Handshakes, 'peerRefusal' | 'rejection'>;
+  readonly handshakes: Pick<Handshakes, 'peerRejection' | 'rejection'>;
   readonly raft: Pick<Raft, 'log'>;
 }
 
 export interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'lossObstacle'>;
-  readonly room: Pick<DiskRoom, 'isWaiting' | 'problem'>;
+  readonly quota: Pick<DiskQuota, 'isWaiting' | 'problem'>;
 }
 
 export interface ReadyCheckContext extends ReadinessContext {
   readonly machine: Pick<StateMachine, 'applied'>;
-  readonly requests: Pick<Requests, 'submit'>;
+  readonly requests: Pick<RequestTracker, 'submit'>;
 }
 
 /**
@@ -32,39 +32,39 @@ export interface ReadyCheckContext extends ReadinessContext {
  * the reason if that takes too long, or if the node is not a member or is rejected by one.
  */
 export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void): void {
-  const obstacle = obstacleOf(node);
+  const obstacle = findObstacle(node);
   if (obstacle !== undefined) return done(failed('unavailable', obstacle));
-  node.requests.submit(NEWEST, { forward: true, timeoutMs: READY_MS_MAX }, (reply) => {
+  node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs: READY_MS_MAX }, (reply) => {
     const late =
       reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
     // A node that has just started may have been rejected in the meantime.
-    const why = obstacleOf(node) ?? late;
+    const why = findObstacle(node) ?? late;
     done(why === undefined ? { kind: 'ok', index: node.machine.applied } : failed('unavailable', why));
   });
 }
 
 /** Returns the error for a node that cannot serve watches, or undefined if it can. */
-export function watchObstacle(node: ReadinessContext): ErrorReply | undefined {
-  const why = obstacleOf(node);
+export function findWatchObstacle(node: ReadinessContext): ErrorReply | undefined {
+  const why = findObstacle(node);
   return why === undefined ? undefined : failed('unavailable', why);
 }
 
 /** Returns the reason why a node cannot serve clients, or undefined if it can. */
-function obstacleOf(node: ReadinessContext): string | undefined {
-  const { raft, room } = node;
-  const exclusion = exclusionOf(node);
+function findObstacle(node: ReadinessContext): string | undefined {
+  const { raft, quota } = node;
+  const exclusion = findExclusionReason(node);
   if (exclusion !== undefined) return exclusion;
   if (raft.lossObstacle !== undefined) return `It does not take part in elections: ${raft.lossObstacle}`;
-  if (room.isWaiting) return room.problem;
-  return raft.leader === 0 ? (node.handshakes.peerRefusal ?? 'It knows no leader') : undefined;
+  if (quota.isWaiting) return quota.problem;
+  return raft.leader === 0 ? (node.handshakes.peerRejection ?? 'It knows no leader') : undefined;
 }
 
 /**
  * Returns the reason why a node is not a member of the cluster or is rejected as one, or undefined if it is an accepted member.
  */
-export function exclusionOf({ raft, handshakes, options }: ExclusionContext): string | undefined {
+export function findExclusionReason({ raft, handshakes, options }: ExclusionContext): string | undefined {
   const { config } = raft.log;
-  if (config.voters.length === 0) return handshakes.peerRefusal ?? 'It waits to be added to a cluster';
+  if (config.voters.length === 0) return handshakes.peerRejection ?? 'It waits to be added to a cluster';
   if (handshakes.rejection !== undefined) return handshakes.rejection;
   return membersOf(config).includes(options.id) ? undefined : 'It is no longer a member of the cluster';
 }

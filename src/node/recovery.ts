@@ -6,19 +6,19 @@ import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
 import { StateMachine } from '../kv/state-machine.ts';
 import type { CheckpointStore } from '../storage/checkpoint.ts';
 import { Checkpoints } from './snapshot/checkpoints.ts';
-import type { Duties } from './safety-hooks.ts';
+import type { SafetyHooks } from './safety-hooks.ts';
 import type { LogOptions } from './log-damage.ts';
 import { LogStore, type Recovered, describeRecovery } from './log-store.ts';
-import { refuseContradiction } from './corruption-alarm.ts';
-import { notedDamage, setDataAside } from './state-loss.ts';
+import { checkCorruptionAlarm } from './corruption-alarm.ts';
+import { readRecordedDamage, setDataAside } from './state-loss.ts';
 
-export interface OpeningOptions extends LogOptions {
+export interface RecoveryOptions extends LogOptions {
   readonly openStore: () => CheckpointStore;
-  readonly duties: Duties;
+  readonly safetyHooks: SafetyHooks;
 }
 
 /** The recovered parts, which the caller closes. */
-export interface Opened {
+export interface OpenedDirectory {
   readonly checkpoints: Checkpoints;
   readonly store: LogStore;
   readonly recovered: Recovered;
@@ -35,9 +35,9 @@ export interface Opened {
  * @throws CorruptionError when it is inconsistent, or damaged and peers cannot restore it; StorageError when it cannot be read;
  *   ContradictionError when its data contradict those of other nodes
  */
-export function openDirectory(options: OpeningOptions): Opened {
-  refuseContradiction(options.fs, options.directory);
-  let damage = notedDamage(options.fs, options.directory);
+export function openDirectory(options: RecoveryOptions): OpenedDirectory {
+  checkCorruptionAlarm(options.fs, options.directory);
+  let damage = readRecordedDamage(options.fs, options.directory);
   if (damage === undefined) {
     try {
       return open(options);
@@ -52,7 +52,7 @@ export function openDirectory(options: OpeningOptions): Opened {
   return { ...opened, summary, hasLostData: true };
 }
 
-function open(options: OpeningOptions): Opened {
+function open(options: RecoveryOptions): OpenedDirectory {
   const data = options.openStore();
   let store: LogStore | undefined;
   try {

@@ -1,13 +1,13 @@
 /**
  * The safety hooks are small functions that a node needs for safety, in addition to the rules of Raft. Tests and lessons break
- * one hook at a time, to show its purpose. Production always uses {@link DUTIES}.
+ * one hook at a time, to show its purpose. Production always uses {@link SAFETY_HOOKS}.
  */
 import { StorageError } from '../lib/errors.ts';
 import type { LeaderRequest, Life } from '../net/protocol.ts';
 import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
-export interface Duties {
+export interface SafetyHooks {
   /** A snapshot holds the sessions as well as the keys, so that a retried command is recognized (thesis §6.3). */
   snapshotState(lines: readonly string[]): readonly string[];
 
@@ -47,7 +47,7 @@ export interface Duties {
 }
 
 /** The correct implementation of every hook. */
-export const DUTIES: Duties = {
+export const SAFETY_HOOKS: SafetyHooks = {
   snapshotState: (lines) => lines,
   fileSystem: (fs) => fs,
   stopsAfter: (error) => error instanceof StorageError,

@@ -12,26 +12,26 @@
 import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
-import { type LogOptions, giveUpLog } from './log-damage.ts';
+import { type LogOptions, setLogAside } from './log-damage.ts';
 
-const NOTE = 'damage.json';
+const DAMAGE_FILE = 'damage.json';
 const ASIDE = 'damaged-data';
 /** The directories of the engines, see open-store.ts. */
 const DATA = ['snapshots', 'lsm'] as const;
 
 /** Returns the description of the recorded damage, or undefined if none is recorded. */
-export function notedDamage(fs: FileSystem, directory: string): string | undefined {
-  const path = `${directory}/${NOTE}`;
+export function readRecordedDamage(fs: FileSystem, directory: string): string | undefined {
+  const path = `${directory}/${DAMAGE_FILE}`;
   if (!fs.exists(path)) return undefined;
   return readSealedJson(fs, path, expectFields({ why: expectText() })).why;
 }
 
 /** Records damage durably, so that the next start sets the data aside. */
-export function noteDamage(fs: FileSystem, directory: string, why: string): void {
+export function recordDamage(fs: FileSystem, directory: string, why: string): void {
   const aside = `${directory}/${ASIDE}`;
-  if (fs.exists(`${directory}/${NOTE}`)) return;
+  if (fs.exists(`${directory}/${DAMAGE_FILE}`)) return;
   if (fs.exists(aside)) for (const name of fs.list(aside)) fs.remove(`${aside}/${name}`);
-  writeSealedJson(fs, directory, NOTE, { why });
+  writeSealedJson(fs, directory, DAMAGE_FILE, { why });
 }
 
 /**
@@ -42,9 +42,9 @@ export function noteDamage(fs: FileSystem, directory: string, why: string): void
  */
 export function setDataAside(log: LogOptions, why: string): boolean {
   const { fs, directory } = log;
-  const isUnderWay = notedDamage(fs, directory) !== undefined;
-  const begin = (): void => noteDamage(fs, directory, why);
-  if (!giveUpLog(isUnderWay ? { ...log, mayLose: () => true } : log, begin)) return false;
+  const isUnderWay = readRecordedDamage(fs, directory) !== undefined;
+  const begin = (): void => recordDamage(fs, directory, why);
+  if (!setLogAside(isUnderWay ? { ...log, mayLose: () => true } : log, begin)) return false;
   const aside = `${directory}/${ASIDE}`;
   fs.makeDirectory(aside);
   fs.syncDirectory(directory);
@@ -54,7 +54,7 @@ export function setDataAside(log: LogOptions, why: string): boolean {
     fs.syncDirectory(aside);
     fs.syncDirectory(data);
   }
-  fs.remove(`${directory}/${NOTE}`);
+  fs.remove(`${directory}/${DAMAGE_FILE}`);
   fs.syncDirectory(directory);
   return true;
 }

@@ -14,7 +14,7 @@ import {
   membersOf,
 } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
-import type { DiskRoom } from './disk-quota.ts';
+import type { DiskQuota } from './disk-quota.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
 import type { LogStore } from './log-store.ts';
 import type { Peers } from './peers.ts';
@@ -32,28 +32,28 @@ export interface StatusContext {
   readonly store: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'lossObstacle' | 'tail'>;
-  readonly room: Pick<DiskRoom, 'state' | 'freeBytes' | 'failure' | 'problem'>;
-  readonly peers: Pick<Peers, 'hintOf' | 'clientOf' | 'problems'>;
+  readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failure' | 'problem'>;
+  readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
   /** Stops the node after an error of its storage, and rethrows any other error. */
   failStorage(error: unknown): void;
 }
 
-export function statusOf(node: StatusContext): NodeStatus {
-  const { raft, machine, peers, room, store, checkpoints, options } = node;
+export function buildStatus(node: StatusContext): NodeStatus {
+  const { raft, machine, peers, quota, store, checkpoints, options } = node;
   return {
     version: VERSION,
     cluster: options.cluster,
     raft: raft.status,
-    members: membersIn(node),
-    leader: peers.hintOf(raft.leader),
-    client: peers.clientOf(raft.status.id),
+    members: listMembers(node),
+    leader: peers.getLeaderHint(raft.leader),
+    client: peers.getClientAddress(raft.status.id),
     keys: machine.store.count,
     dataBytes: machine.store.bytes,
-    freeBytes: Number.isFinite(room.freeBytes) ? room.freeBytes : undefined,
+    freeBytes: Number.isFinite(quota.freeBytes) ? quota.freeBytes : undefined,
     walBytes: store.walBytes,
     snapshotIndex: checkpoints.position.index,
-    storage: room.state,
-    problems: problemsOf(node),
+    storage: quota.state,
+    problems: listProblems(node),
     revision: machine.store.revision,
     compactedRevision: machine.store.compactedRevision,
     engine: checkpoints.engine.stats,
@@ -61,14 +61,14 @@ export function statusOf(node: StatusContext): NodeStatus {
 }
 
 /** Builds the status with its `local` part. `timerTotalMs` is the duration for which the node's timer was set. */
-export function localStatusOf(node: StatusContext, timerTotalMs: number): Required<NodeStatus> {
+export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Required<NodeStatus> {
   // The keys are read first, because an unreadable key stops the node, and the status must report that.
-  const recentKeys = recentRows(node);
-  const status = statusOf(node);
+  const recentKeys = readRecentKeys(node);
+  const status = buildStatus(node);
   const local = {
-    failure: node.room.failure,
+    failure: node.quota.failure,
     timerTotalMs,
-    log: cellsOf(node),
+    log: buildLogCells(node),
     terms: node.raft.log.findTermStarts(TERMS_MAX),
     recentKeys,
   };
@@ -78,30 +78,30 @@ export function localStatusOf(node: StatusContext, timerTotalMs: number): Requir
 /** The cells are cached, since the screen refreshes many times a second and a 1 MB command takes milliseconds to decode. */
 const shownCells: WeakMap<StatusContext, readonly LogEntrySummary[]> = new WeakMap();
 
-function cellsOf(node: StatusContext): readonly LogEntrySummary[] {
+function buildLogCells(node: StatusContext): readonly LogEntrySummary[] {
   const shown = shownCells.get(node) ?? [];
   const cells = node.raft.tail(CELLS_MAX).map((entry) => {
     const { index, term } = entry;
     // Entries with the same index and term are the same (Log Matching, Raft §5.3).
     const known = shown.find((cell) => cell.index === index && cell.term === term);
-    return known ?? { index, term, summary: summaryOf(entry) };
+    return known ?? { index, term, summary: summarizeEntry(entry) };
   });
   shownCells.set(node, cells);
   return cells;
 }
 
-function problemsOf({ raft, room, peers, env }: StatusContext): readonly string[] {
-  const stop = room.failure === undefined ? [] : [`It has stopped: ${room.failure}`];
-  const lacking = room.problem === undefined ? [] : [room.problem];
+function listProblems({ raft, quota, peers, env }: StatusContext): readonly string[] {
+  const stop = quota.failure === undefined ? [] : [`It has stopped: ${quota.failure}`];
+  const lacking = quota.problem === undefined ? [] : [quota.problem];
   const obstacle = isVoter(raft.log.config, raft.status.id) ? raft.lossObstacle : undefined;
   const lost = obstacle === undefined ? [] : [`It does not take part in elections: ${obstacle}`];
-  return [...stop, ...lacking, ...lost, ...peers.problems(env.nowMs()), ...(env.problems?.() ?? [])];
+  return [...stop, ...lacking, ...lost, ...peers.listProblems(env.nowMs()), ...(env.problems?.() ?? [])];
 }
 
 /** Reads the most recently written keys and their values as text. If the disk is damaged, they may be unreadable. */
-function recentRows(node: StatusContext): Required<NodeStatus>['local']['recentKeys'] {
-  const { machine, room } = node;
-  if (room.failure !== undefined) return [];
+function readRecentKeys(node: StatusContext): Required<NodeStatus>['local']['recentKeys'] {
+  const { machine, quota } = node;
+  if (quota.failure !== undefined) return [];
   try {
     return machine
       .recentKeys(KEYS_MAX)
@@ -112,13 +112,13 @@ function recentRows(node: StatusContext): Required<NodeStatus>['local']['recentK
   }
 }
 
-function membersIn({ raft, peers }: StatusContext): readonly MemberStatus[] {
+function listMembers({ raft, peers }: StatusContext): readonly MemberStatus[] {
   const { config } = raft.log;
   return membersOf(config).map((id) => ({
     id,
     role: getMemberRole(config, id),
     address: config.addresses.get(id) ?? '',
-    client: peers.clientOf(id),
+    client: peers.getClientAddress(id),
   }));
 }
 
@@ -131,7 +131,7 @@ export function getMemberRole(config: Config, id: NodeId): MemberRole {
 }
 
 /** Summarizes an entry in a few words, such as `x=5`, `del x` or `no-op`. */
-export function summaryOf(entry: Entry): string {
+export function summarizeEntry(entry: Entry): string {
   if (entry.kind === 'noop') return 'no-op';
   if (entry.kind === 'command') return describeCommand(entry.payload);
   const config = decodeConfig(entry.payload);

@@ -1,6 +1,6 @@
 /** Scenarios of the data directory and of the small files in it. */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import { PeerBook } from '../../src/node/peer-store.ts';
+import { PeerStore } from '../../src/node/peer-store.ts';
 import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { type Scenario, type Story, Violation } from './story.ts';
@@ -40,13 +40,13 @@ function recoverDirectory(fs: FileSystem): string {
 /** Opens the directory and its peer store, and returns the contents of the peer store. */
 function recoverBook(fs: FileSystem): string {
   open(fs);
-  const book = new PeerBook(fs, PATH, [1, 2, 3]);
+  const book = new PeerStore(fs, PATH, [1, 2, 3]);
   checkNames(fs);
   return contentsOf(book);
 }
 
-function contentsOf(book: PeerBook): string {
-  const pins = [1, 2, 3, 4].map((id) => book.pinOf(id, id === 4 ? 17 : 0)?.incarnation ?? '-');
+function contentsOf(book: PeerStore): string {
+  const pins = [1, 2, 3, 4].map((id) => book.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-');
   return `${book.founders.join()} ${pins.join()}`;
 }
 
@@ -89,13 +89,13 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
     name: 'directory: peers.json replaced',
     setUp: (fs) => {
       created(fs);
-      contentsOf(new PeerBook(fs, PATH, [1, 2, 3]));
+      contentsOf(new PeerStore(fs, PATH, [1, 2, 3]));
     },
     recover: recoverBook,
     isRunOnce: true,
     run: (fs, story) => {
       open(fs);
-      const book = new PeerBook(fs, PATH, [1, 2, 3]);
+      const book = new PeerStore(fs, PATH, [1, 2, 3]);
       const pins = [
         [1, 0, 'first'],
         [2, 0, 'second'.padEnd(700, '.')],
@@ -105,7 +105,7 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
       for (const [id, since, incarnation] of pins) {
         known = known.with(id - 1, incarnation);
         story.offer(`1,2,3 ${known.join()}`);
-        story.step(() => book.remember(id, { since, incarnation, generation: 1, age: 0, run: 7 }));
+        story.step(() => book.record(id, { since, incarnation, generation: 1, age: 0, run: 7 }));
         story.settle();
         if (contentsOf(book) !== `1,2,3 ${known.join()}`) throw new Violation('the book forgets');
       }

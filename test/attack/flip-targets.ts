@@ -1,6 +1,6 @@
 /** Files of about 4 KiB, one of each kind that the storage writes, for {@link attackByFlips}. */
 import { utf8 } from '../../src/lib/bytes.ts';
-import { PeerBook } from '../../src/node/peer-store.ts';
+import { PeerStore } from '../../src/node/peer-store.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import { type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
@@ -153,9 +153,9 @@ function identity(): FlipTarget {
 function peers(): FlipTarget {
   const fs = newDisk();
   const ids = Array.from({ length: 71 }, (_, i) => i + 1);
-  const book = new PeerBook(fs, DIRECTORY, [1, 2, 3]);
+  const book = new PeerStore(fs, DIRECTORY, [1, 2, 3]);
   for (const id of ids)
-    book.remember(id, {
+    book.record(id, {
       since: id > 3 ? id : 0,
       incarnation: `incarnation ${id}`.padEnd(20, '.'),
       generation: id,
@@ -163,8 +163,8 @@ function peers(): FlipTarget {
       run: 7,
     });
   const recover = (disk: FileSystem): string => {
-    const found = new PeerBook(disk, DIRECTORY, [9]);
-    const pins = ids.map((id) => found.pinOf(id, id > 3 ? id : 0));
+    const found = new PeerStore(disk, DIRECTORY, [9]);
+    const pins = ids.map((id) => found.getDirectory(id, id > 3 ? id : 0));
     return `${found.founders.join()} ${JSON.stringify(pins)}`;
   };
   const path = `${DIRECTORY}/peers.json`;

@@ -10,7 +10,7 @@ import type { Envelope } from '../../src/net/protocol.ts';
 import { type Entry } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/sim/engine/disk.ts';
-import { type MessageBody, Solo, newDisk, setEntries, snapshotPart } from '../node/solo.ts';
+import { type MessageBody, Solo, newDisk, createPutEntries, snapshotPart } from '../node/solo.ts';
 import { MEMORY, TREE } from './node-scenarios.ts';
 import { Violation } from './story.ts';
 
@@ -123,7 +123,7 @@ class ShortageAttack {
       throw new Violation(
         `it promised ${JSON.stringify(this.#promised)}, and begins with ${JSON.stringify(raft)}`,
       );
-    this.#solo.greet();
+    this.#solo.completeHandshakes();
   }
 
   #act(): void {
@@ -163,7 +163,7 @@ class ShortageAttack {
   /** Appends `count` entries to the leader's log. */
   #grow(count: number): void {
     const { length } = this.#log;
-    const added = setEntries(this.#term, length + 1, length + count);
+    const added = createPutEntries(this.#term, length + 1, length + count);
     this.#log = [...this.#log, ...added];
   }
 
@@ -172,7 +172,7 @@ class ShortageAttack {
     this.#grow(3);
     this.#commit = this.#log.length;
     const position = this.#positionAt(this.#commit);
-    this.#solo?.hear(this.#leader, snapshotPart(this.#term, position));
+    this.#solo?.deliver(this.#leader, snapshotPart(this.#term, position));
   }
 
   #positionAt(index: number): LogPosition {
@@ -180,7 +180,7 @@ class ShortageAttack {
   }
 
   #say(body: MessageBody): void {
-    this.#solo?.hearRaft(this.#leader, body);
+    this.#solo?.deliverRaft(this.#leader, body);
   }
 
   /** Runs one turn of the node, and records what it acknowledges. */

@@ -2,7 +2,7 @@
 import { cpSync, readdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { livesIn } from '../../src/node/boot-ids.ts';
+import { readBootIds } from '../../src/node/boot-ids.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { connect } from '../../src/client/connect.ts';
 import { converged, runProgram, sharedCluster, started, temporaryDirectory, until } from './support.ts';
@@ -95,7 +95,7 @@ describe('Cluster.start() repeated with the same seed', () => {
     cpSync(original, copy, { recursive: true });
     await Promise.all([original, copy].map((dataDir) => started({ dataDir, seed: 7 })));
     const [one, other] = [original, copy].map((dataDir) =>
-      livesIn(new NodeFileSystem(), `${dataDir}/node-1`),
+      readBootIds(new NodeFileSystem(), `${dataDir}/node-1`),
     );
     expect(one?.[0]).toEqual(other?.[0]);
     expect(one?.[1]?.run).not.toBe(other?.[1]?.run);

@@ -8,7 +8,7 @@ import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ErrorReply, LeaderHint, Reply, WriteRequest } from '../../src/net/protocol.ts';
 import { operationIn, writeOf } from '../../src/net/request-kinds.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
-import { Desk, FIRST_ID } from './desk.ts';
+import { RequestFixture, FIRST_ID } from './desk.ts';
 
 const N2: LeaderHint = { id: 2, client: 'there' };
 const N3: LeaderHint = { id: 3, client: 'elsewhere' };
@@ -18,17 +18,17 @@ const SET: WriteRequest = writeOf(putOf('k', 'v'));
 const DONE: Reply = { kind: 'done', index: 9, result: { kind: 'put', revision: 5, previous: undefined } };
 
 interface Numbered extends CommandSession {
-  readonly ask: number;
+  readonly submitWrites: number;
 }
 
 const EXPIRED: ErrorReply = { kind: 'error', code: 'session_expired', message: 'gone' };
 
 describe('the leader’s response to a forwarded write', () => {
   test('is passed on unchanged after two seconds if the node is far behind', () => {
-    const desk = new Desk(10_000);
+    const desk = new RequestFixture(10_000);
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
-    desk.requests.forwarded(2, id, DONE, 100);
+    desk.requests.onForwardedReply(2, id, DONE, 100);
     desk.requests.expire(2099);
     expect(desk.outcome).toBeUndefined();
     expect(desk.requests.deadlineMs).toBe(2100);
@@ -37,110 +37,115 @@ describe('the leader’s response to a forwarded write', () => {
   });
 
   test('is not lost when the leader changes or the node stops', () => {
-    const desk = new Desk(10_000);
+    const desk = new RequestFixture(10_000);
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
-    desk.requests.forwarded(2, id, DONE, 1);
+    desk.requests.onForwardedReply(2, id, DONE, 1);
     expect(desk.dispatch(2, N3, false).forwards).toEqual([]);
     desk.requests.failAll({ kind: 'error', code: 'closed', message: 'stops' });
     expect(desk.only).toEqual([DONE]);
   });
 
   test('is passed on at once by a node that cannot apply entries', () => {
-    const desk = new Desk(500, false);
+    const desk = new RequestFixture(500, false);
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
-    desk.requests.forwarded(2, id, DONE, 1);
+    desk.requests.onForwardedReply(2, id, DONE, 1);
     expect(desk.only).toEqual([DONE]);
   });
 });
 
 /** Responds to the request that opens a session, which is the first one forwarded. */
-function opened(desk: Desk, ids: readonly number[]): void {
+function completeSessionOpening(desk: RequestFixture, ids: readonly number[]): void {
   const [opening] = desk.dispatch(0, N2, false).forwards;
-  desk.requests.forwarded(2, defined(opening, 'request for a session').id, { kind: 'session', id: 17 }, 0);
+  desk.requests.onForwardedReply(
+    2,
+    defined(opening, 'request for a session').id,
+    { kind: 'session', id: 17 },
+    0,
+  );
   expect(ids.map((id) => desk.replies[id])).toEqual(ids.map(() => []));
 }
 
-/** Returns the sequence numbers of the writes that are forwarded now. `ask` is the id of the request. */
-function numbers(desk: Desk, nowMs: number, leader = N2): readonly Partial<Numbered>[] {
+/** Returns the sequence numbers of the writes that are forwarded now. `submitWrites` is the id of the request. */
+function dispatchWrites(desk: RequestFixture, nowMs: number, leader = N2): readonly Partial<Numbered>[] {
   return desk
     .dispatch(nowMs, leader, false)
     .forwards.map(({ id, request }) => ({ ...operationIn(request)?.session, ask: id }));
 }
 
 /** Submits writes that the node may retry, and returns the indexes of their replies. */
-function ask(desk: Desk, count: number): readonly number[] {
+function submitWrites(desk: RequestFixture, count: number): readonly number[] {
   return Array.from({ length: count }, () => desk.ask(SET, true, true) - FIRST_ID);
 }
 
 describe('a write that the node may retry', () => {
   test('is forwarded in order, in a session that the node opens once', () => {
-    const desk = new Desk();
-    opened(desk, ask(desk, 2));
-    expect(numbers(desk, 1)).toMatchObject([
+    const desk = new RequestFixture();
+    completeSessionOpening(desk, submitWrites(desk, 2));
+    expect(dispatchWrites(desk, 1)).toMatchObject([
       { seq: 1, ackedBelow: 1 },
       { seq: 2, ackedBelow: 1 },
     ]);
-    ask(desk, 1);
-    expect(numbers(desk, 2)).toMatchObject([{ seq: 3 }]);
+    submitWrites(desk, 1);
+    expect(dispatchWrites(desk, 2)).toMatchObject([{ seq: 3 }]);
   });
 
   test('is sent again to the next leader, with the same sequence number', () => {
-    const desk = new Desk();
-    opened(desk, ask(desk, 1));
-    const [first] = numbers(desk, 1);
-    expect(numbers(desk, 2, N3)).toEqual([first]);
+    const desk = new RequestFixture();
+    completeSessionOpening(desk, submitWrites(desk, 1));
+    const [first] = dispatchWrites(desk, 1);
+    expect(dispatchWrites(desk, 2, N3)).toEqual([first]);
   });
 
   test('keeps its own session, if it has one', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const session = { id: 4, seq: 9, ackedBelow: 9 };
     desk.ask(writeOf(deletionOf('k'), session), true, true);
-    expect(numbers(desk, 0)).toMatchObject([session]);
+    expect(dispatchWrites(desk, 0)).toMatchObject([session]);
   });
 
   test('is retried in a new session when the old session has expired', () => {
-    const desk = new Desk();
-    opened(desk, ask(desk, 1));
-    const [{ ask: id = 0 } = {}] = numbers(desk, 1);
-    desk.requests.forwarded(2, id, EXPIRED, 2);
+    const desk = new RequestFixture();
+    completeSessionOpening(desk, submitWrites(desk, 1));
+    const [{ submitWrites: id = 0 } = {}] = dispatchWrites(desk, 1);
+    desk.requests.onForwardedReply(2, id, EXPIRED, 2);
     expect(desk.only).toEqual([]);
-    opened(desk, [0]);
-    expect(numbers(desk, 3)).toMatchObject([{ seq: 1 }]);
+    completeSessionOpening(desk, [0]);
+    expect(dispatchWrites(desk, 3)).toMatchObject([{ seq: 1 }]);
   });
 
   test('has an unknown outcome, and is not retried in a new session, if it may have been applied in the old one', () => {
-    const desk = new Desk();
-    opened(desk, ask(desk, 1));
-    numbers(desk, 1);
-    const [{ ask: id = 0 } = {}] = numbers(desk, 2, N3);
-    desk.requests.forwarded(3, id, EXPIRED, 3);
+    const desk = new RequestFixture();
+    completeSessionOpening(desk, submitWrites(desk, 1));
+    dispatchWrites(desk, 1);
+    const [{ submitWrites: id = 0 } = {}] = dispatchWrites(desk, 2, N3);
+    desk.requests.onForwardedReply(3, id, EXPIRED, 3);
     expect(desk.outcome).toBe('unknown');
-    expect(numbers(desk, 4, N3)).toEqual([]);
+    expect(dispatchWrites(desk, 4, N3)).toEqual([]);
   });
 
   test('waits while a thousand writes are in flight, and is sent when the first one ends', () => {
-    const desk = new Desk();
-    opened(desk, ask(desk, 1500));
-    const sent = numbers(desk, 1);
+    const desk = new RequestFixture();
+    completeSessionOpening(desk, submitWrites(desk, 1500));
+    const sent = dispatchWrites(desk, 1);
     expect(sent).toHaveLength(1024);
-    desk.requests.forwarded(2, sent[0]?.ask ?? 0, { ...DONE, index: 0 }, 2);
-    expect(numbers(desk, 3)).toMatchObject([{ seq: 1025, ackedBelow: 2 }]);
+    desk.requests.onForwardedReply(2, sent[0]?.submitWrites ?? 0, { ...DONE, index: 0 }, 2);
+    expect(dispatchWrites(desk, 3)).toMatchObject([{ seq: 1025, ackedBelow: 2 }]);
   });
 
   test('fails with a definite error if no session can be opened', () => {
-    const desk = new Desk();
-    ask(desk, 2);
+    const desk = new RequestFixture();
+    submitWrites(desk, 2);
     desk.dispatch(0, N2, false);
     desk.requests.expire(500);
     expect(desk.replies.map(([reply]) => code(reply))).toEqual(['unavailable', 'unavailable']);
   });
 
   test('fails when the node stops, whether or not it was sent', () => {
-    const desk = new Desk();
-    opened(desk, ask(desk, 1500));
-    numbers(desk, 1);
+    const desk = new RequestFixture();
+    completeSessionOpening(desk, submitWrites(desk, 1500));
+    dispatchWrites(desk, 1);
     desk.requests.failAll({ kind: 'error', code: 'closed', message: 'stops' });
     const codes = desk.replies.map(([reply]) => code(reply));
     expect([codes.slice(0, 1024), codes.slice(1024)].map((some) => [...new Set(some)])).toEqual([

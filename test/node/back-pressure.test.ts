@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import type { LeaderHint, WriteRequest } from '../../src/net/protocol.ts';
 import { BackPressure } from '../../src/node/back-pressure.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { Desk } from './desk.ts';
+import { RequestFixture } from './desk.ts';
 import { Solo } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 
@@ -15,11 +15,11 @@ const SELF: LeaderHint = { id: 1, client: 'here' };
 const OTHER: LeaderHint = { id: 2, client: 'there' };
 
 /** Creates back-pressure that has measured `bytesPerMs` for a long time, and is now asked to slow writes down. */
-function gateUnder(pressurePercent: number, bytesPerMs = 10_000): BackPressure {
+function createBackPressure(pressurePercent: number, bytesPerMs = 10_000): BackPressure {
   const gate = new BackPressure(0);
   for (let nowMs = 1; nowMs <= 60_000; nowMs++) {
     gate.update(nowMs, 0);
-    gate.applied(bytesPerMs);
+    gate.recordApplied(bytesPerMs);
   }
   gate.update(60_001, pressurePercent);
   return gate;
@@ -28,12 +28,12 @@ function gateUnder(pressurePercent: number, bytesPerMs = 10_000): BackPressure {
 /**
  * Measures the bytes per millisecond that are admitted over ten seconds, when writes of `writeBytes` arrive as fast as allowed.
  */
-function rateThrough(gate: BackPressure, pressurePercent: number, writeBytes = 1000): number {
+function measureAdmittedRate(gate: BackPressure, pressurePercent: number, writeBytes = 1000): number {
   let bytes = 0;
   for (let nowMs = 60_001; nowMs <= 70_000; nowMs++) {
     gate.update(nowMs, pressurePercent);
     while (gate.state === 'open') {
-      gate.admitted(writeBytes);
+      gate.recordAdmitted(writeBytes);
       bytes += writeBytes;
     }
   }
@@ -41,15 +41,15 @@ function rateThrough(gate: BackPressure, pressurePercent: number, writeBytes = 1
 }
 
 /** Creates back-pressure that admits no write before 50 ms. */
-function shutGate(): BackPressure {
+function createPausedBackPressure(): BackPressure {
   const gate = new BackPressure(0);
   gate.update(0, 50);
-  gate.admitted(50 * 512);
+  gate.recordAdmitted(50 * 512);
   expect([gate.state, gate.opensAtMs]).toEqual(['shut', 50]);
   return gate;
 }
 
-function refusingGate(): BackPressure {
+function createRejectingBackPressure(): BackPressure {
   const gate = new BackPressure(0);
   gate.update(0, 100);
   return gate;
@@ -62,46 +62,46 @@ describe('BackPressure', () => {
     [80, 2000],
     [99, 100],
   ])('at %i percent of pressure, admits %i of 10,000 bytes', (percent, expected) => {
-    const rate = rateThrough(gateUnder(percent), percent);
+    const rate = measureAdmittedRate(createBackPressure(percent), percent);
     expect(rate / expected).toBeGreaterThan(0.95);
     expect(rate / expected).toBeLessThan(1.05);
   });
 
   test('admits a large write, and pauses longer afterwards', () => {
-    const rate = rateThrough(gateUnder(50), 50, 1_000_000);
+    const rate = measureAdmittedRate(createBackPressure(50), 50, 1_000_000);
     expect(rate).toBeGreaterThan(4500);
     expect(rate).toBeLessThan(5500);
   });
 
   test('admits every write while there is no pressure', () => {
-    const gate = gateUnder(50);
-    gate.admitted(1e9);
+    const gate = createBackPressure(50);
+    gate.recordAdmitted(1e9);
     expect(gate.state).toBe('shut');
     gate.update(60_002, 0);
     expect(gate.state).toBe('open');
   });
 
   test('rejects writes at full pressure', () => {
-    expect(gateUnder(100).state).toBe('refusing');
+    expect(createBackPressure(100).state).toBe('refusing');
   });
 
   test('assumes at least a megabyte per second if the rate is unknown', () => {
-    const gate = gateUnder(50, 0);
-    expect(rateThrough(gate, 50)).toBeCloseTo(512, -2);
+    const gate = createBackPressure(50, 0);
+    expect(measureAdmittedRate(gate, 50)).toBeCloseTo(512, -2);
   });
 
   test('does not include writes that are applied under pressure in the measured rate', () => {
-    const gate = gateUnder(50);
+    const gate = createBackPressure(50);
     for (let nowMs = 60_002; nowMs <= 70_000; nowMs++) {
       gate.update(nowMs, 50);
-      gate.applied(5000);
+      gate.recordApplied(5000);
     }
     gate.update(70_001, 0);
     gate.update(70_002, 80);
     let bytes = 0;
     for (let nowMs = 70_003; nowMs <= 80_002; nowMs++) {
       gate.update(nowMs, 80);
-      for (; gate.state === 'open'; bytes += 1000) gate.admitted(1000);
+      for (; gate.state === 'open'; bytes += 1000) gate.recordAdmitted(1000);
     }
     expect(bytes / 10_000 / 2000).toBeGreaterThan(0.95);
     expect(bytes / 10_000 / 2000).toBeLessThan(1.05);
@@ -110,9 +110,9 @@ describe('BackPressure', () => {
 
 describe('Requests under back-pressure', () => {
   test('rejects writes with a definite error while the engine is stalled, and still serves reads', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(SET);
-    expect(desk.dispatch(0, SELF, true, refusingGate()).proposals).toEqual([]);
+    expect(desk.dispatch(0, SELF, true, createRejectingBackPressure()).proposals).toEqual([]);
     expect(desk.only).toEqual([
       {
         kind: 'error',
@@ -121,14 +121,14 @@ describe('Requests under back-pressure', () => {
       },
     ]);
     const read = desk.ask(GET);
-    expect(desk.dispatch(0, SELF, true, refusingGate()).reads).toEqual([read]);
+    expect(desk.dispatch(0, SELF, true, createRejectingBackPressure()).reads).toEqual([read]);
     const later = desk.ask(SET);
     expect(desk.dispatch(0, SELF, true, new BackPressure(0)).proposals.map(({ id }) => id)).toEqual([later]);
   });
 
   test('holds writes in order during a pause, sets a deadline for its end, and still serves reads', () => {
-    const desk = new Desk();
-    const gate = shutGate();
+    const desk = new RequestFixture();
+    const gate = createPausedBackPressure();
     const [first, second] = [desk.ask(SET), desk.ask(SET)];
     const read = desk.ask(GET);
     expect(desk.dispatch(30, SELF, true, gate)).toMatchObject({ proposals: [], reads: [read] });
@@ -142,22 +142,22 @@ describe('Requests under back-pressure', () => {
   });
 
   test('rejects held writes when the engine can take no more, and forwards them after a leader change', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(SET);
-    desk.dispatch(30, SELF, true, shutGate());
-    expect(desk.dispatch(40, SELF, true, refusingGate()).proposals).toEqual([]);
+    desk.dispatch(30, SELF, true, createPausedBackPressure());
+    expect(desk.dispatch(40, SELF, true, createRejectingBackPressure()).proposals).toEqual([]);
     expect(desk.only).toMatchObject([{ code: 'overloaded' }]);
     const id = desk.ask(SET);
-    desk.dispatch(60, SELF, true, shutGate());
-    const { forwards } = desk.dispatch(70, OTHER, false, shutGate());
+    desk.dispatch(60, SELF, true, createPausedBackPressure());
+    const { forwards } = desk.dispatch(70, OTHER, false, createPausedBackPressure());
     expect(forwards.map((forward) => [forward.to, forward.id])).toEqual([[OTHER.id, id]]);
     expect(desk.requests.deadlineMs).toBeGreaterThan(100);
   });
 
   test('fails a write that is held for too long with a definite error', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(SET);
-    desk.dispatch(30, SELF, true, shutGate());
+    desk.dispatch(30, SELF, true, createPausedBackPressure());
     desk.requests.expire(100_000);
     expect(desk.only).toMatchObject([{ kind: 'error', code: 'unavailable' }]);
     expect(desk.dispatch(100_000, SELF, true, new BackPressure(0)).proposals).toEqual([]);

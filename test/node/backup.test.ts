@@ -21,7 +21,10 @@ const TINY: StorageChoice = {
 const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY];
 
 /** Starts a single-node cluster with some history. */
-function written(storage: StorageChoice): { network: NodeNetwork; write: (operation: Operation) => void } {
+function startWithHistory(storage: StorageChoice): {
+  network: NodeNetwork;
+  write: (operation: Operation) => void;
+} {
   const network = new NodeNetwork({ nodes: 1, seed: 3, storage, snapshotEntries: 100 });
   network.elected();
   const write = (operation: Operation): void => void network.ask(1, writeOf(operation));
@@ -45,7 +48,7 @@ function read(
 }
 
 /** Reads a backup to its end. */
-function fileOf(backup: Backup, meanwhile: () => void = () => undefined): BoltReader {
+function readBackup(backup: Backup, meanwhile: () => void = () => undefined): BoltReader {
   const parts: Uint8Array[] = [];
   for (;;) {
     const step = backup.next();
@@ -61,7 +64,7 @@ function fileOf(backup: Backup, meanwhile: () => void = () => undefined): BoltRe
 }
 
 /** Computes the hash as etcd does. Of the versions up to the compacted revision, only the newest one of a key counts. */
-function hashOf(file: BoltReader, compacted: number): number {
+function computeHash(file: BoltReader, compacted: number): number {
   const newest = new Map(
     Array.from(file.rows('key'), versionOfRow).map(({ key, revision }) => [key, revision]),
   );
@@ -75,37 +78,37 @@ function hashOf(file: BoltReader, compacted: number): number {
 }
 
 test('a backup on a disk that is too full suggests export, and the node keeps running', () => {
-  const { network } = written(TINY);
+  const { network } = startWithHistory(TINY);
   const { fs, running } = network.host(1);
   fs.capacityBytes = fs.usedBytes + 100;
-  expect(() => fileOf(running.backup())).toThrow(/too full .* use "oxide-kv export"/);
+  expect(() => readBackup(running.backup())).toThrow(/too full .* use "oxide-kv export"/);
   fs.capacityBytes = Infinity;
-  expect(fileOf(running.backup()).hasBucket('key')).toBe(true);
+  expect(readBackup(running.backup()).hasBucket('key')).toBe(true);
 });
 
 describe.each(STORES)('a backup of $kind', (storage) => {
   test('contains the history as of its start, while the node continues to write', () => {
-    const { network, write } = written(storage);
+    const { network, write } = startWithHistory(storage);
     for (const back of [150, 40, 0]) {
       write({ kind: 'compact', revision: network.host(1).running.facts.revision - back });
       const expected = read(network, { kind: 'hash', revision: 0 });
       if (expected.kind !== 'hash') expect.fail(expected.kind);
       let count = 0;
-      const file = fileOf(network.host(1).running.backup(), () => {
+      const file = readBackup(network.host(1).running.backup(), () => {
         count += 1;
         write(putOf(`key ${count % 100}`, 'later'));
         if (count === 3) write({ kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
         if (count % 4 === 0) write({ kind: 'compact', revision: expected.revision + count - 2 });
       });
-      expect(hashOf(file, expected.compactedRevision)).toBe(expected.hash);
+      expect(computeHash(file, expected.compactedRevision)).toBe(expected.hash);
     }
   });
 
   test('contains the leases with their remaining time, and the compacted revision', () => {
-    const { network, write } = written(storage);
+    const { network, write } = startWithHistory(storage);
     write({ kind: 'compact', revision: 120 });
     network.run(10_000);
-    const file = fileOf(network.host(1).running.backup());
+    const file = readBackup(network.host(1).running.backup());
     const leases = Array.from(file.rows('lease'), leaseOfRow);
     const ids = leases.map(({ id }) => BigInt.asUintN(64, id));
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
@@ -124,7 +127,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
   });
 
   test('fails when the node stops, and so does any other backup', () => {
-    const { network } = written(storage);
+    const { network } = startWithHistory(storage);
     const node = network.host(1).running;
     const backups = Array.from({ length: 5 }, () => node.backup());
     expect(backups[4]?.next()).toMatchObject({ kind: 'error', code: 'overloaded' });

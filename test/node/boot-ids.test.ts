@@ -1,12 +1,12 @@
 /** Checks that each start adds a boot id to the data directory, even if the disk is full or the power fails. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { Lives, livesIn } from '../../src/node/boot-ids.ts';
+import { BootIds, readBootIds } from '../../src/node/boot-ids.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 
 const MINUTE_MS = 60_000;
 
-function disk(): CrashFileSystem {
+function createDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory('data');
   fs.syncDirectory('.');
@@ -15,38 +15,38 @@ function disk(): CrashFileSystem {
 
 describe('Lives', () => {
   test('durably adds a boot id at each start', () => {
-    let fs = disk();
-    expect(livesIn(fs, 'data')).toEqual([]);
+    let fs = createDisk();
+    expect(readBootIds(fs, 'data')).toEqual([]);
     for (const run of [30, 20, 10]) {
-      expect(new Lives(fs, 'data', run).all.at(-1)).toMatchObject({ age: 0, run });
+      expect(new BootIds(fs, 'data', run).all.at(-1)).toMatchObject({ age: 0, run });
       fs = fs.crash(new Random(run), 'worst');
     }
     expect(fs.list('data')).toEqual(['life.1.0.30', 'life.2.0.20', 'life.3.0.10']);
-    expect(livesIn(fs, 'data').map(({ generation }) => generation)).toEqual([1, 2, 3]);
+    expect(readBootIds(fs, 'data').map(({ generation }) => generation)).toEqual([1, 2, 3]);
   });
 
   test('keeps the last 64 boot ids', () => {
-    const fs = disk();
-    for (let run = 1; run <= 100; run++) expect(new Lives(fs, 'data', run).all.at(-1)?.run).toBe(run);
-    const { all } = new Lives(fs, 'data', 101);
+    const fs = createDisk();
+    for (let run = 1; run <= 100; run++) expect(new BootIds(fs, 'data', run).all.at(-1)?.run).toBe(run);
+    const { all } = new BootIds(fs, 'data', 101);
     expect(all.map(({ generation }) => generation)).toEqual(Array.from({ length: 64 }, (_, i) => i + 38));
-    expect(livesIn(fs, 'data')).toEqual(all);
+    expect(readBootIds(fs, 'data')).toEqual(all);
   });
 
   test('replaces the oldest boot id if no file can be created', () => {
-    const fs = disk();
-    for (const run of [1, 2]) expect(new Lives(fs, 'data', run).all).toHaveLength(run);
+    const fs = createDisk();
+    for (const run of [1, 2]) expect(new BootIds(fs, 'data', run).all).toHaveLength(run);
     fs.intercept = ({ kind }) => (kind === 'create' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
-    expect(new Lives(fs, 'data', 3).all.map(({ run }) => run)).toEqual([2, 3]);
-    expect(livesIn(fs, 'data').map(({ run }) => run)).toEqual([2, 3]);
+    expect(new BootIds(fs, 'data', 3).all.map(({ run }) => run)).toEqual([2, 3]);
+    expect(readBootIds(fs, 'data').map(({ run }) => run)).toEqual([2, 3]);
   });
 
   test('ages the boot id every five minutes, but only while the log grows', () => {
-    const fs = disk();
-    const lives = new Lives(fs, 'data', 7);
+    const fs = createDisk();
+    const bootIds = new BootIds(fs, 'data', 7);
     const grows = (nowMs: number, last: number): boolean => {
-      const isDue = lives.isDue(nowMs, last);
-      if (isDue) lives.age(nowMs, last);
+      const isDue = bootIds.isDue(nowMs, last);
+      if (isDue) bootIds.age(nowMs, last);
       return isDue;
     };
     expect(grows(0, 10)).toBe(false);
@@ -54,20 +54,20 @@ describe('Lives', () => {
     expect(grows(5 * MINUTE_MS, 20)).toBe(true);
     expect(grows(11 * MINUTE_MS, 20)).toBe(false);
     expect(grows(12 * MINUTE_MS, 21)).toBe(true);
-    expect(lives.all).toEqual([{ generation: 1, age: 2, run: 7 }]);
-    expect(livesIn(fs, 'data')).toEqual(lives.all);
+    expect(bootIds.all).toEqual([{ generation: 1, age: 2, run: 7 }]);
+    expect(readBootIds(fs, 'data')).toEqual(bootIds.all);
   });
 
   test('never loses a boot id that it has returned, wherever the power is cut', () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(seed);
-      let fs = disk();
+      let fs = createDisk();
       const told: number[] = [];
       for (let run = 1; run <= 4; run++) {
         const atCall = fs.calls + random.int(1, 6);
         fs.intercept = (call) => (call.number === atCall ? { kind: 'powerCut' } : undefined);
         try {
-          const { all } = new Lives(fs, 'data', run);
+          const { all } = new BootIds(fs, 'data', run);
           expect(
             all.map((life) => life.run),
             `seed ${seed}`,

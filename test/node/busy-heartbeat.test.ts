@@ -6,12 +6,12 @@ import { putOf } from '../../src/kv/operation.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { type Version, isTombstone } from '../../src/storage/version-engine.ts';
-import { Solo, setEntries } from './solo.ts';
+import { Solo, createPutEntries } from './solo.ts';
 
 const KEYS = 2048;
 
 /** Creates a node whose engine takes `putMs` for each change that matches `isSlow`. */
-function busyNode(putMs: number, isSlow: (version: Version) => boolean): Solo {
+function createBusyNode(putMs: number, isSlow: (version: Version) => boolean): Solo {
   const solo: Solo = new Solo({
     openStore: (fs, path) => {
       const store = new MemoryStore({ fs, directory: `${path}/snapshots` });
@@ -23,16 +23,16 @@ function busyNode(putMs: number, isSlow: (version: Version) => boolean): Solo {
       return store;
     },
   });
-  return solo.greet();
+  return solo.completeHandshakes();
 }
 
 test('a leader that deletes many keys keeps sending heartbeats, and gives its followers time for the same work', () => {
-  const solo = busyNode(0.5, isTombstone);
+  const solo = createBusyNode(0.5, isTombstone);
   const term = solo.lead();
   const acknowledge = (): ReturnType<Solo['turn']> => {
     solo.turn();
     const { last } = solo.node.status().raft;
-    solo.hearRaft(2, { kind: 'appendReply', term, match: last.index, round: 0 });
+    solo.deliverRaft(2, { kind: 'appendReply', term, match: last.index, round: 0 });
     return solo.turn();
   };
   for (let key = 0; key < KEYS; key++) solo.ask(writeOf(putOf(`k${key}`, 'v')));
@@ -54,9 +54,16 @@ test('a leader that deletes many keys keeps sending heartbeats, and gives its fo
 });
 
 test('a node applies slow entries a few at a time, and handles messages from its peers in between', () => {
-  const solo = busyNode(4, () => true);
+  const solo = createBusyNode(4, () => true);
   const prev = { index: 0, term: 0 };
-  solo.hearRaft(2, { kind: 'append', term: 1, prev, entries: setEntries(1, 1, 8), commit: 8, round: 1 });
+  solo.deliverRaft(2, {
+    kind: 'append',
+    term: 1,
+    prev,
+    entries: createPutEntries(1, 1, 8),
+    commit: 8,
+    round: 1,
+  });
   solo.node.turn(solo.nowMs);
   expect(solo.node.status().raft).toMatchObject({ commit: 8, applied: 3 });
   solo.turn();

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
-import { StateAudit } from '../../src/node/corruption-check.ts';
+import { CorruptionCheck } from '../../src/node/corruption-check.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 
 type Audit = Extract<Envelope, { readonly kind: 'audit' }>;
@@ -11,7 +11,7 @@ type Audit = Extract<Envelope, { readonly kind: 'audit' }>;
 class Replicas {
   readonly told: string[] = [];
   readonly wrong: NodeId[] = [];
-  readonly audits: ReadonlyMap<NodeId, StateAudit>;
+  readonly audits: ReadonlyMap<NodeId, CorruptionCheck>;
   readonly #applied: Map<NodeId, number> = new Map();
   #sent: { readonly from: NodeId; readonly to: NodeId; readonly audit: Audit }[] = [];
 
@@ -29,7 +29,7 @@ class Replicas {
         };
         const send = (to: NodeId, audit: Audit): void => void this.#sent.push({ from: id, to, audit });
         const report = (text: string): void => void this.told.push(`n${id}: ${text}`);
-        return [id, new StateAudit({ id, machine, members: () => ids, send, report })];
+        return [id, new CorruptionCheck({ id, machine, members: () => ids, send, report })];
       }),
     );
   }
@@ -37,12 +37,12 @@ class Replicas {
   apply(id: NodeId, upTo: number): void {
     for (let index = (this.#applied.get(id) ?? 0) + 1; index <= upTo; index++) {
       this.#applied.set(id, index);
-      this.#judged(id, (audit) => audit.applied(index));
+      this.#judged(id, (audit) => audit.onApplied(index));
     }
   }
 
   lead(nowMs: number, last: number): void {
-    this.#judged(1, (audit) => audit.lead(nowMs, last));
+    this.#judged(1, (audit) => audit.startIfDue(nowMs, last));
   }
 
   deliver(): void {
@@ -53,7 +53,7 @@ class Replicas {
     }
   }
 
-  #judged(id: NodeId, run: (audit: StateAudit) => void): void {
+  #judged(id: NodeId, run: (audit: CorruptionCheck) => void): void {
     const audit = this.audits.get(id);
     try {
       if (audit !== undefined && !this.wrong.includes(id)) run(audit);
@@ -64,7 +64,7 @@ class Replicas {
   }
 }
 
-describe('StateAudit', () => {
+describe('CorruptionCheck', () => {
   test('reports nothing for equal states, however far behind a replica is', () => {
     const replicas = new Replicas(['right', 'right', 'right']);
     replicas.apply(1, 8);

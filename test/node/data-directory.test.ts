@@ -27,7 +27,7 @@ function start(fs: CrashFileSystem, engine: EngineKind, seed: number): Solo {
 
 const set = (value: string): Request => writeOf(putOf('a', value));
 
-function answer(solo: Solo, request: Request): Reply | undefined {
+function sendRequest(solo: Solo, request: Request): Reply | undefined {
   const replies = solo.ask(request);
   solo.turn();
   return replies[0];
@@ -47,22 +47,22 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
   test('rejects writes and serves reads while its directory is gone', () => {
     const fs = newDisk();
     const solo = start(fs, engine, 1);
-    expect(answer(solo, set('1'))).toMatchObject({ kind: 'done' });
+    expect(sendRequest(solo, set('1'))).toMatchObject({ kind: 'done' });
     fs.rename('data', 'aside');
     solo.turn(SOON_MS);
     for (const request of [set('2'), writeOf(deletionOf('a'))])
-      expect(answer(solo, request)).toMatchObject(refused);
+      expect(sendRequest(solo, request)).toMatchObject(refused);
     const compaction = solo.ask({ kind: 'compact' });
     solo.turn(SOON_MS);
     expect(compaction).toEqual([]);
-    expect(valueIn(answer(solo, GET))).toBe('1');
+    expect(valueIn(sendRequest(solo, GET))).toBe('1');
     expect(solo.node.status()).toMatchObject({
       storage: 'short',
       problems: [expect.stringContaining('its data directory was deleted or replaced')],
     });
     fs.rename('aside', 'data');
     solo.turn(SOON_MS);
-    expect(answer(solo, set('3'))).toMatchObject({ kind: 'done' });
+    expect(sendRequest(solo, set('3'))).toMatchObject({ kind: 'done' });
     expect(solo.node.status()).toMatchObject({ storage: 'ok', problems: [] });
   });
 
@@ -73,33 +73,33 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     solo.turn(SOON_MS);
     fs.intercept = ({ kind }) => (kind === 'list' ? { kind: 'error', errno: 'EMFILE' } : undefined);
     solo.turn(SOON_MS);
-    expect(answer(solo, set('1'))).toMatchObject(refused);
+    expect(sendRequest(solo, set('1'))).toMatchObject(refused);
   });
 
   test('detects that its directory was replaced by a copy', () => {
     const fs = newDisk();
     const solo = start(fs, engine, 1);
-    expect(answer(solo, set('1'))).toMatchObject({ kind: 'done' });
+    expect(sendRequest(solo, set('1'))).toMatchObject({ kind: 'done' });
     copyTree(fs, 'data', 'copy');
     fs.rename('data', 'aside');
     fs.rename('copy', 'data');
-    answer(solo, set('2'));
+    sendRequest(solo, set('2'));
     solo.turn(SOON_MS);
-    expect(answer(solo, set('3'))).toMatchObject(refused);
+    expect(sendRequest(solo, set('3'))).toMatchObject(refused);
   });
 
   test('stops when another process has started on its directory, which keeps every acknowledged write', () => {
     const fs = newDisk();
     const solo = start(fs, engine, 1);
-    expect(answer(solo, set('1'))).toMatchObject({ kind: 'done' });
+    expect(sendRequest(solo, set('1'))).toMatchObject({ kind: 'done' });
     const other = start(fs, engine, 2);
     solo.turn(SOON_MS);
     for (const request of [set('2'), GET])
-      expect(answer(solo, request)).toMatchObject({ kind: 'error', code: 'storage_failed' });
+      expect(sendRequest(solo, request)).toMatchObject({ kind: 'error', code: 'storage_failed' });
     expect(solo.node.status().problems).toEqual([
       'It has stopped: Another process has started on "data", whose lock was removed: only one process may write there, so this one stops',
     ]);
-    expect(valueIn(answer(other, GET))).toBe('1');
-    expect(answer(other, set('3'))).toMatchObject({ kind: 'done' });
+    expect(valueIn(sendRequest(other, GET))).toBe('1');
+    expect(sendRequest(other, set('3'))).toMatchObject({ kind: 'done' });
   });
 });

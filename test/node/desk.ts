@@ -4,7 +4,7 @@ import { expect } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { LeaderHint, LeaderRequest, Reply, Request } from '../../src/net/protocol.ts';
 import { BackPressure } from '../../src/node/back-pressure.ts';
-import { Requests } from '../../src/node/requests.ts';
+import { RequestTracker } from '../../src/node/requests.ts';
 import type { Input, RequestOutcome, Refusal } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
@@ -23,8 +23,8 @@ export interface Dispatched {
 }
 
 /** Submits requests, and records the replies to each in the order of submission. */
-export class Desk {
-  readonly requests: Requests;
+export class RequestFixture {
+  readonly requests: RequestTracker;
   readonly replies: Reply[][] = [];
   /** The fake state of the surrounding node. */
   readonly #node: {
@@ -45,7 +45,7 @@ export class Desk {
 
   constructor(timeoutMs = 500, canRead = true) {
     const node = this.#node;
-    this.requests = new Requests({
+    this.requests = new RequestTracker({
       exclusion: () => this.exclusion,
       raft: {
         get isLeader() {
@@ -72,7 +72,7 @@ export class Desk {
           state,
           opensAtMs,
           update: () => {},
-          admitted: (bytes: number) => node.backPressure.admitted(bytes),
+          admitted: (bytes: number) => node.backPressure.recordAdmitted(bytes),
         };
       },
       engine: { pressurePercent: 0 },
@@ -114,7 +114,7 @@ export class Desk {
   }
 
   /** Rejects a request on behalf of the core. */
-  refuse(id: number, reason: Refusal, leader?: LeaderHint): void {
+  reject(id: number, reason: Refusal, leader?: LeaderHint): void {
     this.#node.leader = leader;
     this.settle({ id, ok: false, reason });
   }

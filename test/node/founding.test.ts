@@ -35,7 +35,7 @@ test('the first initial member does not disturb the leader when it restarts', ()
 });
 
 /** Returns whether node 1 leads at any time in the next ten seconds. */
-function leads(network: NodeNetwork): boolean {
+function becomesLeader(network: NodeNetwork): boolean {
   return network.runUntil(() => network.host(1).running.status().raft.role === 'leader', 10_000);
 }
 
@@ -55,12 +55,12 @@ describe('the only initial member of a cluster that has grown since, after it lo
   const LISTENS_MS = 3000;
 
   /** Creates a cluster that grew from node 1 to nodes 1, 2 and 3. Node 1 is down, and its data directory is gone. */
-  function grown(): NodeNetwork {
+  function createGrownCluster(): NodeNetwork {
     const network = new NodeNetwork({
       nodes: 1,
       seed: 7,
       electsAtOnce: true,
-      listensAloneMs: LISTENS_MS,
+      soleVoterWaitMs: LISTENS_MS,
     });
     expect(network.elected().id).toBe(1);
     expect(network.nowMs).toBeGreaterThanOrEqual(LISTENS_MS);
@@ -70,35 +70,35 @@ describe('the only initial member of a cluster that has grown since, after it lo
   }
 
   test('does not lead a cluster of its own, in which writes would be lost', () => {
-    const network = grown();
+    const network = createGrownCluster();
     network.elected();
     network.start(1);
-    expect(leads(network)).toBe(false);
+    expect(becomesLeader(network)).toBe(false);
     // It does not lead after another restart either, when it finds the term of the others on its disk.
     network.crash(1);
     network.start(1);
-    expect(leads(network)).toBe(false);
+    expect(becomesLeader(network)).toBe(false);
   });
 
   test('does not lead while the others have no leader', () => {
-    const network = grown();
+    const network = createGrownCluster();
     network.crash(3);
     network.start(1);
-    expect(leads(network)).toBe(false);
+    expect(becomesLeader(network)).toBe(false);
   });
 
   test('stops serving when the others return, if it has led alone in the meantime', () => {
-    const network = grown();
+    const network = createGrownCluster();
     for (const id of [2, 3]) network.crash(id);
     network.start(1);
-    expect(leads(network)).toBe(true);
+    expect(becomesLeader(network)).toBe(true);
     const write = writeOf(putOf('k', 'v'));
     expect(network.ask(1, write)).toMatchObject({ kind: 'done' });
     // Its term is now higher than that of the others, so they do not depose it.
     for (let i = 0; i < 5; i++) {
       network.crash(1);
       network.start(1);
-      expect(leads(network)).toBe(true);
+      expect(becomesLeader(network)).toBe(true);
     }
     network.start(2);
     network.run(network.nowMs + 100);
@@ -110,7 +110,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     network.crash(2);
     network.run(network.nowMs + 1000);
     network.start(2);
-    expect(leads(network)).toBe(false);
+    expect(becomesLeader(network)).toBe(false);
   });
 
   test('stops permanently when it runs on a copy of its directory from when it was alone', () => {
@@ -123,7 +123,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     network.putBack(1);
     network.isolate(1);
     network.start(1);
-    expect(leads(network)).toBe(true);
+    expect(becomesLeader(network)).toBe(true);
     network.heal();
     const why = /^It has stopped: n[23] leads term \d+, and /;
     expect(network.runUntil(() => network.host(1).running.observe().storage === 'failed', 10_000)).toBe(true);

@@ -7,14 +7,14 @@ import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { Call } from '../../src/sim/engine/disk.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, said, setEntries, snapshotPart } from './solo.ts';
+import { Solo, withoutHandshakes, createPutEntries, snapshotPart } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 
 const GET: Request = getOf('before');
 const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(300)));
 
 /** Returns the texts of the node's new disk events. */
-const told = (solo: Solo): readonly string[] =>
+const takeDiskEvents = (solo: Solo): readonly string[] =>
   solo.node
     .takeEvents()
     .filter(({ kind }) => kind === 'disk')
@@ -31,54 +31,54 @@ describe('Node without space for its log', () => {
     kind: 'append',
     term: 1,
     prev,
-    entries: setEntries(1, 1, 2),
+    entries: createPutEntries(1, 1, 2),
     commit: 2,
     round: 1,
   } as const;
 
   test('grants a vote only once there is space', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     fill(solo.fs, 20);
-    solo.hearRaft(3, { kind: 'vote', term: 2, pre: false, last: { index: 9, term: 1 } });
-    expect(said(solo.turn())).toEqual([]);
+    solo.deliverRaft(3, { kind: 'vote', term: 2, pre: false, last: { index: 9, term: 1 } });
+    expect(withoutHandshakes(solo.turn())).toEqual([]);
     expect(solo.node.status().storage).toBe('full');
     const full =
       'cannot write, the disk is full: it acknowledges nothing until it can, and serves reads; make room';
-    expect(told(solo)).toEqual([full]);
+    expect(takeDiskEvents(solo)).toEqual([full]);
     solo.fs.capacityBytes = Infinity;
     const granted = { message: { kind: 'voteReply', granted: true, term: 2, to: 3 } };
-    expect(said(solo.turn(200))).toMatchObject([granted]);
+    expect(withoutHandshakes(solo.turn(200))).toMatchObject([granted]);
     expect(solo.node.status()).toMatchObject({ storage: 'ok', raft: { vote: 3 } });
-    expect(told(solo)).toEqual(['can write again: the waiting writes are on disk']);
+    expect(takeDiskEvents(solo)).toEqual(['can write again: the waiting writes are on disk']);
   });
 
   test('acknowledges the waiting entries once they are durable', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     fill(solo.fs, 20);
-    solo.hearRaft(2, append);
-    expect(said(solo.turn())).toEqual([]);
+    solo.deliverRaft(2, append);
+    expect(withoutHandshakes(solo.turn())).toEqual([]);
     expect(solo.node.deadlineMs).toBeLessThanOrEqual(solo.nowMs + 200);
     solo.fs.capacityBytes = Infinity;
-    expect(said(solo.turn(200))).toMatchObject([{ message: { kind: 'appendReply', match: 2 } }]);
+    expect(withoutHandshakes(solo.turn(200))).toMatchObject([{ message: { kind: 'appendReply', match: 2 } }]);
     const again = new Solo({ fs: solo.fs, seed: 2 });
     expect(again.node.status().raft.last).toEqual({ index: 2, term: 1 });
   });
 
   test('stops permanently if a sync fails in the meantime, whatever the error', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     solo.fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
-    solo.hearRaft(2, append);
-    expect(said(solo.turn())).toEqual([]);
+    solo.deliverRaft(2, append);
+    expect(withoutHandshakes(solo.turn())).toEqual([]);
     solo.fs.intercept = undefined;
-    expect(said(solo.turn(1000))).toEqual([]);
+    expect(withoutHandshakes(solo.turn(1000))).toEqual([]);
     expect(solo.node.status().storage).toBe('failed');
   });
 
   test('bounds the number of waiting writes, by keeping only the newest of consecutive hard states', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     fill(solo.fs);
     for (let term = 1; term <= 6000; term++) {
-      solo.hearRaft(3, { kind: 'heartbeat', term, commit: 0, round: 1 });
+      solo.deliverRaft(3, { kind: 'heartbeat', term, commit: 0, round: 1 });
       solo.turn(0);
     }
     expect(solo.node.status().storage).toBe('full');
@@ -88,18 +88,18 @@ describe('Node without space for its log', () => {
   });
 
   test('writes the first record of a new segment on the next attempt, if only its header fitted', () => {
-    const solo = new Solo({ segmentBytesMax: 60 }).greet();
+    const solo = new Solo({ segmentBytesMax: 60 }).completeHandshakes();
     const segments = (): number => solo.fs.list('data/wal').length;
-    solo.hearRaft(2, append);
+    solo.deliverRaft(2, append);
     solo.turn();
     expect(segments()).toBe(1);
     fill(solo.fs, 24);
-    const more = { ...append, prev: { index: 2, term: 1 }, entries: setEntries(1, 3, 3), round: 2 };
-    solo.hearRaft(2, more);
-    expect(said(solo.turn())).toEqual([]);
+    const more = { ...append, prev: { index: 2, term: 1 }, entries: createPutEntries(1, 3, 3), round: 2 };
+    solo.deliverRaft(2, more);
+    expect(withoutHandshakes(solo.turn())).toEqual([]);
     expect(segments()).toBe(2);
     solo.fs.capacityBytes = Infinity;
-    expect(said(solo.turn(200))).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
+    expect(withoutHandshakes(solo.turn(200))).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
     const opening = solo.fs.peek('data/wal/000002.wal')[24 + 8];
     expect(opening, 'type of the first record').toBe(2);
   });
@@ -116,7 +116,7 @@ describe('Node without space for a snapshot', () => {
         : undefined;
     for (let i = 0; i < 4; i++) solo.turn(2000);
     expect(solo.node.status()).toMatchObject({ storage: 'full', snapshotIndex: 0 });
-    expect(told(solo)).toEqual([
+    expect(takeDiskEvents(solo)).toEqual([
       expect.stringMatching(/^gives up a snapshot and tries again later: .*ENOSPC/),
     ]);
     expect(solo.fs.list('data/snapshots')).toEqual([]);
@@ -130,18 +130,18 @@ describe('Node without space for a snapshot', () => {
   });
 
   test('aborts an incoming snapshot, and accepts it when it is sent again', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     solo.fs.intercept = (call) =>
       call.path.includes('snapshots') && call.kind === 'write'
         ? { kind: 'error', errno: 'ENOSPC' }
         : undefined;
-    solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
+    solo.deliver(2, snapshotPart(1, { index: 30, term: 1 }));
     solo.turn();
     expect(solo.node.status()).toMatchObject({ storage: 'full', snapshotIndex: 0 });
     solo.fs.intercept = undefined;
-    solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
+    solo.deliver(2, snapshotPart(1, { index: 30, term: 1 }));
     solo.turn(1500);
-    solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
+    solo.deliver(2, snapshotPart(1, { index: 30, term: 1 }));
     solo.turn();
     expect(solo.node.status().snapshotIndex).toBe(30);
   });
@@ -202,17 +202,17 @@ function write(network: NodeNetwork, count: number): void {
 }
 
 /** Creates a node that has just received a complete snapshot at index 30. */
-function arrived(fails: (call: Call) => boolean): Solo {
-  const solo = new Solo().greet();
+function createNodeWithSnapshot(fails: (call: Call) => boolean): Solo {
+  const solo = new Solo().completeHandshakes();
   solo.fs.intercept = (call) => (fails(call) ? { kind: 'error', errno: 'ENOSPC' } : undefined);
-  solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
-  expect(said(solo.turn()).filter(({ kind }) => kind !== 'snapshotAck')).toEqual([]);
+  solo.deliver(2, snapshotPart(1, { index: 30, term: 1 }));
+  expect(withoutHandshakes(solo.turn()).filter(({ kind }) => kind !== 'snapshotAck')).toEqual([]);
   expect(solo.node.status().storage).toBe('full');
   return solo;
 }
 
 /** Creates a cluster whose third node was down for so long that it needs a snapshot, but has no space to install it. */
-function waiting(storage: StorageChoice): NodeNetwork {
+function createWaitingCluster(storage: StorageChoice): NodeNetwork {
   const network = new NodeNetwork({ nodes: 3, seed: 8, storage, snapshotEntries: 30, trailingEntries: 5 });
   expect(network.runUntil(() => network.leader !== undefined && network.leader.id !== 3, 5000)).toBe(true);
   network.crash(3);
@@ -226,7 +226,7 @@ function waiting(storage: StorageChoice): NodeNetwork {
 
 describe('Node without space to install a received snapshot', () => {
   test.each(BOTH_ENGINES)('waits for space, and continues without a restart (%j)', (storage) => {
-    const network = waiting(storage);
+    const network = createWaitingCluster(storage);
     const node = network.host(3).running;
     expect(node.status()).toMatchObject({ snapshotIndex: 0, raft: { applied: 0 } });
     // Later entries and more snapshots arrive meanwhile. The node acknowledges nothing, and the others continue without it.
@@ -245,7 +245,7 @@ describe('Node without space to install a received snapshot', () => {
   });
 
   test.each(BOTH_ENGINES)('loses nothing if the power fails in the meantime (%j)', (storage) => {
-    const network = waiting(storage);
+    const network = createWaitingCluster(storage);
     network.cutPower(3, 'worst');
     network.host(3).fs.intercept = undefined;
     expect(network.start(3)).toBe(true);
@@ -257,14 +257,14 @@ describe('Node without space to install a received snapshot', () => {
   });
 
   test('applies no later entry before the snapshot is installed', () => {
-    const solo = arrived(isInstalling);
+    const solo = createNodeWithSnapshot(isInstalling);
     const prev = { index: 30, term: 1 };
-    const entries = setEntries(1, 31, 32);
-    solo.hearRaft(2, { kind: 'append', term: 1, prev, entries, commit: 32, round: 1 });
-    expect(said(solo.turn())).toEqual([]);
+    const entries = createPutEntries(1, 31, 32);
+    solo.deliverRaft(2, { kind: 'append', term: 1, prev, entries, commit: 32, round: 1 });
+    expect(withoutHandshakes(solo.turn())).toEqual([]);
     expect(solo.node.status().raft).toMatchObject({ applied: 0, commit: 32 });
     solo.fs.intercept = undefined;
-    const sent = said(solo.turn(200));
+    const sent = withoutHandshakes(solo.turn(200));
     expect(sent).toContainEqual(expect.objectContaining({ kind: 'snapshotEnd', outcome: 'installed' }));
     expect(solo.node.status()).toMatchObject({
       snapshotIndex: 30,
@@ -278,7 +278,7 @@ describe('Node without space to install a received snapshot', () => {
     (errno) => {
       let count = 0;
       for (let nth = 1, isThrough = false; !isThrough; nth++) {
-        const solo = new Solo().greet();
+        const solo = new Solo().completeHandshakes();
         let left = nth;
         // A failed sync would be final.
         solo.fs.intercept = ({ kind }) =>
@@ -286,7 +286,7 @@ describe('Node without space to install a received snapshot', () => {
             ? { kind: 'error', errno }
             : undefined;
         for (let tries = 0; tries < 3; tries++) {
-          solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
+          solo.deliver(2, snapshotPart(1, { index: 30, term: 1 }));
           solo.turn(1500);
         }
         isThrough = left > 0;
@@ -301,17 +301,17 @@ describe('Node without space to install a received snapshot', () => {
   );
 
   test('installs the snapshot only once if just the log write after it lacked space', () => {
-    const solo = arrived(({ kind, path }) => kind === 'write' && path.includes('/wal/'));
+    const solo = createNodeWithSnapshot(({ kind, path }) => kind === 'write' && path.includes('/wal/'));
     expect(solo.node.status()).toMatchObject({ snapshotIndex: 30, raft: { applied: 30 } });
     solo.fs.intercept = undefined;
-    const sent = said(solo.turn(200));
+    const sent = withoutHandshakes(solo.turn(200));
     expect(sent).toContainEqual(expect.objectContaining({ kind: 'snapshotEnd', outcome: 'installed' }));
     expect(solo.node.status()).toMatchObject({ storage: 'ok', snapshotIndex: 30 });
     expect(new Solo({ fs: solo.fs, seed: 2 }).node.status().raft.first).toBe(31);
   });
 
   test('stops permanently if the directory cannot be synced, whatever the error', () => {
-    const network = waiting({ kind: 'memory' });
+    const network = createWaitingCluster({ kind: 'memory' });
     const node = network.host(3).running;
     network.host(3).fs.intercept = (call) =>
       call.kind === 'syncDirectory' ? { kind: 'error', errno: 'ENOSPC' } : undefined;

@@ -4,7 +4,7 @@ import { putOf } from '../../src/kv/operation.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { getOf, valueIn } from '../support/requests.ts';
-import { Solo, helloOf } from './solo.ts';
+import { Solo, createHello } from './solo.ts';
 
 describe('a node after a handshake', () => {
   test.each([
@@ -12,8 +12,8 @@ describe('a node after a handshake', () => {
     [5, false],
   ])('votes for another initial member when a peer reports its removal at index %i: %s', (yours, votes) => {
     const solo = new Solo();
-    for (const peer of [2, 3]) solo.hear(peer, { ...helloOf(peer), yours });
-    solo.hearRaft(3, { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } });
+    for (const peer of [2, 3]) solo.deliver(peer, { ...createHello(peer), yours });
+    solo.deliverRaft(3, { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } });
     solo.turn();
     expect(solo.node.status().raft.vote).toBe(votes ? 3 : 0);
     solo.node.stop();
@@ -22,12 +22,12 @@ describe('a node after a handshake', () => {
   test('does not vote for a node whose late hello confirms only an earlier boot', () => {
     const solo = new Solo();
     const vote = { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } } as const;
-    solo.hear(3, { ...helloOf(3), greeted: solo.node.run + 1 });
-    solo.hearRaft(3, vote);
+    solo.deliver(3, { ...createHello(3), greeted: solo.node.run + 1 });
+    solo.deliverRaft(3, vote);
     solo.turn();
     expect(solo.node.status().raft.vote).toBe(0);
-    solo.hear(3, helloOf(3));
-    solo.hearRaft(3, vote);
+    solo.deliver(3, createHello(3));
+    solo.deliverRaft(3, vote);
     solo.turn();
     expect(solo.node.status().raft.vote).toBe(3);
     solo.node.stop();

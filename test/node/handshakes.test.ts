@@ -16,7 +16,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { stride } from '../support/often.ts';
-import { helloOf, newDisk } from './solo.ts';
+import { createHello, newDisk } from './solo.ts';
 
 type Hello = Extract<Envelope, { readonly kind: 'hello' }>;
 
@@ -38,12 +38,12 @@ function open(
     heartbeatMs: 50,
     engine: () => 'memory',
   });
-  handshakes.follow(options.config ?? THREE, options.index ?? 0, true);
+  handshakes.setConfig(options.config ?? THREE, options.index ?? 0, true);
   return handshakes;
 }
 
 /** Returns the configuration after some changes, each committed before the next. */
-function after(changes: readonly (readonly [number, MemberChange])[]): Config {
+function applyChanges(changes: readonly (readonly [number, MemberChange])[]): Config {
   let config = THREE;
   for (const [index, change] of changes) {
     const next = configAfter(config, [change], index);
@@ -62,21 +62,21 @@ function remove(node: number): MemberChange {
 }
 
 /** Creates the boot ids of a directory whose starts generated these random numbers. */
-function livesOf(...runs: readonly number[]): readonly Life[] {
+function createBootIds(...runs: readonly number[]): readonly Life[] {
   return runs.map((run, i) => ({ generation: i + 1, age: 0, run }));
 }
 
 /** Returns the reason why a hello is rejected, or undefined if it is not. */
-function why(handshakes: Handshakes, from: number, hello: Hello): string | undefined {
+function getRejectReason(handshakes: Handshakes, from: number, hello: Hello): string | undefined {
   return handshakes.receive(from, hello).refusal?.why;
 }
 
 /** Returns the disk after a power cut that loses everything unsynced. */
-function worst(fs: CrashFileSystem): CrashFileSystem {
+function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
-function durableDisk(): CrashFileSystem {
+function createDurableDisk(): CrashFileSystem {
   const fs = newDisk();
   for (const directory of ['.', 'data']) fs.syncDirectory(directory);
   return fs;
@@ -84,36 +84,38 @@ function durableDisk(): CrashFileSystem {
 
 describe('an initial member that lost its disk', () => {
   test('is rejected even by nodes that it never connected to before', () => {
-    const joining = { ...helloOf(2), founders: [] };
-    expect(why(open(durableDisk()), 2, joining)).toMatch(/^n2 is on a new data directory/);
-    const again = after([
+    const joining = { ...createHello(2), founders: [] };
+    expect(getRejectReason(open(createDurableDisk()), 2, joining)).toMatch(/^n2 is on a new data directory/);
+    const again = applyChanges([
       [5, remove(2)],
       [9, add(2)],
     ]);
-    expect(why(open(durableDisk(), { config: again, index: 9 }), 2, joining)).toBeUndefined();
+    expect(
+      getRejectReason(open(createDurableDisk(), { config: again, index: 9 }), 2, joining),
+    ).toBeUndefined();
   });
 
   test('is told that it was removed, and when it was added again', () => {
-    const handshakes = open(durableDisk());
+    const handshakes = open(createDurableDisk());
     expect(handshakes.hello(2, '').yours).toBe(0);
-    const without = after([[5, remove(2)]]);
-    handshakes.follow(without, 5, false);
+    const without = applyChanges([[5, remove(2)]]);
+    handshakes.setConfig(without, 5, false);
     expect(handshakes.hello(2, '').yours, 'the removal may be taken back').toBe(0);
-    handshakes.follow(without, 5, true);
+    handshakes.setConfig(without, 5, true);
     expect(handshakes.hello(2, '').yours).toBe(5);
-    const again = after([
+    const again = applyChanges([
       [5, remove(2)],
       [9, add(2)],
     ]);
-    handshakes.follow(again, 9, false);
+    handshakes.setConfig(again, 9, false);
     expect(handshakes.hello(2, '').yours).toBe(9);
   });
 });
 
 describe('Handshakes', () => {
   test('sends hellos to every peer until both sides have accepted one', () => {
-    const handshakes = open(durableDisk());
-    expect(handshakes.due(0)).toEqual([2, 3]);
+    const handshakes = open(createDurableDisk());
+    expect(handshakes.takeDuePeers(0)).toEqual([2, 3]);
     expect(handshakes.isKnown(2)).toBe(false);
     const hello = handshakes.hello(2, 'here:1');
     expect(hello).toEqual({
@@ -130,43 +132,44 @@ describe('Handshakes', () => {
       settled: false,
       yours: 0,
     });
-    const first = { ...helloOf(2), client: 'there:2', greeted: 0 };
-    expect(why(handshakes, 2, first)).toBeUndefined();
+    const first = { ...createHello(2), client: 'there:2', greeted: 0 };
+    expect(getRejectReason(handshakes, 2, first)).toBeUndefined();
     expect(handshakes.isKnown(2)).toBe(true);
-    expect(handshakes.helloOf(2)?.client).toBe('there:2');
+    expect(handshakes.getHello(2)?.client).toBe('there:2');
     expect(handshakes.hello(2, '')).toMatchObject({ greeted: 7, settled: false });
-    expect(handshakes.due(1000)).toEqual([2, 3]);
-    expect(why(handshakes, 2, { ...first, greeted: 5 })).toBeUndefined();
+    expect(handshakes.takeDuePeers(1000)).toEqual([2, 3]);
+    expect(getRejectReason(handshakes, 2, { ...first, greeted: 5 })).toBeUndefined();
     expect(handshakes.hello(2, '')).toMatchObject({ greeted: 7, settled: true });
-    expect(handshakes.due(2000)).toEqual([3]);
+    expect(handshakes.takeDuePeers(2000)).toEqual([3]);
   });
 
   test('resends a hello after a heartbeat interval, and then backs off', () => {
-    const handshakes = open(durableDisk());
+    const handshakes = open(createDurableDisk());
     const times: number[] = [];
-    for (let nowMs = 0; nowMs < 1000; nowMs++) if (handshakes.due(nowMs).includes(2)) times.push(nowMs);
+    for (let nowMs = 0; nowMs < 1000; nowMs++)
+      if (handshakes.takeDuePeers(nowMs).includes(2)) times.push(nowMs);
     expect(times).toEqual([0, 50, 150, 350, 550, 750, 950]);
     expect(handshakes.deadlineMs).toBe(1150);
-    handshakes.connected(2);
-    expect(handshakes.due(1000)).toEqual([2]);
+    handshakes.onConnected(2);
+    expect(handshakes.takeDuePeers(1000)).toEqual([2]);
   });
 
   test('restarts the handshake on a new connection', () => {
-    const handshakes = open(durableDisk());
-    handshakes.receive(2, helloOf(2));
-    const before = handshakes.connectionOf(2);
-    handshakes.connected(2);
+    const handshakes = open(createDurableDisk());
+    handshakes.receive(2, createHello(2));
+    const before = handshakes.getConnectionNumber(2);
+    handshakes.onConnected(2);
     expect(handshakes.isKnown(2)).toBe(false);
-    expect(handshakes.due(0)).toEqual([3, 2]);
-    expect(handshakes.connectionOf(2)).not.toBe(before);
+    expect(handshakes.takeDuePeers(0)).toEqual([3, 2]);
+    expect(handshakes.getConnectionNumber(2)).not.toBe(before);
   });
 
   test('logs the reason for a rejection once, however often the node connects', () => {
-    const handshakes = open(durableDisk());
+    const handshakes = open(createDurableDisk());
     const news = [1, 2, 3].map((time) => {
-      handshakes.connected(2);
+      handshakes.onConnected(2);
       const cluster = time === 3 ? 'third' : 'other';
-      return handshakes.receive(2, { ...helloOf(2), cluster }).isNews;
+      return handshakes.receive(2, { ...createHello(2), cluster }).isNew;
     });
     expect(news).toEqual([true, false, true]);
   });
@@ -190,134 +193,144 @@ describe('Handshakes', () => {
       'n2 uses the storage engine "lsm", but n1 uses "memory": start n2 with --engine memory on an empty directory',
     ],
   ])('rejects a node %s, and records nothing about it', (_name, odd, says) => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     const handshakes = open(fs);
     const { calls } = fs;
-    expect(why(handshakes, 2, { ...helloOf(2), ...odd })).toBe(says);
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), ...odd })).toBe(says);
     expect(handshakes.isKnown(2)).toBe(false);
     expect(fs.calls).toBe(calls);
   });
 
   test('rejects a peer on a new data directory, even after a restart, and accepts its old directory again', () => {
-    const fs = durableDisk();
-    open(fs).receive(2, helloOf(2, 'first'));
-    const disk = worst(fs);
+    const fs = createDurableDisk();
+    open(fs).receive(2, createHello(2, 'first'));
+    const disk = crashWorstCase(fs);
     for (let life = 0; life < 3; life++) {
       const handshakes = open(disk);
-      expect(why(handshakes, 2, helloOf(2, 'second'))).toBe(
+      expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toBe(
         'n2 is on a new data directory, so it has lost its votes and acknowledgements: remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
       );
       expect(handshakes.isKnown(2)).toBe(false);
     }
     const config = bootstrapConfig([1, 2, 3], new Map([[2, '10.0.0.2:8001']]));
-    expect(why(open(disk, { config }), 2, helloOf(2, 'second'))).toContain(
+    expect(getRejectReason(open(disk, { config }), 2, createHello(2, 'second'))).toContain(
       ': remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 10.0.0.2:8001"',
     );
     const handshakes = open(disk);
-    expect(why(handshakes, 2, helloOf(2, 'first'))).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
     expect(handshakes.isKnown(2)).toBe(true);
     // The peer is wiped while its handshake is still valid.
-    expect(why(handshakes, 2, helloOf(2, 'second'))).toBeDefined();
+    expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toBeDefined();
     expect(handshakes.isKnown(2)).toBe(false);
   });
 
   test('rejects a peer on an old copy of its directory, however often either node restarts', () => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     const handshakes = open(fs);
-    for (const lives of [livesOf(3), livesOf(3, 4), livesOf(3, 4, 5, 6)])
-      expect(why(handshakes, 2, { ...helloOf(2), lives })).toBeUndefined();
+    for (const lives of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)])
+      expect(getRejectReason(handshakes, 2, { ...createHello(2), lives })).toBeUndefined();
     // The copy was made during the second boot.
-    for (const lives of [livesOf(3, 4), livesOf(3, 4, 7), livesOf(3, 4, 7, 8, 9, 10, 11)])
+    for (const lives of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)])
       for (const each of [handshakes, open(fs.copy())]) {
-        each.connected(2);
-        expect(why(each, 2, { ...helloOf(2), lives })).toBe(
+        each.onConnected(2);
+        expect(getRejectReason(each, 2, { ...createHello(2), lives })).toBe(
           'n2 runs on an old copy of its data directory, or twice. An old copy lacks its latest votes and acknowledgements: ' +
             'stop it, and if there is no newer one, remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
         );
         expect(each.isKnown(2)).toBe(false);
-        expect(each.problems(0)).toEqual([expect.stringMatching(/^It refuses n2: n2 runs on an old copy/)]);
+        expect(each.listProblems(0)).toEqual([
+          expect.stringMatching(/^It refuses n2: n2 runs on an old copy/),
+        ]);
       }
-    expect(why(handshakes, 2, { ...helloOf(2), lives: livesOf(3, 4, 5, 6, 12) })).toBeUndefined();
+    expect(
+      getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5, 6, 12) }),
+    ).toBeUndefined();
     // This is a late hello from an earlier process.
-    expect(why(handshakes, 2, { ...helloOf(2), lives: livesOf(3, 4, 5) })).toBeUndefined();
+    expect(
+      getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5) }),
+    ).toBeUndefined();
     expect(handshakes.isKnown(2)).toBe(true);
-    expect(handshakes.problems(0)).toEqual([]);
+    expect(handshakes.listProblems(0)).toEqual([]);
   });
 
   test('rejects a copy of a directory whose boot id has aged since the copy was made', () => {
-    const handshakes = open(durableDisk());
-    handshakes.receive(2, { ...helloOf(2), lives: [{ generation: 1, age: 3, run: 7 }] });
-    handshakes.connected(2);
+    const handshakes = open(createDurableDisk());
+    handshakes.receive(2, { ...createHello(2), lives: [{ generation: 1, age: 3, run: 7 }] });
+    handshakes.onConnected(2);
     const copied = { generation: 1, age: 2, run: 7 };
-    expect(why(handshakes, 2, { ...helloOf(2), lives: [copied] })).toBeDefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copied] })).toBeDefined();
     const next = { generation: 2, age: 0, run: 8 };
-    expect(why(handshakes, 2, { ...helloOf(2), lives: [copied, next] })).toBeDefined();
-    expect(why(handshakes, 2, { ...helloOf(2), lives: [{ ...copied, age: 3 }, next] })).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copied, next] })).toBeDefined();
+    expect(
+      getRejectReason(handshakes, 2, { ...createHello(2), lives: [{ ...copied, age: 3 }, next] }),
+    ).toBeUndefined();
   });
 
   test('accepts a peer whose directory no longer keeps the boot id that this node knows', () => {
-    const handshakes = open(durableDisk());
-    handshakes.receive(2, { ...helloOf(2), lives: livesOf(3, 4) });
-    const lives = livesOf(3, 4, 5, 6).slice(2);
-    expect(why(handshakes, 2, { ...helloOf(2), lives })).toBeUndefined();
+    const handshakes = open(createDurableDisk());
+    handshakes.receive(2, { ...createHello(2), lives: createBootIds(3, 4) });
+    const lives = createBootIds(3, 4, 5, 6).slice(2);
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives })).toBeUndefined();
   });
 
   test('accepts a restarted peer on a full disk, and records its boot id once there is space', () => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     const handshakes = open(fs);
-    handshakes.receive(2, { ...helloOf(2), lives: livesOf(3) });
+    handshakes.receive(2, { ...createHello(2), lives: createBootIds(3) });
     fs.capacityBytes = fs.usedBytes;
-    expect(why(handshakes, 2, { ...helloOf(2), lives: livesOf(3, 4) })).toBeUndefined();
-    handshakes.connected(2);
-    expect(why(handshakes, 2, { ...helloOf(2), lives: livesOf(3) })).toBeDefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4) })).toBeUndefined();
+    handshakes.onConnected(2);
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3) })).toBeDefined();
     fs.capacityBytes = Infinity;
-    handshakes.receive(3, helloOf(3));
-    expect(why(open(worst(fs)), 2, { ...helloOf(2), lives: livesOf(3, 5) })).toBeDefined();
+    handshakes.receive(3, createHello(3));
+    expect(
+      getRejectReason(open(crashWorstCase(fs)), 2, { ...createHello(2), lives: createBootIds(3, 5) }),
+    ).toBeDefined();
   });
 
   test('reports for a while that a second process connects as a live node', () => {
-    const handshakes = open(durableDisk());
-    handshakes.receive(2, helloOf(2));
-    expect(handshakes.refuseDuplicate(2, 9, 1000)).toMatchObject({ isNews: true });
-    expect(handshakes.refuseDuplicate(2, 9, 2000)).toMatchObject({ isNews: false });
+    const handshakes = open(createDurableDisk());
+    handshakes.receive(2, createHello(2));
+    expect(handshakes.rejectDuplicate(2, 9, 1000)).toMatchObject({ isNews: true });
+    expect(handshakes.rejectDuplicate(2, 9, 2000)).toMatchObject({ isNews: false });
     expect(handshakes.isKnown(2)).toBe(true);
-    expect(handshakes.problems(3000)).toEqual([
+    expect(handshakes.listProblems(3000)).toEqual([
       'It refuses a second n2: n2 runs twice: stop the one on a copy of the data directory, or give it an id of its own',
     ]);
-    expect(handshakes.problems(20_000)).toEqual([]);
+    expect(handshakes.listProblems(20_000)).toEqual([]);
   });
 
   test('records each peer durably before accepting it', () => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     const handshakes = open(fs);
-    handshakes.receive(2, helloOf(2, 'a'));
-    handshakes.receive(3, helloOf(3, 'b'));
-    const again = open(worst(fs));
-    expect(why(again, 2, helloOf(2, 'x'))).toBeDefined();
-    expect(why(again, 3, helloOf(3, 'x'))).toBeDefined();
+    handshakes.receive(2, createHello(2, 'a'));
+    handshakes.receive(3, createHello(3, 'b'));
+    const again = open(crashWorstCase(fs));
+    expect(getRejectReason(again, 2, createHello(2, 'x'))).toBeDefined();
+    expect(getRejectReason(again, 3, createHello(3, 'x'))).toBeDefined();
   });
 
   test('writes nothing for a peer that is already recorded', () => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     const handshakes = open(fs);
-    handshakes.receive(2, helloOf(2));
+    handshakes.receive(2, createHello(2));
     const { calls } = fs;
-    handshakes.receive(2, helloOf(2));
+    handshakes.receive(2, createHello(2));
     expect(fs.calls).toBe(calls);
   });
 
   test.each(['EIO', 'ENOSPC'] as const)('does not accept a peer that it could not record: %s', (errno) => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     const handshakes = open(fs);
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno } : undefined);
-    expect(() => handshakes.receive(2, helloOf(2))).toThrow(StorageError);
+    expect(() => handshakes.receive(2, createHello(2))).toThrow(StorageError);
     expect(handshakes.isKnown(2)).toBe(false);
   });
 
   test.each(['', 'null', '7', '{', '{}', '\u00ff\u00fe', '{"format":3,"founders":[],"peers":[]}'])(
     'rejects a damaged peers.json: %j',
     (text) => {
-      const fs = durableDisk();
+      const fs = createDurableDisk();
       fs.poke(
         'data/peers.json',
         Uint8Array.from(text, (c) => c.charCodeAt(0)),
@@ -339,14 +352,14 @@ describe('Handshakes', () => {
     { founders: [1], peers: [{ ...pin, generation: 0 }] },
     { founders: [1], peers: [{ ...pin, run: undefined }] },
   ])('rejects a peers.json with invalid fields: %j', (fields) => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     writeSealedJson(fs, 'data', 'peers.json', fields);
     expect(() => open(fs)).toThrow(CorruptionError);
   });
 
   test('detects a single flipped bit in peers.json', () => {
-    const fs = durableDisk();
-    open(fs).receive(2, helloOf(2, 'first'));
+    const fs = createDurableDisk();
+    open(fs).receive(2, createHello(2, 'first'));
     const whole = fs.peek('data/peers.json');
     expect(decodeUtf8(whole)).toContain('"first"');
     for (let bit = 0; bit < 8 * whole.length; bit += stride()) {
@@ -357,21 +370,24 @@ describe('Handshakes', () => {
       expect(() => open(fs), `bit ${bit}`).toThrow(/^Cannot read "data\/peers.json": /);
     }
     fs.poke('data/peers.json', whole);
-    expect(why(open(fs), 2, helloOf(2, 'second'))).toContain('is on a new data directory');
+    expect(getRejectReason(open(fs), 2, createHello(2, 'second'))).toContain('is on a new data directory');
   });
 
   test('accepts a node id with many digits', () => {
-    const fs = durableDisk();
-    open(fs, { config: after([[10, add(2_000_000_000)]]) }).receive(2_000_000_000, helloOf(2_000_000_000));
+    const fs = createDurableDisk();
+    open(fs, { config: applyChanges([[10, add(2_000_000_000)]]) }).receive(
+      2_000_000_000,
+      createHello(2_000_000_000),
+    );
     expect(() => open(fs)).not.toThrow();
   });
 });
 
 describe('Handshakes during membership changes', () => {
-  const joining = { ...helloOf(4, 'new'), founders: [] };
+  const joining = { ...createHello(4, 'new'), founders: [] };
 
   test('accepts a node that waits to be added, and records nothing about it', () => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     const handshakes = open(fs);
     const { calls } = fs;
     expect(handshakes.receive(4, joining)).toEqual({
@@ -385,121 +401,123 @@ describe('Handshakes during membership changes', () => {
   });
 
   test('repeats the handshake with a node that was added, and then records its directory', () => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     const handshakes = open(fs);
     handshakes.receive(4, joining);
-    handshakes.follow(after([[10, add(4)]]), 10, false);
+    handshakes.setConfig(applyChanges([[10, add(4)]]), 10, false);
     expect(handshakes.isKnown(4)).toBe(false);
-    expect(handshakes.due(0)).toContain(4);
+    expect(handshakes.takeDuePeers(0)).toContain(4);
     handshakes.receive(4, joining);
-    const again = open(worst(fs), { config: after([[10, add(4)]]), index: 10 });
-    expect(why(again, 4, { ...joining, incarnation: 'other' })).toContain('a new data directory');
-    expect(why(again, 4, joining)).toBeUndefined();
+    const again = open(crashWorstCase(fs), { config: applyChanges([[10, add(4)]]), index: 10 });
+    expect(getRejectReason(again, 4, { ...joining, incarnation: 'other' })).toContain('a new data directory');
+    expect(getRejectReason(again, 4, joining)).toBeUndefined();
   });
 
   test('does not record a late hello from a replaced machine as that of the new one', () => {
-    const config = after([
+    const config = applyChanges([
       [10, remove(2)],
       [20, { kind: 'addLearner', node: 2, address: '' }],
     ]);
-    const handshakes = open(durableDisk(), { config, index: 20 });
-    handshakes.receive(2, helloOf(2, 'old'));
-    handshakes.connected(2);
-    expect(why(handshakes, 2, { ...helloOf(2, 'new'), founders: [] })).toBeUndefined();
+    const handshakes = open(createDurableDisk(), { config, index: 20 });
+    handshakes.receive(2, createHello(2, 'old'));
+    handshakes.onConnected(2);
+    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'new'), founders: [] })).toBeUndefined();
     // From now on, the new directory is recorded.
-    expect(why(handshakes, 2, { ...helloOf(2, 'third'), founders: [] })).toContain('a new data directory');
+    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'third'), founders: [] })).toContain(
+      'a new data directory',
+    );
   });
 
   test('forgets the directory of a member that was removed and added again', () => {
-    const fs = durableDisk();
-    open(fs).receive(2, helloOf(2, 'first'));
+    const fs = createDurableDisk();
+    open(fs).receive(2, createHello(2, 'first'));
     // A node that missed both the removal and the addition sees only that the member was added at another index.
     const again = open(fs, {
-      config: after([
+      config: applyChanges([
         [10, remove(2)],
         [20, add(2)],
       ]),
       index: 20,
     });
-    expect(why(again, 2, { ...helloOf(2, 'second'), founders: [] })).toBeUndefined();
-    expect(why(again, 2, helloOf(2, 'first'))).toContain('a new data directory');
+    expect(getRejectReason(again, 2, { ...createHello(2, 'second'), founders: [] })).toBeUndefined();
+    expect(getRejectReason(again, 2, createHello(2, 'first'))).toContain('a new data directory');
   });
 
   test("keeps a member's directory while its removal may be rolled back", () => {
-    const handshakes = open(durableDisk());
-    handshakes.receive(2, helloOf(2, 'first'));
-    handshakes.follow(after([[10, remove(2)]]), 11, false);
+    const handshakes = open(createDurableDisk());
+    handshakes.receive(2, createHello(2, 'first'));
+    handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, false);
     expect(handshakes.isKnown(2)).toBe(true);
-    handshakes.follow(THREE, 0, true);
-    expect(why(handshakes, 2, helloOf(2, 'second'))).toContain('a new data directory');
+    handshakes.setConfig(THREE, 0, true);
+    expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toContain('a new data directory');
   });
 
   test('tells a node of its removal only once that is committed, and logs it once', () => {
-    const handshakes = open(durableDisk());
-    handshakes.receive(2, helloOf(2));
-    handshakes.follow(after([[10, remove(2)]]), 11, false);
-    expect(why(handshakes, 2, helloOf(2))).toBeUndefined();
-    handshakes.follow(after([[10, remove(2)]]), 11, true);
+    const handshakes = open(createDurableDisk());
+    handshakes.receive(2, createHello(2));
+    handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, false);
+    expect(getRejectReason(handshakes, 2, createHello(2))).toBeUndefined();
+    handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, true);
     expect(handshakes.isKnown(2)).toBe(false);
     expect(handshakes.members).toEqual([3]);
     const told = { kind: 'refusal', why: 'n2 is no longer a member of this cluster', index: 11, run: 7 };
-    expect(handshakes.receive(2, helloOf(2))).toEqual({ refusal: told, isAccepted: true, isNews: true });
-    expect(handshakes.receive(2, helloOf(2))).toEqual({ refusal: told, isAccepted: true, isNews: false });
+    expect(handshakes.receive(2, createHello(2))).toEqual({ refusal: told, isAccepted: true, isNews: true });
+    expect(handshakes.receive(2, createHello(2))).toEqual({ refusal: told, isAccepted: true, isNews: false });
   });
 
   test('tells no node that it is not a member while the configuration may be rolled back', () => {
-    const handshakes = open(durableDisk());
+    const handshakes = open(createDurableDisk());
     // Another leader may have committed a different configuration at the same index.
-    handshakes.follow(after([[10, add(5)]]), 10, false);
-    expect(why(handshakes, 4, { ...joining, since: 10 })).toBeUndefined();
-    handshakes.follow(after([[10, add(5)]]), 10, true);
-    expect(why(handshakes, 4, { ...joining, since: 10 })).toContain('no longer a member');
+    handshakes.setConfig(applyChanges([[10, add(5)]]), 10, false);
+    expect(getRejectReason(handshakes, 4, { ...joining, since: 10 })).toBeUndefined();
+    handshakes.setConfig(applyChanges([[10, add(5)]]), 10, true);
+    expect(getRejectReason(handshakes, 4, { ...joining, since: 10 })).toContain('no longer a member');
     // An intended removal is not a problem.
-    expect(handshakes.problems(0)).toEqual([]);
-    expect(why(handshakes, 4, { ...joining, since: 11 })).toBeUndefined();
+    expect(handshakes.listProblems(0)).toEqual([]);
+    expect(getRejectReason(handshakes, 4, { ...joining, since: 11 })).toBeUndefined();
   });
 
   test('accepts a node whose addition this node does not know yet, and records nothing', () => {
-    const handshakes = open(durableDisk());
-    handshakes.receive(2, helloOf(2, 'first'));
-    expect(why(handshakes, 2, { ...helloOf(2, 'second'), since: 20 })).toBeUndefined();
+    const handshakes = open(createDurableDisk());
+    handshakes.receive(2, createHello(2, 'first'));
+    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'second'), since: 20 })).toBeUndefined();
     expect(handshakes.isKnown(2)).toBe(true);
-    expect(why(handshakes, 4, { ...joining, since: 30 })).toBeUndefined();
-    expect(why(handshakes, 2, helloOf(2, 'first'))).toBeUndefined();
+    expect(getRejectReason(handshakes, 4, { ...joining, since: 30 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
   });
 
   test('counts a rejection from a member with a newer configuration, but not from one with an older one', () => {
     const refusal = { kind: 'refusal', why: 'go', index: 5, run: 5 } as const;
-    const behind = open(durableDisk(), { index: 4 });
-    expect(behind.refusedBy(2, refusal)).toBe(true);
+    const behind = open(createDurableDisk(), { index: 4 });
+    expect(behind.recordRejection(2, refusal)).toBe(true);
     // Without a handshake, the peer may belong to another cluster.
-    expect(behind.isRefused).toBe(false);
-    behind.receive(2, helloOf(2));
-    expect(behind.isRefused).toBe(true);
-    expect(behind.refusedBy(2, refusal)).toBe(false);
-    behind.follow(THREE, 6, true);
-    expect(behind.isRefused).toBe(false);
-    const ahead = open(durableDisk(), { index: 6 });
-    ahead.receive(2, helloOf(2));
-    expect(ahead.refusedBy(2, refusal)).toBe(false);
-    expect(ahead.isRefused).toBe(false);
+    expect(behind.isRejected).toBe(false);
+    behind.receive(2, createHello(2));
+    expect(behind.isRejected).toBe(true);
+    expect(behind.recordRejection(2, refusal)).toBe(false);
+    behind.setConfig(THREE, 6, true);
+    expect(behind.isRejected).toBe(false);
+    const ahead = open(createDurableDisk(), { index: 6 });
+    ahead.receive(2, createHello(2));
+    expect(ahead.recordRejection(2, refusal)).toBe(false);
+    expect(ahead.isRejected).toBe(false);
   });
 
   test('restarts the handshake after a delay with a non-member that sends messages without a hello', () => {
-    const handshakes = open(durableDisk());
-    handshakes.connected(7);
-    for (let nowMs = 0; nowMs < 10_000; nowMs++) handshakes.due(nowMs);
-    expect(handshakes.due(20_000)).toEqual([2, 3]);
-    handshakes.skippedHandshake(7, 20_000);
-    handshakes.skippedHandshake(7, 20_500);
-    expect(handshakes.due(20_900)).not.toContain(7);
-    expect(handshakes.due(21_000)).toContain(7);
+    const handshakes = open(createDurableDisk());
+    handshakes.onConnected(7);
+    for (let nowMs = 0; nowMs < 10_000; nowMs++) handshakes.takeDuePeers(nowMs);
+    expect(handshakes.takeDuePeers(20_000)).toEqual([2, 3]);
+    handshakes.onSkippedHandshake(7, 20_000);
+    handshakes.onSkippedHandshake(7, 20_500);
+    expect(handshakes.takeDuePeers(20_900)).not.toContain(7);
+    expect(handshakes.takeDuePeers(21_000)).toContain(7);
   });
 
   test('tracks a bounded number of non-members, and every member', () => {
-    const handshakes = open(durableDisk());
-    handshakes.receive(2, helloOf(2));
-    for (let id = 100; id < 300; id++) handshakes.receive(id, { ...helloOf(id), founders: [] });
+    const handshakes = open(createDurableDisk());
+    handshakes.receive(2, createHello(2));
+    for (let id = 100; id < 300; id++) handshakes.receive(id, { ...createHello(id), founders: [] });
     expect([handshakes.isKnown(100), handshakes.isKnown(299), handshakes.isKnown(2)]).toEqual([
       false,
       true,
@@ -508,10 +526,10 @@ describe('Handshakes during membership changes', () => {
   });
 
   test('keeps the initial members of a directory, whatever the options of a later start say', () => {
-    const fs = durableDisk();
+    const fs = createDurableDisk();
     open(fs);
-    expect(open(worst(fs), { voters: [1, 2, 3, 4] }).founders).toEqual([1, 2, 3]);
-    const joined = durableDisk();
+    expect(open(crashWorstCase(fs), { voters: [1, 2, 3, 4] }).founders).toEqual([1, 2, 3]);
+    const joined = createDurableDisk();
     open(joined, { voters: [] });
     expect(open(joined).founders).toEqual([]);
   });

@@ -18,7 +18,7 @@ const POSITION = { index: 1000, term: 1 };
 const SNAPSHOT_NAME = `snapshot-${'1000'.padStart(20, '0')}.jsonl`;
 
 /** Records the messages and events of the nodes that concern snapshots. */
-export class Watch {
+export class SnapshotObserver {
   /** The bytes of snapshot parts that were sent to each node. */
   readonly partBytes: Map<number, number> = new Map();
   readonly ends: string[] = [];
@@ -55,22 +55,22 @@ export class Watch {
 }
 
 /** Nodes 1 and 2 start with the same snapshot of `rows` keys of `rowBytes` each. Node 3 is new, and starts empty. */
-export function withSnapshot(
+export function startWithSnapshot(
   options: Partial<NodeNetworkOptions> & { readonly rows: number; readonly rowBytes: number },
-): { readonly network: NodeNetwork; readonly watch: Watch; readonly totalBytes: number } {
+): { readonly network: NodeNetwork; readonly watch: SnapshotObserver; readonly totalBytes: number } {
   const { rows, rowBytes, ...rest } = options;
   const network = new NodeNetwork({ nodes: 3, seed: 8, raft: { heartbeatMs: HEARTBEAT_MS }, ...rest });
-  const bytes = snapshotOf(rows, rowBytes);
+  const bytes = buildSnapshot(rows, rowBytes);
   network.restored(POSITION);
   for (const id of [1, 2]) {
     network.crash(id);
     network.host(id).fs.poke(`data/snapshots/${SNAPSHOT_NAME}`, bytes);
     network.start(id);
   }
-  return { network, watch: new Watch(network), totalBytes: bytes.length };
+  return { network, watch: new SnapshotObserver(network), totalBytes: bytes.length };
 }
 
-function snapshotOf(rows: number, rowBytes: number): Uint8Array {
+function buildSnapshot(rows: number, rowBytes: number): Uint8Array {
   const fs = newDisk();
   const store = new MemoryStore({ fs, directory: DIRECTORY });
   const machine = new StateMachine(store.engine);
@@ -82,29 +82,29 @@ function snapshotOf(rows: number, rowBytes: number): Uint8Array {
   return fs.peek(`${DIRECTORY}/${SNAPSHOT_NAME}`);
 }
 
-export function installed(network: NodeNetwork): boolean {
+export function isInstalled(network: NodeNetwork): boolean {
   return network.host(3).isUp && network.host(3).running.status().snapshotIndex >= 1000;
 }
 
-export function modeOfThird(host: TestNode): string | undefined {
+export function getThirdNodeMode(host: TestNode): string | undefined {
   return host.running.status().raft.peers.find(({ id }) => id === 3)?.mode;
 }
 
 /** Runs until part of the snapshot has been sent. */
-export function runUntilParts(network: NodeNetwork, watch: Watch, bytes: number): void {
+export function runUntilParts(network: NodeNetwork, watch: SnapshotObserver, bytes: number): void {
   expect(network.runUntil(() => (watch.partBytes.get(3) ?? 0) >= bytes, 20_000)).toBe(true);
 }
 
-export function bad(network: NodeNetwork, condition: Parameters<NodeNetwork['link']>[2]): void {
+export function degradeLinks(network: NodeNetwork, condition: Parameters<NodeNetwork['link']>[2]): void {
   for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) network.link(from, to, condition);
 }
 
 /** Checks that a snapshot of `rows` values of 64 KiB arrives although every tenth frame is lost, and delays no heartbeat. */
-export function arrivesOverLosses(rows: number): void {
-  const { network, watch, totalBytes } = withSnapshot({ rows, rowBytes: 65_536 });
-  bad(network, { loss: 0.1 });
+export function expectTransferDespiteLosses(rows: number): void {
+  const { network, watch, totalBytes } = startWithSnapshot({ rows, rowBytes: 65_536 });
+  degradeLinks(network, { loss: 0.1 });
   expect(totalBytes).toBeGreaterThan(rows * 65_536);
-  expect(network.runUntil(() => installed(network), 120_000)).toBe(true);
+  expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
   expect(watch.longestGapMs).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
   // The parts that were in flight after a lost part are sent again.
   expect(watch.partBytes.get(3)).toBeLessThan(totalBytes * 2);

@@ -6,13 +6,13 @@ import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Request } from '../../src/net/protocol.ts';
-import { DUTIES } from '../../src/node/safety-hooks.ts';
+import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { LogStore } from '../../src/node/log-store.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { scanSegment } from '../../src/storage/wal/segment.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, newDisk, setEntries } from './solo.ts';
+import { Solo, newDisk, createPutEntries } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
@@ -29,10 +29,10 @@ function damage(fs: CrashFileSystem, record: number, path = FIRST): void {
   fs.poke(path, bytes);
 }
 
-const OPTIONS = { directory: 'data', duties: DUTIES, mayLose: (): boolean => false };
+const OPTIONS = { directory: 'data', duties: SAFETY_HOOKS, mayLose: (): boolean => false };
 
 /** Creates a disk with entries 1 to 4 of terms 1 and 2, one per write, followed by a vote in term 3. */
-function fourEntries(): CrashFileSystem {
+function createDiskWithFourEntries(): CrashFileSystem {
   const fs = newDisk();
   fs.syncDirectory('.');
   fs.syncDirectory('data');
@@ -61,7 +61,7 @@ function reopen(fs: CrashFileSystem, mayLose = true): ReturnType<typeof LogStore
 
 /** Writes and syncs the entries `from` to `to` of a term. A `segmentBytesMax` of 1 begins a new segment. */
 function append(store: LogStore, term: number, from: number, to: number, segmentBytesMax?: number): void {
-  const write = { after: from - 1, entries: setEntries(term, from, to) };
+  const write = { after: from - 1, entries: createPutEntries(term, from, to) };
   const hard = { term, vote: 0, commit: 0 };
   store.write({ seq: to, mark: { accTerm: term, index: to }, hard, append: write }, segmentBytesMax);
   store.sync();
@@ -69,7 +69,7 @@ function append(store: LogStore, term: number, from: number, to: number, segment
 
 describe('LogStore.open() of a damaged log', () => {
   test('keeps the entries before the damage, the newest vote, and the index at which the log ended', () => {
-    const fs = fourEntries();
+    const fs = createDiskWithFourEntries();
     damage(fs, 1);
     const { hard, entries, lost, damage: why } = reopen(fs);
     expect(hard).toEqual({ term: 3, vote: 3, commit: 0 });
@@ -85,14 +85,14 @@ describe('LogStore.open() of a damaged log', () => {
   });
 
   test('does not know where the log ended if no append follows the damage', () => {
-    const fs = fourEntries();
+    const fs = createDiskWithFourEntries();
     damage(fs, 3);
     expect(reopen(fs)).toMatchObject({ hard: { term: 3, vote: 3 }, lost: { index: Infinity, term: 3 } });
     expect(reopen(fs).lost).toEqual({ index: Infinity, term: 3 });
   });
 
   test('fails if no peer can restore the log', () => {
-    const fs = fourEntries();
+    const fs = createDiskWithFourEntries();
     damage(fs, 1);
     const before = fs.peek(FIRST);
     expect(() => reopen(fs, false)).toThrow(CorruptionError);
@@ -105,12 +105,12 @@ describe('LogStore.open() of a damaged log', () => {
   });
 
   test('forgets the loss once the entries are restored', () => {
-    const fs = fourEntries();
+    const fs = createDiskWithFourEntries();
     damage(fs, 1);
     reopen(fs);
     const covered = { position: { index: 0, term: 0 } };
     const { store } = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
-    const entries = setEntries(3, 2, 5);
+    const entries = createPutEntries(3, 2, 5);
     const hard = { term: 3, vote: 3, commit: 4 };
     store.write({ seq: 1, mark: { accTerm: 3, index: 5 }, hard, append: { after: 1, entries } });
     store.sync();
@@ -120,7 +120,7 @@ describe('LogStore.open() of a damaged log', () => {
   });
 
   test('does not add a loss that was repaired to the next one', () => {
-    const fs = fourEntries();
+    const fs = createDiskWithFourEntries();
     damage(fs, 3);
     const covered = { position: { index: 0, term: 0 } };
     const { store, recovered } = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
@@ -157,7 +157,7 @@ describe('LogStore.open() of a damaged log', () => {
 
   test('loses nothing more in a power cut at any call', () => {
     for (let n = 1; ; n++) {
-      const fs = fourEntries();
+      const fs = createDiskWithFourEntries();
       damage(fs, 1);
       fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
       try {
@@ -191,15 +191,15 @@ describe('Node with a damaged log', () => {
   });
 
   test('neither votes nor starts an election, and reports why', () => {
-    const solo = new Solo({ fs: fourEntries() });
+    const solo = new Solo({ fs: createDiskWithFourEntries() });
     solo.node.stop();
     damage(solo.fs, 1);
-    const again = new Solo({ fs: solo.fs, seed: 2 }).greet();
+    const again = new Solo({ fs: solo.fs, seed: 2 }).completeHandshakes();
     const events = again.node.takeEvents().map(({ text }) => text);
     expect(events.join()).toMatch(
       /cut before damage.*does not vote until a leader has brought its log up to entry 4/,
     );
-    again.hearRaft(2, { kind: 'vote', term: 4, pre: false, last: { index: 1, term: 1 } });
+    again.deliverRaft(2, { kind: 'vote', term: 4, pre: false, last: { index: 1, term: 1 } });
     const sent = again.turn(60_000);
     const granted = sent.filter(
       ({ envelope }) =>

@@ -5,7 +5,7 @@ import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
-import { DUTIES } from '../../src/node/safety-hooks.ts';
+import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { LogStore, type Recovered as RecoveredLog } from '../../src/node/log-store.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { type Config, bootstrapConfig, plainConfig } from '../../src/raft/membership.ts';
@@ -51,7 +51,7 @@ class Replica {
       fs,
       directory: 'data',
       covered: this.checkpoints,
-      duties: DUTIES,
+      safetyHooks: SAFETY_HOOKS,
       mayLose: () => false,
       segmentBytesMax,
     });
@@ -111,7 +111,7 @@ function recover(fs: FileSystem): Recovered {
 }
 
 /** Returns the disk after a power cut that loses everything unsynced. */
-function worst(fs: CrashFileSystem): CrashFileSystem {
+function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
@@ -173,7 +173,7 @@ describe('LogStore', () => {
     store.write(write({ hard: { term: 4, vote: 2, commit: 3 } }));
     store.sync();
     store.write(write({ append: { after: 3, entries: entries(4, 4, 4) } }));
-    const recovered = recover(worst(fs));
+    const recovered = recover(crashWorstCase(fs));
     expect(recovered.hard).toEqual({ term: 4, vote: 2, commit: 3 });
     expect(log(recovered)).toEqual(names(1, 1, 3));
   });
@@ -184,7 +184,7 @@ describe('LogStore', () => {
     store.write(write({ hard: { term: 7, vote: 3, commit: 0 } }));
     store.write(write({ append: { after: 0, entries: entries(7, 1, 1) } }));
     store.sync();
-    expect(recover(worst(fs)).hard).toEqual({ term: 7, vote: 3, commit: 0 });
+    expect(recover(crashWorstCase(fs)).hard).toEqual({ term: 7, vote: 3, commit: 0 });
   });
 
   test('does not bring back a suffix that was replaced', () => {
@@ -192,7 +192,7 @@ describe('LogStore', () => {
     const { store } = open(fs);
     append(store, 1, 1, 5);
     append(store, 2, 3, 4, { term: 2, vote: 1, commit: 0 });
-    expect(log(recover(worst(fs)))).toEqual(['1@1', '2@1', '3@2', '4@2']);
+    expect(log(recover(crashWorstCase(fs)))).toEqual(['1@1', '2@1', '3@2', '4@2']);
   });
 
   test('does not bring back a suffix that was truncated without replacement', () => {
@@ -201,7 +201,7 @@ describe('LogStore', () => {
     append(store, 1, 1, 5);
     store.write(write({ append: { after: 2, entries: [] } }));
     store.sync();
-    expect(log(recover(worst(fs)))).toEqual(['1@1', '2@1']);
+    expect(log(recover(crashWorstCase(fs)))).toEqual(['1@1', '2@1']);
   });
 
   test('repeats the hard state in each new segment, so that the last segment and a snapshot suffice for recovery', () => {
@@ -212,7 +212,7 @@ describe('LogStore', () => {
     store.saveSnapshot({ index: 40, term: 1 }, CONFIG, []);
     store.compact(40);
     expect(fs.list('data/wal')).toHaveLength(1);
-    const recovered = recover(worst(fs));
+    const recovered = recover(crashWorstCase(fs));
     expect(recovered.hard).toEqual({ term: 1, vote: 2, commit: 40 });
     expect(recovered.base).toEqual({ index: 40, term: 1 });
     expect(log(recovered)).toEqual([]);
@@ -227,7 +227,7 @@ describe('LogStore', () => {
       const before = store.walBytes;
       store.compact(floor);
       if (floor === 30) expect(store.walBytes).toBeLessThan(before / 2);
-      const { store: again, recovered } = open(worst(fs));
+      const { store: again, recovered } = open(crashWorstCase(fs));
       expect(log(recovered)).toEqual(names(1, 31, 40));
       expect(again.snapshotIndex).toBe(30);
       // The next entry is appended after the recovered ones.
@@ -244,13 +244,13 @@ describe('LogStore', () => {
     expect(before.length).toBeGreaterThan(15);
     expect(store.compactSlice(90)).toBe(true);
     expect(fs.list('data/wal')).toEqual(before.slice(1));
-    const after = worst(fs);
+    const after = crashWorstCase(fs);
     const { store: again, recovered } = open(after, 300);
     expect(log(recovered)).toEqual(names(1, 91, 100));
     expect(again.compactSlice(90)).toBe(true);
     again.compact(90);
     expect(after.list('data/wal').length).toBeLessThan(before.length / 2);
-    expect(log(recover(worst(after)))).toEqual(names(1, 91, 100));
+    expect(log(recover(crashWorstCase(after)))).toEqual(names(1, 91, 100));
   });
 
   test('compaction after a truncation keeps the earlier entries that are still needed', () => {
@@ -261,7 +261,7 @@ describe('LogStore', () => {
     for (let i = 12; i <= 25; i++) append(store, 2, i, i, { term: 2, vote: 1, commit: 0 });
     store.saveSnapshot({ index: 9, term: 1 }, CONFIG, []);
     store.compact(9);
-    expect(log(recover(worst(fs)))).toEqual(['10@1', ...names(2, 11, 25)]);
+    expect(log(recover(crashWorstCase(fs)))).toEqual(['10@1', ...names(2, 11, 25)]);
   });
 
   test('a later segment may replace a suffix that begins in a deleted segment', () => {
@@ -273,7 +273,7 @@ describe('LogStore', () => {
     store.saveSnapshot({ index: 17, term: 2 }, CONFIG, []);
     store.compact(15);
     expect(fs.list('data/wal')[0]).toBe('000002.wal');
-    expect(log(recover(worst(fs)))).toEqual(['18@2']);
+    expect(log(recover(crashWorstCase(fs)))).toEqual(['18@2']);
   });
 
   test.each(['a crash', 'a full disk'])(
@@ -290,14 +290,14 @@ describe('LogStore', () => {
       };
       expect(() => append(store, 1, 6, 6, hard)).toThrow();
       if (what === 'a crash') {
-        fs = worst(fs);
+        fs = crashWorstCase(fs);
         ({ store } = open(fs, 100));
       }
       expect(fs.list('data/wal')).toHaveLength(2);
       store.saveSnapshot({ index: 5, term: 1 }, CONFIG, []);
       store.compact(5);
       fs.intercept = undefined;
-      expect(recover(worst(fs)).hard).toEqual({ ...hard, commit: 5 });
+      expect(recover(crashWorstCase(fs)).hard).toEqual({ ...hard, commit: 5 });
     },
   );
 
@@ -347,7 +347,7 @@ describe('LogStore', () => {
       store.write(write({ snapshot: { position, keepLog }, hard: { ...HARD, commit: 3 } }));
       if (!keepLog) store.write(write({ append: { after: 3, entries: entries(1, 4, 4) } }));
       store.sync();
-      const recovered = recover(worst(fs));
+      const recovered = recover(crashWorstCase(fs));
       expect(recovered.snapshot?.meta).toMatchObject(position);
       expect(log(recovered)).toEqual(left);
     },
@@ -363,7 +363,7 @@ describe('LogStore', () => {
     store.write(write({ snapshot: { position, keepLog: false }, hard }));
     for (let i = 101; i <= 130; i++) append(store, 3, i, i, hard);
     store.compact(100);
-    expect(log(recover(worst(fs)))).toEqual(names(3, 101, 130));
+    expect(log(recover(crashWorstCase(fs)))).toEqual(names(3, 101, 130));
   });
 
   describe('a snapshot that was installed just before a crash, and is not recorded in the log yet', () => {
@@ -378,13 +378,13 @@ describe('LogStore', () => {
       const first = open(fs).store;
       append(first, term, 1, last, { term, vote: 0, commit: 10 });
       install(first, position);
-      const disk = worst(fs);
+      const disk = crashWorstCase(fs);
       const second = open(disk);
       expect(log(second.recovered)).toEqual([]);
       expect(second.recovered.base).toEqual(position);
       expect(second.recovered.hard).toEqual(hard);
       append(second.store, 3, 101, 105, hard);
-      expect(log(recover(worst(disk)))).toEqual(names(3, 101, 105));
+      expect(log(recover(crashWorstCase(disk)))).toEqual(names(3, 101, 105));
     });
 
     test('keeps the later entries if it agrees with the log', () => {
@@ -392,7 +392,7 @@ describe('LogStore', () => {
       const { store } = open(fs);
       append(store, 3, 1, 120, { term: 3, vote: 1, commit: 10 });
       install(store, position);
-      const recovered = recover(worst(fs));
+      const recovered = recover(crashWorstCase(fs));
       expect(recovered.hard).toEqual({ term: 3, vote: 1, commit: 100 });
       expect(log(recovered)).toEqual(names(3, 101, 120));
     });
@@ -402,7 +402,7 @@ describe('LogStore', () => {
       const { store } = open(fs);
       append(store, 1, 1, 5, { term: 1, vote: 2, commit: 0 });
       install(store, position);
-      expect(recover(worst(fs)).hard).toEqual(hard);
+      expect(recover(crashWorstCase(fs)).hard).toEqual(hard);
     });
   });
 
@@ -426,14 +426,14 @@ describe('LogStore', () => {
     store.saveSnapshot({ index: 18, term: 1 }, CONFIG, []);
     append(store, 1, 16, 20);
     append(store, 1, 21, 21);
-    expect(log(recover(worst(fs)))).toEqual(names(1, 19, 21));
+    expect(log(recover(crashWorstCase(fs)))).toEqual(names(1, 19, 21));
     const whole = newDisk();
     const { store: other } = open(whole, 100);
     append(other, 1, 1, 15);
     other.saveSnapshot({ index: 18, term: 1 }, CONFIG, []);
     append(other, 1, 16, 17);
     append(other, 1, 18, 19);
-    expect(log(recover(worst(whole)))).toEqual(names(1, 19, 19));
+    expect(log(recover(crashWorstCase(whole)))).toEqual(names(1, 19, 19));
   });
 
   test('rejects a gap between entries', () => {
@@ -478,7 +478,7 @@ function clone(fs: CrashFileSystem, seed: number): CrashFileSystem {
 }
 
 /** A workload for the log, which tracks what the log has reported as durable. */
-class Life {
+class Workload {
   readonly fs: CrashFileSystem;
   promised: readonly string[] = [];
   hard: HardState = { term: 0, vote: 0, commit: 0 };
@@ -537,7 +537,7 @@ class Life {
 
 describe('LogStore when a file system call fails', () => {
   const calls = ((): number => {
-    const life = new Life(newDisk());
+    const life = new Workload(newDisk());
     const before = life.fs.calls;
     life.run();
     return life.fs.calls - before;
@@ -553,7 +553,7 @@ describe('LogStore when a file system call fails', () => {
   test.each(faults)('reports the error, and loses nothing that was synced: $kind $errno', (fault) => {
     let failed = 0;
     for (let call = 1; call <= calls; call++) {
-      const life = new Life(newDisk());
+      const life = new Workload(newDisk());
       const start = life.fs.calls;
       life.fs.intercept = (each) => {
         if (each.number !== start + call) return undefined;
@@ -576,7 +576,7 @@ describe('LogStore when a file system call fails', () => {
 
   test('loses nothing that was synced when the power fails', () => {
     for (let call = 1; call <= calls; call++) {
-      const life = new Life(newDisk());
+      const life = new Workload(newDisk());
       life.fs.intercept = nthCall(life.fs.calls + call, { kind: 'powerCut' });
       expect(() => life.run(), `call ${call}`).toThrow(PowerCut);
       for (let seed = 1; seed <= 3; seed++) life.check(recover(life.fs.crash(new Random(seed))));

@@ -14,14 +14,14 @@ import {
   encodeConfig,
 } from '../../src/raft/membership.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, helloOf, said, setEntries } from './solo.ts';
+import { Solo, createHello, withoutHandshakes, createPutEntries } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 
 const add = (node: number): MemberChange => ({ kind: 'add', node, address: `host-${node}:1` });
 const remove = (node: number): MemberChange => ({ kind: 'remove', node });
 
 /** Returns the configuration after a committed change. */
-function configOf(step: MemberChange, index: number, before: Config): Config {
+function buildConfig(step: MemberChange, index: number, before: Config): Config {
   const next = configAfter(before, [step], index);
   assert(next.ok, 'The change is possible');
   return configAfterJoint(next.config);
@@ -29,39 +29,39 @@ function configOf(step: MemberChange, index: number, before: Config): Config {
 
 /** Starts three initial members and elects a leader. Any further nodes wait to be added. */
 function network(seed: number, waiting = 0, snapshotEntries = 100_000): NodeNetwork {
-  const made = new NodeNetwork({ nodes: 3, seed, snapshotEntries });
-  for (let i = 0; i < waiting; i++) made.join();
-  made.elected();
-  return made;
+  const cluster = new NodeNetwork({ nodes: 3, seed, snapshotEntries });
+  for (let i = 0; i < waiting; i++) cluster.join();
+  cluster.elected();
+  return cluster;
 }
 
-function statusOf(made: NodeNetwork, id: number): NodeStatus {
-  return made.host(id).running.status();
+function readStatus(cluster: NodeNetwork, id: number): NodeStatus {
+  return cluster.host(id).running.status();
 }
 
 /** Submits a membership change to a node, and retries while another change is in progress. */
-function change(made: NodeNetwork, at: number, ...changes: readonly MemberChange[]): Reply {
+function change(cluster: NodeNetwork, at: number, ...changes: readonly MemberChange[]): Reply {
   for (;;) {
-    const reply = made.ask(at, { kind: 'changeMembers', changes });
+    const reply = cluster.ask(at, { kind: 'changeMembers', changes });
     if (reply.kind !== 'error' || reply.code !== 'change_pending') return reply;
-    made.run(made.nowMs + 50);
+    cluster.run(cluster.nowMs + 50);
   }
 }
 
-function set(made: NodeNetwork, at: number, key: string, value = `of ${key}`): void {
-  expect(made.ask(at, writeOf(putOf(key, value)))).toMatchObject({
+function set(cluster: NodeNetwork, at: number, key: string, value = `of ${key}`): void {
+  expect(cluster.ask(at, writeOf(putOf(key, value)))).toMatchObject({
     kind: 'done',
   });
 }
 
-function get(made: NodeNetwork, at: number, key: string): Reply {
-  return made.ask(at, getOf(key));
+function get(cluster: NodeNetwork, at: number, key: string): Reply {
+  return cluster.ask(at, getOf(key));
 }
 
 /** Runs until all live members agree on exactly these voters, and have caught up. */
-function settle(made: NodeNetwork, voters: readonly number[]): void {
+function settle(cluster: NodeNetwork, voters: readonly number[]): void {
   const isSettled = (): boolean =>
-    made.up
+    cluster.up
       .filter((host) => voters.includes(host.id))
       .every(({ running }) => {
         const { config, configIndex, commit, applied } = running.status().raft;
@@ -70,19 +70,19 @@ function settle(made: NodeNetwork, voters: readonly number[]): void {
           isPlain && String(config.voters) === String(voters) && commit >= configIndex && applied === commit
         );
       });
-  expect(made.runUntil(isSettled, 10_000)).toBe(true);
+  expect(cluster.runUntil(isSettled, 10_000)).toBe(true);
 }
 
-function textsOf(made: NodeNetwork, id: number, kind: string): readonly string[] {
-  const events = made.host(id).takeEvents();
+function readEventTexts(cluster: NodeNetwork, id: number, kind: string): readonly string[] {
+  const events = cluster.host(id).takeEvents();
   return events.filter((event) => event.kind === kind).map(({ text }) => text);
 }
 
 /** Crashes a node, and waits until the others know a leader. */
-function crash(made: NodeNetwork, id: number): void {
-  made.crash(id);
-  made.elected();
-  made.run(made.nowMs + 200);
+function crash(cluster: NodeNetwork, id: number): void {
+  cluster.crash(id);
+  cluster.elected();
+  cluster.run(cluster.nowMs + 200);
 }
 
 function other(than: number): number {
@@ -91,16 +91,16 @@ function other(than: number): number {
 
 describe('a membership change', () => {
   test.each([1, 2, 3])('adds a waiting node, whichever node gets the request: n%i', (at) => {
-    const made = network(at, 1);
-    set(made, 1, 'before');
-    made.run(made.nowMs + 2000);
-    expect(statusOf(made, 4).raft).toMatchObject({ role: 'follower', term: 0, commit: 0 });
-    expect(statusOf(made, 4).members).toEqual([]);
-    expect(change(made, at, add(4)).kind).toBe('ok');
-    settle(made, [1, 2, 3, 4]);
-    set(made, 4, 'after');
-    expect(valueIn(get(made, 4, 'before'))).toBe('of before');
-    const members = statusOf(made, 4).members.map(({ id, role, address }) => [id, role, address]);
+    const cluster = network(at, 1);
+    set(cluster, 1, 'before');
+    cluster.run(cluster.nowMs + 2000);
+    expect(readStatus(cluster, 4).raft).toMatchObject({ role: 'follower', term: 0, commit: 0 });
+    expect(readStatus(cluster, 4).members).toEqual([]);
+    expect(change(cluster, at, add(4)).kind).toBe('ok');
+    settle(cluster, [1, 2, 3, 4]);
+    set(cluster, 4, 'after');
+    expect(valueIn(get(cluster, 4, 'before'))).toBe('of before');
+    const members = readStatus(cluster, 4).members.map(({ id, role, address }) => [id, role, address]);
     expect(members).toEqual([
       [1, 'voter', ''],
       [2, 'voter', ''],
@@ -108,22 +108,22 @@ describe('a membership change', () => {
       [4, 'voter', 'host-4:1'],
     ]);
     // The new node counts towards the majority, so one of the others may crash.
-    crash(made, at);
-    set(made, 4, 'with three');
-    made.crash(other(at));
-    expect(made.ask(4, getOf('x'))).toMatchObject({ code: 'unavailable' });
+    crash(cluster, at);
+    set(cluster, 4, 'with three');
+    cluster.crash(other(at));
+    expect(cluster.ask(4, getOf('x'))).toMatchObject({ code: 'unavailable' });
   });
 
   test('rejects each kind of invalid change with its own error code', () => {
-    const made = network(4, 1);
+    const cluster = network(4, 1);
     const codes = [
-      change(made, 1, add(2)),
-      change(made, 2, remove(9)),
-      change(made, 3, remove(1), remove(2), remove(3)),
-      change(made, 1),
-      change(made, 1, remove(2), add(2)),
-      change(made, 1, { kind: 'promote', node: 1 }),
-      change(made, 1, ...Array.from({ length: 13 }, (_, i) => add(4 + i))),
+      change(cluster, 1, add(2)),
+      change(cluster, 2, remove(9)),
+      change(cluster, 3, remove(1), remove(2), remove(3)),
+      change(cluster, 1),
+      change(cluster, 1, remove(2), add(2)),
+      change(cluster, 1, { kind: 'promote', node: 1 }),
+      change(cluster, 1, ...Array.from({ length: 13 }, (_, i) => add(4 + i))),
     ].map((reply) => (reply.kind === 'error' ? reply.code : reply.kind));
     expect(codes).toEqual([
       'already_member',
@@ -134,15 +134,15 @@ describe('a membership change', () => {
       'already_member',
       'too_many_members',
     ]);
-    expect(statusOf(made, 1).raft.configIndex).toBe(0);
+    expect(readStatus(cluster, 1).raft.configIndex).toBe(0);
   });
 
   test('rejects a typo in an address or a word, and suggests the correction', () => {
-    const made = new NodeNetwork({ nodes: 3, seed: 19, snapshotEntries: 100_000 });
-    for (let i = 0; i < 2; i++) made.join();
-    for (const { running, id } of made.up) running.setClient(`host-${id}:9`);
-    made.elected();
-    expect(change(made, 1, add(4)).kind).toBe('ok');
+    const cluster = new NodeNetwork({ nodes: 3, seed: 19, snapshotEntries: 100_000 });
+    for (let i = 0; i < 2; i++) cluster.join();
+    for (const { running, id } of cluster.up) running.setClient(`host-${id}:9`);
+    cluster.elected();
+    expect(change(cluster, 1, add(4)).kind).toBe('ok');
     const wrong: readonly (readonly [MemberChange, string])[] = [
       [{ kind: 'add', node: 5, address: 'host-4:1' }, 'host-4:1 is the address of n4; '],
       [
@@ -156,104 +156,106 @@ describe('a membership change', () => {
     ];
     for (const at of [1, 2, 4])
       for (const [one, problem] of wrong)
-        expect(change(made, at, one)).toEqual({
+        expect(change(cluster, at, one)).toEqual({
           kind: 'error',
           code: 'bad_request',
           message: `Cannot add n5: ${problem}run "oxide-kv member add 5 ADDR" with the --addr of that node`,
         });
-    expect(change(made, 1, add(5)).kind).toBe('ok');
+    expect(change(cluster, 1, add(5)).kind).toBe('ok');
   });
 
   test('removes the leader, and still responds to the client that sent it the request', () => {
     for (const seed of [5, 6, 7]) {
-      const made = network(seed);
-      const leader = made.elected().id;
+      const cluster = network(seed);
+      const leader = cluster.elected().id;
       const asked = other(leader);
-      const write = made.submit(asked, writeOf(putOf('k', 'v')));
-      expect(change(made, asked, remove(leader)).kind).toBe('ok');
-      expect(made.runUntil(() => write.outcome !== undefined, 5000)).toBe(true);
+      const write = cluster.submit(asked, writeOf(putOf('k', 'v')));
+      expect(change(cluster, asked, remove(leader)).kind).toBe('ok');
+      expect(cluster.runUntil(() => write.outcome !== undefined, 5000)).toBe(true);
       expect(write.outcome).toMatchObject({ kind: 'done' });
       const rest = [1, 2, 3].filter((id) => id !== leader);
-      settle(made, rest);
-      expect(made.elected().id).not.toBe(leader);
-      expect(statusOf(made, leader).members.map(({ id }) => id)).toEqual(rest);
-      made.run(made.nowMs + 3000);
-      expect(statusOf(made, leader).raft.role).toBe('follower');
-      const { term } = statusOf(made, asked).raft;
-      made.run(made.nowMs + 3000);
-      expect(statusOf(made, asked).raft.term).toBe(term);
+      settle(cluster, rest);
+      expect(cluster.elected().id).not.toBe(leader);
+      expect(readStatus(cluster, leader).members.map(({ id }) => id)).toEqual(rest);
+      cluster.run(cluster.nowMs + 3000);
+      expect(readStatus(cluster, leader).raft.role).toBe('follower');
+      const { term } = readStatus(cluster, asked).raft;
+      cluster.run(cluster.nowMs + 3000);
+      expect(readStatus(cluster, asked).raft.term).toBe(term);
     }
   });
 
   test('has an unknown outcome if the leader is lost, and may be retried', () => {
-    const made = network(8, 1);
-    const leader = made.elected().id;
-    made.run(made.nowMs + 500);
+    const cluster = network(8, 1);
+    const leader = cluster.elected().id;
+    cluster.run(cluster.nowMs + 500);
     const asked = other(leader);
-    made.messages.lose(({ envelope }) => envelope.kind === 'forwarded');
-    const submission = made.submit(asked, { kind: 'changeMembers', changes: [add(4)] });
-    made.run(made.nowMs + 3);
-    made.crash(leader);
-    made.messages.loseNothing();
-    expect(made.runUntil(() => submission.outcome !== undefined, 10_000)).toBe(true);
+    cluster.messages.lose(({ envelope }) => envelope.kind === 'forwarded');
+    const submission = cluster.submit(asked, { kind: 'changeMembers', changes: [add(4)] });
+    cluster.run(cluster.nowMs + 3);
+    cluster.crash(leader);
+    cluster.messages.loseNothing();
+    expect(cluster.runUntil(() => submission.outcome !== undefined, 10_000)).toBe(true);
     expect(submission.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
-    const again = change(made, asked, add(4));
+    const again = change(cluster, asked, add(4));
     expect(again.kind === 'ok' || (again.kind === 'error' && again.code === 'already_member')).toBe(true);
-    made.start(leader);
-    settle(made, [1, 2, 3, 4]);
+    cluster.start(leader);
+    settle(cluster, [1, 2, 3, 4]);
   });
 
   test('adds one node and removes another in one step', () => {
-    const made = network(9, 1);
-    expect(change(made, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
-    expect(made.runUntil(() => statusOf(made, 4).raft.commit > 1, 5000)).toBe(true);
-    expect(statusOf(made, made.elected().id).members[3]).toMatchObject({ id: 4, role: 'learner' });
-    expect(change(made, 1, { kind: 'promote', node: 4 }, remove(2)).kind).toBe('ok');
-    settle(made, [1, 3, 4]);
+    const cluster = network(9, 1);
+    expect(change(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
+    expect(cluster.runUntil(() => readStatus(cluster, 4).raft.commit > 1, 5000)).toBe(true);
+    expect(readStatus(cluster, cluster.elected().id).members[3]).toMatchObject({ id: 4, role: 'learner' });
+    expect(change(cluster, 1, { kind: 'promote', node: 4 }, remove(2)).kind).toBe('ok');
+    settle(cluster, [1, 3, 4]);
   });
 
   test('reaches a node that was away while all members that it knew were replaced', () => {
-    const made = network(10, 2);
-    const sleeper = other(made.elected().id);
-    made.crash(sleeper);
+    const cluster = network(10, 2);
+    const sleeper = other(cluster.elected().id);
+    cluster.crash(sleeper);
     const old = [1, 2, 3].filter((id) => id !== sleeper);
     const [first = 0, second = 0] = old;
-    for (const id of [4, 5]) expect(change(made, first, add(id)).kind).toBe('ok');
+    for (const id of [4, 5]) expect(change(cluster, first, add(id)).kind).toBe('ok');
     const grown = [1, 2, 3, 4, 5];
-    settle(made, grown);
-    expect(change(made, 4, remove(first)).kind).toBe('ok');
-    expect(change(made, 4, remove(second)).kind).toBe('ok');
+    settle(cluster, grown);
+    expect(change(cluster, 4, remove(first)).kind).toBe('ok');
+    expect(change(cluster, 4, remove(second)).kind).toBe('ok');
     const voters = grown.filter((id) => !old.includes(id));
-    settle(made, voters);
-    for (const id of old) made.crash(id);
-    made.start(sleeper);
+    settle(cluster, voters);
+    for (const id of old) cluster.crash(id);
+    cluster.start(sleeper);
     // The node's log mentions neither of the two remaining members, and one of them leads.
-    settle(made, voters);
-    set(made, sleeper, 'awake');
+    settle(cluster, voters);
+    set(cluster, sleeper, 'awake');
   });
 
   test('reaches a node through a snapshot, which includes the addresses of all members', () => {
-    const made = network(11, 1, 20);
-    const sleeper = other(made.elected().id);
-    made.crash(sleeper);
-    expect(change(made, other(sleeper), add(4)).kind).toBe('ok');
-    settle(made, [1, 2, 3, 4]);
-    for (let i = 0; i < 60; i++) set(made, 4, 'k', `${i}`);
-    expect(made.runUntil(() => statusOf(made, made.elected().id).raft.first > 20, 5000)).toBe(true);
-    made.start(sleeper);
-    settle(made, [1, 2, 3, 4]);
-    expect(statusOf(made, sleeper).raft.first).toBeGreaterThan(1);
-    expect(statusOf(made, sleeper).members[3]).toMatchObject({ id: 4, address: 'host-4:1' });
-    made.crash(sleeper);
-    made.start(sleeper);
-    expect(statusOf(made, sleeper).members[3]).toMatchObject({ id: 4, address: 'host-4:1' });
-    settle(made, [1, 2, 3, 4]);
+    const cluster = network(11, 1, 20);
+    const sleeper = other(cluster.elected().id);
+    cluster.crash(sleeper);
+    expect(change(cluster, other(sleeper), add(4)).kind).toBe('ok');
+    settle(cluster, [1, 2, 3, 4]);
+    for (let i = 0; i < 60; i++) set(cluster, 4, 'k', `${i}`);
+    expect(cluster.runUntil(() => readStatus(cluster, cluster.elected().id).raft.first > 20, 5000)).toBe(
+      true,
+    );
+    cluster.start(sleeper);
+    settle(cluster, [1, 2, 3, 4]);
+    expect(readStatus(cluster, sleeper).raft.first).toBeGreaterThan(1);
+    expect(readStatus(cluster, sleeper).members[3]).toMatchObject({ id: 4, address: 'host-4:1' });
+    cluster.crash(sleeper);
+    cluster.start(sleeper);
+    expect(readStatus(cluster, sleeper).members[3]).toMatchObject({ id: 4, address: 'host-4:1' });
+    settle(cluster, [1, 2, 3, 4]);
   });
 });
 
 describe('a leadership transfer', () => {
   test('makes the named node leader, whichever node gets the request', () => {
-    const made = network(18);
+    const cluster = network(18);
     for (const [asked, to] of [
       [1, 3],
       [1, 2],
@@ -262,54 +264,54 @@ describe('a leadership transfer', () => {
       // The target already leads, as in a retry after a lost response.
       [1, 3],
     ] as const) {
-      expect(made.ask(asked, { kind: 'transferLeader', to })).toEqual({ kind: 'leader', leader: to });
-      made.run(made.nowMs + 300);
-      expect(made.elected().id).toBe(to);
+      expect(cluster.ask(asked, { kind: 'transferLeader', to })).toEqual({ kind: 'leader', leader: to });
+      cluster.run(cluster.nowMs + 300);
+      expect(cluster.elected().id).toBe(to);
     }
   });
 
   test('chooses another node if none is named', () => {
-    const made = network(19);
-    const before = made.elected().id;
-    const reply = made.ask(before, { kind: 'transferLeader', to: 0 });
-    expect(reply).toEqual({ kind: 'leader', leader: made.elected().id });
-    expect(made.elected().id).not.toBe(before);
+    const cluster = network(19);
+    const before = cluster.elected().id;
+    const reply = cluster.ask(before, { kind: 'transferLeader', to: 0 });
+    expect(reply).toEqual({ kind: 'leader', leader: cluster.elected().id });
+    expect(cluster.elected().id).not.toBe(before);
   });
 
   test('is rejected with a reason', () => {
-    const made = network(20, 1);
-    expect(made.ask(1, { kind: 'transferLeader', to: 9 })).toMatchObject({ code: 'not_member' });
-    expect(change(made, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
-    expect(made.ask(1, { kind: 'transferLeader', to: 4 })).toMatchObject({ code: 'bad_request' });
-    const down = other(made.elected().id);
-    made.crash(down);
-    expect(made.ask(made.elected().id, { kind: 'transferLeader', to: down })).toMatchObject({
+    const cluster = network(20, 1);
+    expect(cluster.ask(1, { kind: 'transferLeader', to: 9 })).toMatchObject({ code: 'not_member' });
+    expect(change(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
+    expect(cluster.ask(1, { kind: 'transferLeader', to: 4 })).toMatchObject({ code: 'bad_request' });
+    const down = other(cluster.elected().id);
+    cluster.crash(down);
+    expect(cluster.ask(cluster.elected().id, { kind: 'transferLeader', to: down })).toMatchObject({
       code: 'unknown',
     });
-    set(made, made.elected().id, 'goes on');
+    set(cluster, cluster.elected().id, 'goes on');
   });
 });
 
 describe('compact', () => {
   test('saves a snapshot at once, discards the whole log, and loses nothing', () => {
-    const made = network(21);
-    for (let i = 0; i < 10; i++) set(made, 1, `k${i}`);
-    made.run(made.nowMs + 200);
-    const { commit } = statusOf(made, 1).raft;
-    expect(made.ask(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
-    expect(statusOf(made, 1)).toMatchObject({ snapshotIndex: commit, raft: { first: commit + 1 } });
-    expect(made.ask(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
-    expect(statusOf(made, 2).snapshotIndex).toBe(0);
-    made.crash(1);
-    made.start(1);
-    made.run(made.nowMs + 1000);
-    expect(valueIn(get(made, 1, 'k7'))).toBe('of k7');
+    const cluster = network(21);
+    for (let i = 0; i < 10; i++) set(cluster, 1, `k${i}`);
+    cluster.run(cluster.nowMs + 200);
+    const { commit } = readStatus(cluster, 1).raft;
+    expect(cluster.ask(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
+    expect(readStatus(cluster, 1)).toMatchObject({ snapshotIndex: commit, raft: { first: commit + 1 } });
+    expect(cluster.ask(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
+    expect(readStatus(cluster, 2).snapshotIndex).toBe(0);
+    cluster.crash(1);
+    cluster.start(1);
+    cluster.run(cluster.nowMs + 1000);
+    expect(valueIn(get(cluster, 1, 'k7'))).toBe('of k7');
   });
 
   test('responds to all concurrent requests, even before the first write', () => {
-    const made = new NodeNetwork({ nodes: 1, seed: 22 });
-    const asked = [1, 2, 3].map(() => made.submit(1, { kind: 'compact' }));
-    made.run(3000);
+    const cluster = new NodeNetwork({ nodes: 1, seed: 22 });
+    const asked = [1, 2, 3].map(() => cluster.submit(1, { kind: 'compact' }));
+    cluster.run(3000);
     expect(asked.map(({ outcome }) => outcome)).toEqual(asked.map(() => ({ kind: 'ok', index: 0 })));
   });
 });
@@ -328,134 +330,136 @@ describe('a data directory', () => {
 
 describe('a node that was removed', () => {
   test('learns of its removal when it returns, and starts no election', () => {
-    const made = network(12);
-    const leader = made.elected().id;
+    const cluster = network(12);
+    const leader = cluster.elected().id;
     const gone = other(leader);
-    made.crash(gone);
-    expect(change(made, leader, remove(gone)).kind).toBe('ok');
-    made.start(gone);
-    made.run(made.nowMs + 1000);
-    expect(textsOf(made, gone, 'rejectedByPeer')).toContain(
+    cluster.crash(gone);
+    expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
+    cluster.start(gone);
+    cluster.run(cluster.nowMs + 1000);
+    expect(readEventTexts(cluster, gone, 'rejectedByPeer')).toContain(
       `is refused by n${leader}: n${gone} is no longer a member of this cluster`,
     );
-    expect(textsOf(made, leader, 'rejectPeer')).toEqual([
+    expect(readEventTexts(cluster, leader, 'rejectPeer')).toEqual([
       `refuses n${gone}: n${gone} is no longer a member of this cluster`,
     ]);
-    const { term } = statusOf(made, leader).raft;
-    expect(votesAskedBy(made, gone, () => made.run(made.nowMs + 5000))).toBe(0);
-    expect(statusOf(made, leader).raft).toMatchObject({ role: 'leader', term });
-    expect(hellosOf(made, () => made.run(made.nowMs + 5000))).toBe(0);
+    const { term } = readStatus(cluster, leader).raft;
+    expect(countVoteRequests(cluster, gone, () => cluster.run(cluster.nowMs + 5000))).toBe(0);
+    expect(readStatus(cluster, leader).raft).toMatchObject({ role: 'leader', term });
+    expect(countHellos(cluster, () => cluster.run(cluster.nowMs + 5000))).toBe(0);
   });
 
   test('learns of its removal after a partition, even without a new connection', () => {
-    const made = network(13);
-    const leader = made.elected().id;
+    const cluster = network(13);
+    const leader = cluster.elected().id;
     const gone = other(leader);
-    made.isolate(gone);
-    expect(change(made, leader, remove(gone)).kind).toBe('ok');
-    made.run(made.nowMs + 10_000);
-    made.heal();
-    made.run(made.nowMs + 3000);
-    expect(textsOf(made, gone, 'rejectedByPeer').at(-1)).toContain('is no longer a member of this cluster');
-    expect(votesAskedBy(made, gone, () => made.run(made.nowMs + 5000))).toBe(0);
+    cluster.isolate(gone);
+    expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
+    cluster.run(cluster.nowMs + 10_000);
+    cluster.heal();
+    cluster.run(cluster.nowMs + 3000);
+    expect(readEventTexts(cluster, gone, 'rejectedByPeer').at(-1)).toContain(
+      'is no longer a member of this cluster',
+    );
+    expect(countVoteRequests(cluster, gone, () => cluster.run(cluster.nowMs + 5000))).toBe(0);
   });
 
   test('redirects clients to other nodes at once', () => {
-    const made = network(18);
-    const leader = made.elected().id;
+    const cluster = network(18);
+    const leader = cluster.elected().id;
     const gone = other(leader);
-    made.crash(gone);
-    expect(change(made, leader, remove(gone)).kind).toBe('ok');
-    made.start(gone);
-    made.run(made.nowMs + 3000);
-    const fromMs = made.nowMs;
+    cluster.crash(gone);
+    expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
+    cluster.start(gone);
+    cluster.run(cluster.nowMs + 3000);
+    const fromMs = cluster.nowMs;
     for (const request of [writeOf(putOf('a', 'b')), getOf('a')])
-      expect(made.ask(gone, request)).toMatchObject({
+      expect(cluster.ask(gone, request)).toMatchObject({
         code: 'unavailable',
         message: expect.stringMatching(/^This node is refused by n\d: n\d is no longer a member/),
       });
-    expect(made.nowMs - fromMs).toBeLessThan(100);
+    expect(cluster.nowMs - fromMs).toBeLessThan(100);
   });
 
   test('can be added again with its data', () => {
-    const made = network(14);
-    const leader = made.elected().id;
+    const cluster = network(14);
+    const leader = cluster.elected().id;
     const gone = other(leader);
-    expect(change(made, leader, remove(gone)).kind).toBe('ok');
-    made.run(made.nowMs + 1000);
-    expect(change(made, leader, add(gone)).kind).toBe('ok');
-    settle(made, [1, 2, 3]);
-    crash(made, leader);
-    set(made, gone, 'again');
+    expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
+    cluster.run(cluster.nowMs + 1000);
+    expect(change(cluster, leader, add(gone)).kind).toBe('ok');
+    settle(cluster, [1, 2, 3]);
+    crash(cluster, leader);
+    set(cluster, gone, 'again');
   });
 });
 
 describe('a node that lost its directory', () => {
   test('is rejected and starts no election until it is removed and added again, and then counts towards the majority', () => {
-    const made = network(15);
-    const leader = made.elected().id;
-    set(made, leader, 'a');
+    const cluster = network(15);
+    const leader = cluster.elected().id;
+    set(cluster, leader, 'a');
     const lost = other(leader);
-    made.wipe(lost);
-    made.start(lost);
-    made.run(made.nowMs + 3000);
-    expect(textsOf(made, lost, 'rejectedByPeer')[0]).toContain(`remove n${lost} and add it again`);
-    expect(votesAskedBy(made, lost, () => made.run(made.nowMs + 3000))).toBe(0);
-    expect(statusOf(made, lost).raft.commit).toBe(0);
-    expect(change(made, leader, remove(lost)).kind).toBe('ok');
-    expect(change(made, leader, add(lost)).kind).toBe('ok');
-    settle(made, [1, 2, 3]);
-    expect(valueIn(get(made, lost, 'a'))).toBe('of a');
+    cluster.wipe(lost);
+    cluster.start(lost);
+    cluster.run(cluster.nowMs + 3000);
+    expect(readEventTexts(cluster, lost, 'rejectedByPeer')[0]).toContain(`remove n${lost} and add it again`);
+    expect(countVoteRequests(cluster, lost, () => cluster.run(cluster.nowMs + 3000))).toBe(0);
+    expect(readStatus(cluster, lost).raft.commit).toBe(0);
+    expect(change(cluster, leader, remove(lost)).kind).toBe('ok');
+    expect(change(cluster, leader, add(lost)).kind).toBe('ok');
+    settle(cluster, [1, 2, 3]);
+    expect(valueIn(get(cluster, lost, 'a'))).toBe('of a');
     const third = [1, 2, 3].find((id) => id !== lost && id !== leader) ?? 0;
-    crash(made, third);
-    set(made, leader, 'with it');
+    crash(cluster, third);
+    set(cluster, leader, 'with it');
     // If the node loses its directory a second time, it is rejected again.
-    made.start(third);
-    made.wipe(lost);
-    made.start(lost);
-    made.run(made.nowMs + 2000);
-    expect(textsOf(made, third, 'rejectPeer').at(-1)).toContain('new data directory');
+    cluster.start(third);
+    cluster.wipe(lost);
+    cluster.start(lost);
+    cluster.run(cluster.nowMs + 2000);
+    expect(readEventTexts(cluster, third, 'rejectPeer').at(-1)).toContain('new data directory');
   });
 
   test('is reported with the remedy to remove it, unless too few voters are left to commit the removal', () => {
-    const made = network(5);
-    made.elected();
-    const problemsAfterLossOf = (id: number): string => {
-      made.wipe(id);
-      made.start(id);
-      made.run(made.nowMs + 5000);
-      return made.host(1).running.status().problems[0] ?? '';
+    const cluster = network(5);
+    cluster.elected();
+    const listProblemsAfterLoss = (id: number): string => {
+      cluster.wipe(id);
+      cluster.start(id);
+      cluster.run(cluster.nowMs + 5000);
+      return cluster.host(1).running.status().problems[0] ?? '';
     };
-    expect(problemsAfterLossOf(2)).toMatch(/^It refuses n2: .*remove n2 and add it again/);
-    expect(problemsAfterLossOf(3)).toMatch(
+    expect(listProblemsAfterLoss(2)).toMatch(/^It refuses n2: .*remove n2 and add it again/);
+    expect(listProblemsAfterLoss(3)).toMatch(
       /^Too many voters have lost their data.*: start n2 n3 on their old directories/,
     );
   });
 
   test('is not credited with an acknowledgement from its earlier boot', () => {
-    const made = network(16);
-    const leader = made.elected().id;
+    const cluster = network(16);
+    const leader = cluster.elected().id;
     const lost = other(leader);
-    const { messages } = made;
+    const { messages } = cluster;
     messages.copy(
       ({ from, to, envelope }) =>
         from === lost && to === leader && envelope.kind === 'raft' && envelope.message.kind === 'appendReply',
     );
-    for (let i = 0; i < 50; i++) set(made, leader, `k${i}`);
+    for (let i = 0; i < 50; i++) set(cluster, leader, `k${i}`);
     messages.holdNothing();
     const late = messages.inHand.slice(-1);
     expect(late).toHaveLength(1);
-    made.wipe(lost);
-    expect(change(made, leader, remove(lost)).kind).toBe('ok');
-    expect(change(made, leader, { kind: 'addLearner', node: lost, address: '' }).kind).toBe('ok');
+    cluster.wipe(lost);
+    expect(change(cluster, leader, remove(lost)).kind).toBe('ok');
+    expect(change(cluster, leader, { kind: 'addLearner', node: lost, address: '' }).kind).toBe('ok');
     messages.deliver(late);
-    made.run(made.nowMs + 100);
-    const progress = statusOf(made, leader).raft.peers.find(({ id }) => id === lost);
+    cluster.run(cluster.nowMs + 100);
+    const progress = readStatus(cluster, leader).raft.peers.find(({ id }) => id === lost);
     assert(progress !== undefined, 'The learner has no progress');
     expect(progress.match).toBe(0);
-    made.start(lost);
+    cluster.start(lost);
     messages.deliver(late);
-    expect(made.runUntil(() => statusOf(made, lost).raft.commit > 50, 5000)).toBe(true);
+    expect(cluster.runUntil(() => readStatus(cluster, lost).raft.commit > 50, 5000)).toBe(true);
   });
 });
 
@@ -463,23 +467,23 @@ describe('hellos', () => {
   test.each([0, 1, 2, 3, 4, 5, 6])(
     'stop once the handshake is complete, even if hello %i on a link is lost',
     (lostIndex) => {
-      const made = new NodeNetwork({ nodes: 3, seed: 17 });
+      const cluster = new NodeNetwork({ nodes: 3, seed: 17 });
       let count = 0;
-      made.messages.lose(
+      cluster.messages.lose(
         ({ from, to, envelope }) =>
           from === 1 && to === 2 && envelope.kind === 'hello' && count++ === lostIndex,
       );
-      made.run(3000);
-      expect(made.leader).toBeDefined();
-      expect(hellosOf(made, () => made.run(6000))).toBe(0);
+      cluster.run(3000);
+      expect(cluster.leader).toBeDefined();
+      expect(countHellos(cluster, () => cluster.run(6000))).toBe(0);
     },
   );
 });
 
 /** Counts the votes that a node requests during `run`. */
-function votesAskedBy(made: NodeNetwork, id: number, run: () => void): number {
+function countVoteRequests(cluster: NodeNetwork, id: number, run: () => void): number {
   let count = 0;
-  made.messages.watch(({ from, envelope }) => {
+  cluster.messages.watch(({ from, envelope }) => {
     if (from === id && envelope.kind === 'raft' && envelope.message.kind === 'vote') count += 1;
   });
   run();
@@ -487,9 +491,9 @@ function votesAskedBy(made: NodeNetwork, id: number, run: () => void): number {
 }
 
 /** Counts the hellos that are sent during `run`. */
-function hellosOf(made: NodeNetwork, run: () => void): number {
+function countHellos(cluster: NodeNetwork, run: () => void): number {
   let count = 0;
-  made.messages.watch(({ envelope }) => {
+  cluster.messages.watch(({ envelope }) => {
     if (envelope.kind === 'hello') count += 1;
   });
   run();
@@ -498,24 +502,26 @@ function hellosOf(made: NodeNetwork, run: () => void): number {
 
 test('a node that waits to be added still withholds its vote after contact with a leader from before its removal', () => {
   const joining = new Solo({ voters: [] });
-  for (const peer of [2, 3]) joining.hear(peer, helloOf(peer));
+  for (const peer of [2, 3]) joining.deliver(peer, createHello(peer));
   joining.turn();
   const begin = { index: 0, term: 0 };
   const append = { kind: 'append', entries: [], commit: 0, round: 1 } as const;
   // Node 2 mistakes the node for the former member, and rejects its responses.
-  joining.hearRaft(2, { ...append, term: 2, prev: { index: 3, term: 1 } });
+  joining.deliverRaft(2, { ...append, term: 2, prev: { index: 3, term: 1 } });
   joining.turn();
-  joining.hearRaft(3, { ...append, term: 3, prev: { index: 9, term: 3 } });
+  joining.deliverRaft(3, { ...append, term: 3, prev: { index: 9, term: 3 } });
   joining.turn();
-  joining.hearRaft(3, { ...append, term: 3, prev: begin, entries: setEntries(1, 1, 5), round: 2 });
+  joining.deliverRaft(3, { ...append, term: 3, prev: begin, entries: createPutEntries(1, 1, 5), round: 2 });
   joining.turn();
   joining.turn(10_000);
-  joining.hearRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 5, term: 1 } });
-  expect(said(joining.turn())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
+  joining.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 5, term: 1 } });
+  expect(withoutHandshakes(joining.turn())).toMatchObject([
+    { message: { kind: 'voteReply', granted: false } },
+  ]);
 });
 
 /** Connects a node to node 3, and returns the `since` of each hello that it sends. */
-function sinceToldBy(solo: Solo): readonly number[] {
+function readHelloSince(solo: Solo): readonly number[] {
   solo.node.connected(3);
   return solo
     .turn(1000)
@@ -523,22 +529,22 @@ function sinceToldBy(solo: Solo): readonly number[] {
 }
 
 test('a node whose removal is not committed still reports when it was added, because the others may need its log', () => {
-  const removed = configOf(remove(1), 1, bootstrapConfig([1, 2, 3]));
-  const added = configOf(add(1), 2, removed);
-  const gone = configOf(remove(1), 3, added);
+  const removed = buildConfig(remove(1), 1, bootstrapConfig([1, 2, 3]));
+  const added = buildConfig(add(1), 2, removed);
+  const gone = buildConfig(remove(1), 3, added);
   const solo = new Solo({ voters: [] });
-  solo.hear(2, helloOf(2));
+  solo.deliver(2, createHello(2));
   solo.turn();
   const entries = [removed, added, gone].map((config, i) =>
     makeEntry({ term: 1, index: i + 1, kind: 'config', payload: encodeConfig(config) }),
   );
-  solo.hearRaft(2, { kind: 'append', prev: { index: 0, term: 0 }, entries, commit: 2, round: 1, term: 1 });
+  solo.deliverRaft(2, { kind: 'append', prev: { index: 0, term: 0 }, entries, commit: 2, round: 1, term: 1 });
   solo.turn();
-  expect(sinceToldBy(solo)).toEqual([2]);
-  expect(sinceToldBy(new Solo({ fs: solo.fs, voters: [] }))).toEqual([2]);
+  expect(readHelloSince(solo)).toEqual([2]);
+  expect(readHelloSince(new Solo({ fs: solo.fs, voters: [] }))).toEqual([2]);
   // The node is a member now, so both sides restart the handshake.
-  solo.hear(2, helloOf(2));
-  solo.hearRaft(2, {
+  solo.deliver(2, createHello(2));
+  solo.deliverRaft(2, {
     kind: 'append',
     prev: { index: 3, term: 1 },
     entries: [],
@@ -547,5 +553,5 @@ test('a node whose removal is not committed still reports when it was added, bec
     term: 1,
   });
   solo.turn();
-  expect(sinceToldBy(solo)).toEqual([0]);
+  expect(readHelloSince(solo)).toEqual([0]);
 });

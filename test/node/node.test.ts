@@ -5,36 +5,36 @@ import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
 import type { Intercept } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, helloOf, said, setEntries, snapshotPart } from './solo.ts';
+import { Solo, createHello, withoutHandshakes, createPutEntries, snapshotPart } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 
 const EIO: Intercept = () => ({ kind: 'error', errno: 'EIO' });
 
 describe('Node with a snapshot from a leader', () => {
   test("reports the snapshot's index as applied", () => {
-    const solo = new Solo().greet();
-    solo.hear(2, snapshotPart(1, { index: 30, term: 1 }));
+    const solo = new Solo().completeHandshakes();
+    solo.deliver(2, snapshotPart(1, { index: 30, term: 1 }));
     solo.turn();
     expect(solo.node.status().raft).toMatchObject({ applied: 30, commit: 30 });
   });
 
   test('stops cleanly if the snapshot cannot be saved while committed entries wait after it', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     solo.fs.intercept = (call) =>
       call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined;
     const prev = { index: 0, term: 0 };
-    const entries = setEntries(1, 1, 5);
-    solo.hearRaft(2, { kind: 'append', term: 1, prev, entries, commit: 0, round: 1 });
-    solo.hear(2, snapshotPart(1, { index: 3, term: 1 }));
-    solo.hearRaft(2, { kind: 'heartbeat', term: 1, commit: 5, round: 2 });
+    const entries = createPutEntries(1, 1, 5);
+    solo.deliverRaft(2, { kind: 'append', term: 1, prev, entries, commit: 0, round: 1 });
+    solo.deliver(2, snapshotPart(1, { index: 3, term: 1 }));
+    solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 5, round: 2 });
     solo.turn();
     expect(solo.node.status()).toMatchObject({ storage: 'failed', keys: 0 });
   });
 
   test("installs the later leader's snapshot if two leaders send one in the same turn", () => {
-    const solo = new Solo().greet();
-    solo.hear(2, snapshotPart(1, { index: 10, term: 1 }));
-    solo.hear(3, snapshotPart(2, { index: 5, term: 1 }));
+    const solo = new Solo().completeHandshakes();
+    solo.deliver(2, snapshotPart(1, { index: 10, term: 1 }));
+    solo.deliver(3, snapshotPart(2, { index: 5, term: 1 }));
     solo.turn();
     expect(solo.node.status()).toMatchObject({ storage: 'ok', snapshotIndex: 5 });
   });
@@ -42,13 +42,27 @@ describe('Node with a snapshot from a leader', () => {
 
 describe('Node with committed entries that the leader lacks', () => {
   test('stops, keeps its data, and reports the reason to its peers, in its status, and to clients', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     const prev = { index: 0, term: 0 };
-    solo.hearRaft(2, { kind: 'append', term: 1, prev, entries: setEntries(1, 1, 3), commit: 3, round: 1 });
+    solo.deliverRaft(2, {
+      kind: 'append',
+      term: 1,
+      prev,
+      entries: createPutEntries(1, 1, 3),
+      commit: 3,
+      round: 1,
+    });
     solo.turn();
     const why = 'entry 2 of term 5 in the log of n3 stands where one of term 1 is committed here';
-    const entries = setEntries(5, 2, 2);
-    solo.hearRaft(3, { kind: 'append', term: 5, prev: { index: 1, term: 1 }, entries, commit: 1, round: 1 });
+    const entries = createPutEntries(5, 2, 2);
+    solo.deliverRaft(3, {
+      kind: 'append',
+      term: 5,
+      prev: { index: 1, term: 1 },
+      entries,
+      commit: 1,
+      round: 1,
+    });
     const alarms = solo.turn().filter(({ envelope }) => envelope.kind === 'alarm');
     expect(alarms).toEqual([2, 3].map((to) => ({ to, envelope: { kind: 'alarm', why } })));
     expect(solo.node.status()).toMatchObject({
@@ -64,13 +78,16 @@ describe('Node with committed entries that the leader lacks', () => {
   });
 
   test('is reported as stopped by its peers until it works again', () => {
-    const solo = new Solo().greet();
-    solo.hear(2, { kind: 'alarm', why: 'its disk failed' }, { kind: 'alarm', why: 'its disk failed' });
+    const solo = new Solo().completeHandshakes();
+    solo.deliver(2, { kind: 'alarm', why: 'its disk failed' }, { kind: 'alarm', why: 'its disk failed' });
     solo.turn();
     const told = solo.node.takeEvents().filter(({ kind }) => kind === 'alarm');
     expect(told.map(({ text }) => text)).toEqual(['hears that n2 has stopped: its disk failed']);
     expect(solo.node.status().problems).toEqual(['n2 has stopped: its disk failed']);
-    solo.hear(2, { ...helloOf(2), lives: [...helloOf(2).lives, { generation: 2, age: 0, run: 8 }] });
+    solo.deliver(2, {
+      ...createHello(2),
+      lives: [...createHello(2).lives, { generation: 2, age: 0, run: 8 }],
+    });
     solo.turn();
     expect(solo.node.status().problems).toEqual([]);
   });
@@ -80,35 +97,35 @@ describe('Node whose disk fails', () => {
   const SET: Request = writeOf(putOf('k', 'v'));
 
   test('grants neither a vote that it could not persist nor any later vote', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     solo.fs.intercept = EIO;
     const vote = { kind: 'vote', pre: false, last: { index: 0, term: 0 } } as const;
-    solo.hearRaft(2, { ...vote, term: 1 });
-    expect(said(solo.turn())).toEqual([]);
+    solo.deliverRaft(2, { ...vote, term: 1 });
+    expect(withoutHandshakes(solo.turn())).toEqual([]);
     expect(solo.node.status().storage).toBe('failed');
     solo.fs.intercept = undefined;
-    solo.hearRaft(3, { ...vote, term: 2 });
-    expect(said(solo.turn(5000))).toEqual([]);
+    solo.deliverRaft(3, { ...vote, term: 2 });
+    expect(withoutHandshakes(solo.turn(5000))).toEqual([]);
   });
 
   test('acknowledges nothing after a failed sync, and does not retry the sync', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     solo.fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
     const prev = { index: 0, term: 0 };
-    const append = { kind: 'append', term: 1, prev, entries: setEntries(1, 1, 2), commit: 2 } as const;
-    solo.hearRaft(2, { ...append, round: 1 });
-    expect(said(solo.turn())).toEqual([]);
+    const append = { kind: 'append', term: 1, prev, entries: createPutEntries(1, 1, 2), commit: 2 } as const;
+    solo.deliverRaft(2, { ...append, round: 1 });
+    expect(withoutHandshakes(solo.turn())).toEqual([]);
     solo.fs.intercept = undefined;
     const { calls } = solo.fs;
-    solo.hearRaft(2, { ...append, round: 2 }, { kind: 'heartbeat', term: 1, commit: 2, round: 3 });
-    solo.hear(2, snapshotPart(1, { index: 10, term: 1 }));
-    expect(said(solo.turn(5000))).toEqual([]);
+    solo.deliverRaft(2, { ...append, round: 2 }, { kind: 'heartbeat', term: 1, commit: 2, round: 3 });
+    solo.deliver(2, snapshotPart(1, { index: 10, term: 1 }));
+    expect(withoutHandshakes(solo.turn(5000))).toEqual([]);
     expect(solo.node.status()).toMatchObject({ storage: 'failed', keys: 0 });
     expect(solo.fs.calls).toBe(calls);
   });
 
   test('tells each client whether its request may have taken effect', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     solo.lead();
     const written = solo.ask(SET);
     solo.turn();
@@ -126,15 +143,17 @@ describe('Node whose disk fails', () => {
   });
 
   test('responds to forwarded requests, even if the failure was in a snapshot', () => {
-    const solo = new Solo({ snapshotEntries: 10 }).greet();
+    const solo = new Solo({ snapshotEntries: 10 }).completeHandshakes();
     const term = solo.lead();
     for (let i = 0; i < 10; i++) solo.ask(SET);
     solo.turn();
     solo.fs.intercept = (call) =>
       call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined;
-    solo.hear(3, { kind: 'forward', id: 7, request: SET });
-    solo.hearRaft(2, { kind: 'appendReply', term, match: 11, round: 0 });
-    const answers = [...said(solo.turn()), ...said(solo.turn())].filter(({ kind }) => kind === 'forwarded');
+    solo.deliver(3, { kind: 'forward', id: 7, request: SET });
+    solo.deliverRaft(2, { kind: 'appendReply', term, match: 11, round: 0 });
+    const answers = [...withoutHandshakes(solo.turn()), ...withoutHandshakes(solo.turn())].filter(
+      ({ kind }) => kind === 'forwarded',
+    );
     expect(solo.node.status().storage).toBe('failed');
     expect(answers).toMatchObject([{ id: 7, reply: { kind: 'error', code: 'unknown' } }]);
   });
@@ -142,34 +161,34 @@ describe('Node whose disk fails', () => {
   test('stops cleanly if it cannot record a peer', () => {
     const solo = new Solo();
     solo.fs.intercept = EIO;
-    solo.hear(2, helloOf(2));
+    solo.deliver(2, createHello(2));
     solo.turn();
     expect(solo.node.status().storage).toBe('failed');
     solo.fs.intercept = undefined;
     const { calls } = solo.fs;
-    solo.hear(3, helloOf(3));
+    solo.deliver(3, createHello(3));
     solo.turn();
     expect(solo.fs.calls).toBe(calls);
   });
 
   test('stops cleanly if it cannot read the snapshot that a follower needs', () => {
-    const solo = new Solo({ snapshotEntries: 10 }).greet();
+    const solo = new Solo({ snapshotEntries: 10 }).completeHandshakes();
     const term = solo.lead();
     for (let i = 0; i < 40; i++) solo.ask(SET);
     solo.turn();
-    solo.hearRaft(2, { kind: 'appendReply', term, match: 41, round: 0 });
+    solo.deliverRaft(2, { kind: 'appendReply', term, match: 41, round: 0 });
     for (let i = 0; i < 5; i++) solo.turn();
     expect(solo.node.status().snapshotIndex).toBe(41);
     solo.fs.intercept = EIO;
     const hint = { index: 0, term: 0 };
-    solo.hearRaft(3, { kind: 'appendReject', term, rejected: 0, hint, round: 0 });
+    solo.deliverRaft(3, { kind: 'appendReject', term, rejected: 0, hint, round: 0 });
     solo.turn(100);
     expect(solo.node.status().storage).toBe('failed');
   });
 });
 
 /** Waits until a node has saved a snapshot. Returns the elapsed time, and the part of it that the node spent working. */
-function savingOf(solo: Solo): { readonly tookMs: number; readonly workedMs: number } {
+function measureSnapshot(solo: Solo): { readonly tookMs: number; readonly workedMs: number } {
   const { snapshotIndex } = solo.node.status();
   const beganMs = solo.nowMs;
   let workedMs = 0;
@@ -188,21 +207,21 @@ function savingOf(solo: Solo): { readonly tookMs: number; readonly workedMs: num
 
 describe('Node and its snapshots', () => {
   test('leaves more time to clients than it spends on a snapshot, unless a client waits for the snapshot', () => {
-    const solo = new Solo({ snapshotEntries: 20 }).greet();
+    const solo = new Solo({ snapshotEntries: 20 }).completeHandshakes();
     const term = solo.lead();
     const large = writeOf(putOf('k', 'v'.repeat(60_000)));
     for (let i = 0; i < 20; i++) solo.ask(large);
     solo.turn();
-    solo.hearRaft(2, { kind: 'appendReply', term, match: 21, round: 0 });
-    const due = savingOf(solo);
+    solo.deliverRaft(2, { kind: 'appendReply', term, match: 21, round: 0 });
+    const due = measureSnapshot(solo);
     expect(due.workedMs).toBeGreaterThan(20);
     expect(due.tookMs / due.workedMs).toBeGreaterThan(2.5);
     expect(due.tookMs / due.workedMs).toBeLessThan(3.5);
     solo.ask(large);
     solo.turn(0);
-    solo.hearRaft(2, { kind: 'appendReply', term, match: 22, round: 0 });
+    solo.deliverRaft(2, { kind: 'appendReply', term, match: 22, round: 0 });
     const replies = solo.ask({ kind: 'compact' });
-    const asked = savingOf(solo);
+    const asked = measureSnapshot(solo);
     expect(asked.tookMs / asked.workedMs).toBeLessThan(1.5);
     expect(replies).toMatchObject([{ kind: 'ok', index: 22 }]);
   });
@@ -210,10 +229,10 @@ describe('Node and its snapshots', () => {
 
 describe('Node and many committed entries', () => {
   test('keeps sending heartbeats while it applies them', () => {
-    const solo = new Solo().greet();
-    const entries = setEntries(1, 1, 10_000);
+    const solo = new Solo().completeHandshakes();
+    const entries = createPutEntries(1, 1, 10_000);
     const prev = { index: 0, term: 0 };
-    solo.hearRaft(2, { kind: 'append', term: 1, prev, entries, commit: 10_000, round: 1 });
+    solo.deliverRaft(2, { kind: 'append', term: 1, prev, entries, commit: 10_000, round: 1 });
     const applied: number[] = [];
     for (let i = 0; i < 3; i++) {
       solo.isAwake = false;
@@ -229,14 +248,14 @@ describe('Node and forwarded requests', () => {
   const SET: Request = writeOf(putOf('k', 'v'));
 
   test('does not send a restarted peer the reply to a request from its earlier boot', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     const term = solo.lead();
-    solo.hear(3, { kind: 'forward', id: 7, request: SET });
+    solo.deliver(3, { kind: 'forward', id: 7, request: SET });
     solo.turn();
     solo.node.connected(3);
-    solo.hear(3, helloOf(3), { kind: 'forward', id: 8, request: SET });
+    solo.deliver(3, createHello(3), { kind: 'forward', id: 8, request: SET });
     solo.turn();
-    solo.hearRaft(2, { kind: 'appendReply', term, match: 3, round: 0 });
+    solo.deliverRaft(2, { kind: 'appendReply', term, match: 3, round: 0 });
     const answers = solo
       .turn()
       .flatMap(({ envelope }) => (envelope.kind === 'forwarded' ? [envelope.id] : []));
@@ -244,18 +263,18 @@ describe('Node and forwarded requests', () => {
   });
 
   test('proposes a resent request only once while it is pending, so that a slow leader gets no extra work', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     const term = solo.lead();
-    solo.hear(3, { kind: 'forward', id: 7, request: SET });
+    solo.deliver(3, { kind: 'forward', id: 7, request: SET });
     solo.turn();
-    solo.hear(3, { kind: 'forward', id: 7, request: SET }, { kind: 'forward', id: 7, request: SET });
+    solo.deliver(3, { kind: 'forward', id: 7, request: SET }, { kind: 'forward', id: 7, request: SET });
     solo.turn();
     expect(solo.node.status().raft.last.index).toBe(2);
-    solo.hearRaft(2, { kind: 'appendReply', term, match: 2, round: 0 });
+    solo.deliverRaft(2, { kind: 'appendReply', term, match: 2, round: 0 });
     const answers = solo.turn().filter(({ envelope }) => envelope.kind === 'forwarded');
     expect(answers).toMatchObject([{ to: 3, envelope: { id: 7, reply: { kind: 'done', index: 2 } } }]);
     // The response may be lost in transit.
-    solo.hear(3, { kind: 'forward', id: 7, request: SET });
+    solo.deliver(3, { kind: 'forward', id: 7, request: SET });
     solo.turn();
     expect(solo.node.status().raft.last.index).toBe(3);
   });
@@ -345,26 +364,27 @@ describe('a cluster whose leader loses its disk', () => {
 describe('Node whose leader has not accepted its hello', () => {
   test('holds a write back until the handshake is complete, since the leader would drop it', () => {
     const solo = new Solo();
-    solo.hear(2, { ...helloOf(2), greeted: 0, settled: false });
-    solo.hearRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1 });
+    solo.deliver(2, { ...createHello(2), greeted: 0, settled: false });
+    solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1 });
     solo.turn();
     solo.ask(writeOf(putOf('a', '1')));
-    const forwards = (): number => said(solo.turn(50)).filter(({ kind }) => kind === 'forward').length;
+    const forwards = (): number =>
+      withoutHandshakes(solo.turn(50)).filter(({ kind }) => kind === 'forward').length;
     expect(forwards()).toBe(0);
-    solo.hear(2, helloOf(2));
+    solo.deliver(2, createHello(2));
     expect(forwards()).toBe(1);
   });
 });
 
 describe('Node that is quiesced, and whose leader may be dead', () => {
   test.each([
-    ['holds back', { ...helloOf(2), greeted: 0, settled: false }],
-    ['forwards only once', helloOf(2)],
+    ['holds back', { ...createHello(2), greeted: 0, settled: false }],
+    ['forwards only once', createHello(2)],
   ])('wakes for a write that it %s', (_, hello) => {
     const solo = new Solo();
-    solo.hear(2, hello);
-    solo.hear(3, helloOf(3));
-    solo.hearRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1, quiesce: true });
+    solo.deliver(2, hello);
+    solo.deliver(3, createHello(3));
+    solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1, quiesce: true });
     solo.turn();
     solo.turn(10_000);
     expect(solo.node.status().raft).toMatchObject({ role: 'follower', leader: 2 });
@@ -376,12 +396,12 @@ describe('Node that is quiesced, and whose leader may be dead', () => {
 
 describe('Node that leads and commits slowly', () => {
   test('proposes the revocation of an expired lease only once, however long the commit takes', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     const term = solo.lead();
     const { raft } = solo.node.status();
     const last = (): number => solo.node.status().raft.last.index;
     const acknowledge = (match: number): void =>
-      solo.hearRaft(2, { kind: 'appendReply', term, match, round: 0 });
+      solo.deliverRaft(2, { kind: 'appendReply', term, match, round: 0 });
     acknowledge(raft.last.index);
     for (let i = 0; i < 100; i++) solo.ask(writeOf(putOf(`k${i}`, '', leaseFor(1000))));
     solo.turn();
@@ -391,7 +411,7 @@ describe('Node that leads and commits slowly', () => {
     for (let i = 0; i < 200; i++)
       for (const { to, envelope } of solo.turn(50))
         if (to === 2 && envelope.kind === 'raft' && envelope.message.kind === 'heartbeat')
-          solo.hearRaft(2, { kind: 'heartbeatReply', term, round: envelope.message.round });
+          solo.deliverRaft(2, { kind: 'heartbeatReply', term, round: envelope.message.round });
     expect(solo.node.status()).toMatchObject({ keys: 100, raft: { role: 'leader' } });
     // Besides the revocations, the leader logs the lease clock.
     expect(last() - written).toBeGreaterThanOrEqual(100);
@@ -404,16 +424,16 @@ describe('Node that leads and commits slowly', () => {
 
 describe('Node that adds a former member again', () => {
   test('does not count a late acknowledgement of its former disk, in that turn or a later one', () => {
-    const solo = new Solo().greet();
+    const solo = new Solo().completeHandshakes();
     const term = solo.lead();
     const late = { kind: 'appendReply', term, match: 1, round: 0 } as const;
-    solo.hearRaft(2, late);
-    solo.hear(4, { ...helloOf(4), founders: [] });
+    solo.deliverRaft(2, late);
+    solo.deliver(4, { ...createHello(4), founders: [] });
     solo.turn();
     expect(solo.node.isKnown(4)).toBe(true);
     solo.ask({ kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 4, address: '' }] });
     for (let turn = 0; turn < 2; turn++) {
-      solo.hearRaft(4, late);
+      solo.deliverRaft(4, late);
       solo.turn();
       expect(solo.node.status().raft.peers.find(({ id }) => id === 4)).toMatchObject({ match: 0 });
     }

@@ -25,7 +25,7 @@ const TINY: StorageChoice = {
 };
 const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY];
 
-function led(options: Partial<NodeNetworkOptions> = {}): {
+function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   network: NodeNetwork;
   leader: number;
   follower: number;
@@ -43,13 +43,13 @@ function put(key: string, value: string, lease = 0n): Operation {
 /** Slow timers mean fewer heartbeats, so that hours of virtual time pass quickly. */
 const SLOW = { electionMs: 3000, heartbeatMs: 1000, storageStallMs: 6000 } as const;
 
-function resultOf(reply: Reply): OperationResult {
+function getResult(reply: Reply): OperationResult {
   if (reply.kind !== 'done') throw new Error(`No result, but ${reply.kind}`);
   return reply.result;
 }
 
 function operate(network: NodeNetwork, node: number, operation: Operation): OperationResult {
-  return resultOf(network.ask(node, writeOf(operation)));
+  return getResult(network.ask(node, writeOf(operation)));
 }
 
 function read(network: NodeNetwork, node: number, key: string, revision = 0): QueryResult {
@@ -60,7 +60,7 @@ function read(network: NodeNetwork, node: number, key: string, revision = 0): Qu
 }
 
 /** Returns the remaining time of a lease. With `serializable`, it is measured by the clock of this node. */
-function leftOf(
+function readRemainingMs(
   network: NodeNetwork,
   node: number,
   id: bigint,
@@ -74,7 +74,7 @@ function leftOf(
 
 describe.each(STORES)('operations and queries ($kind)', (storage) => {
   test('work at any node, and can read past revisions', () => {
-    const { network, leader, follower } = led({ storage });
+    const { network, leader, follower } = startCluster({ storage });
     const first = operate(network, follower, put('color', 'green'));
     expect(first).toMatchObject({ kind: 'put', revision: 2 });
     expect(operate(network, leader, put('color', 'blue'))).toMatchObject({ kind: 'put', revision: 3 });
@@ -88,7 +88,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 
   test('are rejected with a definite error if they cannot be decoded', () => {
-    const { network, leader, follower } = led({ storage });
+    const { network, leader, follower } = startCluster({ storage });
     for (const node of [leader, follower]) {
       expect(network.ask(node, { kind: 'write', command: utf8('?') })).toMatchObject({
         code: 'bad_request',
@@ -97,7 +97,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 
   test('are rejected if they are too short for the node to add its session', () => {
-    const { network, leader } = led({ storage });
+    const { network, leader } = startCluster({ storage });
     for (const command of [Uint8Array.of(), Uint8Array.of(0x11)]) {
       const write = network.submit(leader, { kind: 'write', command }, { forward: true, repeat: true });
       network.runUntil(() => write.outcome !== undefined, 1000);
@@ -106,7 +106,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 
   test('are applied once and get the same response if session and sequence number are equal', () => {
-    const { network, leader } = led({ storage });
+    const { network, leader } = startCluster({ storage });
     const opened = network.ask(leader, OPEN_SESSION);
     if (opened.kind !== 'session') throw new Error('A session was expected');
     const session = { id: opened.id, seq: 1, ackedBelow: 0 };
@@ -117,7 +117,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 
   test('cannot use the session of a node, even with its id, at any node', () => {
-    const { network, leader, follower } = led({ storage });
+    const { network, leader, follower } = startCluster({ storage });
     const write = (id: number, request: Request): Reply | undefined => {
       let reply: Reply | undefined;
       network.host(id).running.submit(request, { forward: true, repeat: true }, (given) => (reply = given));
@@ -139,7 +139,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 
   test('get session ids that are far apart, whichever id they request', () => {
-    const { network, leader, follower } = led({ storage });
+    const { network, leader, follower } = startCluster({ storage });
     const ids: number[] = [];
     for (let i = 0; i < 20; i++) {
       const command = encodeCommand({ kind: 'openSession', id: ids.at(-1) });
@@ -153,7 +153,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 
   test('never get the id of a session that is open', () => {
-    const { network, leader } = led({ storage });
+    const { network, leader } = startCluster({ storage });
     const command = encodeCommand({ kind: 'openSession', id: undefined });
     const has = vi.spyOn(SessionTable.prototype, 'has').mockReturnValueOnce(true);
     onTestFinished(() => has.mockRestore());
@@ -164,7 +164,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 
   test('are rejected if their session was opened by another store', () => {
-    const [old, store] = [led({ storage }), led({ storage, seed: 6 })];
+    const [old, store] = [startCluster({ storage }), startCluster({ storage, seed: 6 })];
     const ids = [old, store].map(({ network, leader }) => network.ask(leader, OPEN_SESSION));
     const [id] = ids.map((reply) => (reply.kind === 'session' ? reply.id : 0));
     const session = { id: id ?? 0, seq: 1, ackedBelow: 0 };
@@ -173,7 +173,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   });
 
   test('are recovered from checkpoint and log after all nodes crash', () => {
-    const { network, leader } = led({ storage, snapshotEntries: 10 });
+    const { network, leader } = startCluster({ storage, snapshotEntries: 10 });
     for (let i = 0; i < 60; i++) operate(network, leader, put(`k${i % 7}`, `${i} `.padEnd(100, '.')));
     for (const { id } of network.hosts) network.cutPower(id, 'worst');
     for (const { id } of network.hosts) network.start(id);
@@ -200,7 +200,7 @@ describe('a serializable read needs no leader, and may be stale', () => {
     { query: { kind: 'leaseTimeToLive', id: 7n, keys: true }, result: { lease: { keys: ['k'] } } },
     { query: { kind: 'hash', revision: 0 }, result: { kind: 'hash' } },
   ])('$query.kind', ({ query, result }) => {
-    const { network, leader, follower } = led();
+    const { network, leader, follower } = startCluster();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 });
     operate(network, leader, put('k', 'old', 7n));
     network.run(network.nowMs + 500);
@@ -220,7 +220,7 @@ describe('a serializable read needs no leader, and may be stale', () => {
 
 describe('a leader by itself', () => {
   test('revokes expired leases with their keys, including leases that another leader granted', () => {
-    const { network, leader } = led();
+    const { network, leader } = startCluster();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
     operate(network, leader, put('a', 'attached', 7n));
     network.run(network.nowMs + 2000);
@@ -236,11 +236,11 @@ describe('a leader by itself', () => {
   });
 
   test('logs the lease clock, so that every node knows the remaining times, even after restarts', () => {
-    const { network, leader, follower } = led({ snapshotEntries: 10 });
+    const { network, leader, follower } = startCluster({ snapshotEntries: 10 });
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     const endMs = network.nowMs + 60_000;
     const late = (node: number): number =>
-      leftOf(network, node, 7n, { serializable: true }) - (endMs - network.nowMs);
+      readRemainingMs(network, node, 7n, { serializable: true }) - (endMs - network.nowMs);
     const expectLate = (most: number): void => {
       for (const { id } of network.up) {
         expect(late(id)).toBeGreaterThanOrEqual(0);
@@ -267,27 +267,27 @@ describe('a leader by itself', () => {
   });
 
   test('reports the exact remaining time of a lease at every node, even before the lease clock was logged', () => {
-    const { network } = led();
+    const { network } = startCluster();
     operate(network, network.leader?.id ?? 0, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 500);
     for (const { id } of network.up) {
-      const leftMs = leftOf(network, id, 7n);
+      const leftMs = readRemainingMs(network, id, 7n);
       expect(leftMs).toBeGreaterThan(59_000);
       expect(leftMs).toBeLessThanOrEqual(59_500);
     }
   });
 
   test('keeps a renewed lease for its full time if the leader crashes as it responds', () => {
-    const { network, leader, follower } = led();
+    const { network, leader, follower } = startCluster();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 50_000);
     expect(operate(network, leader, { kind: 'leaseKeepAlive', id: 7n })).toMatchObject({ ttlSeconds: 60 });
     network.crash(leader);
-    expect(leftOf(network, follower, 7n)).toBeGreaterThan(59_000);
+    expect(readRemainingMs(network, follower, 7n)).toBeGreaterThan(59_000);
   });
 
   test('leaves the lease clock to the next leader, even while its own disk is full', () => {
-    const { network, leader, follower } = led({ raft: SLOW });
+    const { network, leader, follower } = startCluster({ raft: SLOW });
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 7200 });
     network.run(network.nowMs + 600_000);
     // After the restart, the follower falls back to the last logged clock, which is minutes old.
@@ -305,11 +305,11 @@ describe('a leader by itself', () => {
     network.submit(follower, { kind: 'transferLeader', to: 6 - leader - follower });
     expect(network.runUntil(() => applied(leader) >= end, 20_000)).toBe(true);
     // By its own clock, the former leader would revoke the lease at once if it led again.
-    expect(leftOf(network, leader, 8n, { serializable: true })).toBeGreaterThan(45_000);
+    expect(readRemainingMs(network, leader, 8n, { serializable: true })).toBeGreaterThan(45_000);
   });
 
   test('does not revoke a lease whose renewal precedes the revocation in the log', () => {
-    const { network, leader, follower } = led();
+    const { network, leader, follower } = startCluster();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
     network.run(network.nowMs + 2900);
     // Nothing is committed meanwhile, so the leader logs the revocation after a renewal that it has not applied yet.
@@ -319,7 +319,7 @@ describe('a leader by itself', () => {
     const renewed = network.submit(leader, renewal);
     network.run(network.nowMs + 1000);
     expect(renewed.outcome).toMatchObject({ kind: 'done' });
-    expect(leftOf(network, follower, 7n)).toBeGreaterThan(1500);
+    expect(readRemainingMs(network, follower, 7n)).toBeGreaterThan(1500);
   });
 
   test('logs the lease clock once more when it is stopped', () => {
@@ -348,7 +348,7 @@ describe('a leader by itself', () => {
   });
 
   test('revokes leases even if a snapshot covers the whole log', () => {
-    const { network, leader } = led();
+    const { network, leader } = startCluster();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 1 });
     operate(network, leader, put('a', 'attached', 7n));
     expect(network.ask(leader, { kind: 'compact' })).toMatchObject({ kind: 'ok' });
@@ -357,7 +357,7 @@ describe('a leader by itself', () => {
   });
 
   test('compacts old history', () => {
-    const { network, leader } = led({ historyRevisions: 20 });
+    const { network, leader } = startCluster({ historyRevisions: 20 });
     for (let i = 0; i < 100; i++) operate(network, leader, put('k', String(i)));
     network.run(network.nowMs + 500);
     for (const host of network.hosts) {

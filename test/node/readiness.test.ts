@@ -3,101 +3,101 @@ import { putOf, rowsIn } from '../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import type { Reply } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
-import { NEWEST } from '../../src/node/requests.ts';
+import { READ_NEWEST_REVISION } from '../../src/node/requests.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, helloOf } from './solo.ts';
+import { Solo, createHello } from './solo.ts';
 
 const READY = { kind: 'ready' } as const;
 
 /** Starts three nodes, and returns them with the leader and a follower. */
 function network(seed: number): {
-  readonly made: NodeNetwork;
+  readonly cluster: NodeNetwork;
   readonly leader: number;
   readonly other: number;
 } {
-  const made = new NodeNetwork({ nodes: 3, seed, snapshotEntries: 100_000 });
-  const leader = made.elected().id;
-  made.run(made.nowMs + 500);
-  return { made, leader, other: leader === 1 ? 2 : 1 };
+  const cluster = new NodeNetwork({ nodes: 3, seed, snapshotEntries: 100_000 });
+  const leader = cluster.elected().id;
+  cluster.run(cluster.nowMs + 500);
+  return { cluster, leader, other: leader === 1 ? 2 : 1 };
 }
 
 /**
  * Returns why a node is not ready, or an empty string if it is. The reply must come within half a second plus a message delay.
  */
-function problem(made: NodeNetwork, id: number): string {
-  const fromMs = made.nowMs;
-  const reply: Reply = made.ask(id, READY);
-  expect(made.nowMs - fromMs).toBeLessThan(600);
+function checkReadiness(cluster: NodeNetwork, id: number): string {
+  const fromMs = cluster.nowMs;
+  const reply: Reply = cluster.ask(id, READY);
+  expect(cluster.nowMs - fromMs).toBeLessThan(600);
   if (reply.kind === 'ok') return '';
   expect(reply).toMatchObject({ kind: 'error', code: 'unavailable' });
   return reply.kind === 'error' ? reply.message : reply.kind;
 }
 
 test('a member of a healthy cluster is ready, and has applied everything that was committed before the check', () => {
-  const { made, leader, other } = network(1);
+  const { cluster, leader, other } = network(1);
   for (let i = 0; i < 20; i++) {
-    const write = made.ask(leader, writeOf(putOf('k', String(i))));
-    const ready = made.ask(other, READY);
+    const write = cluster.ask(leader, writeOf(putOf('k', String(i))));
+    const ready = cluster.ask(other, READY);
     if (write.kind !== 'done' || ready.kind !== 'ok') throw new Error(`${write.kind}, ${ready.kind}`);
     expect(ready.index).toBeGreaterThanOrEqual(write.index);
   }
 });
 
 test('a partitioned leader or follower is not ready until the partition heals', () => {
-  const { made, leader, other } = network(2);
+  const { cluster, leader, other } = network(2);
   for (const id of [other, leader]) {
-    made.isolate(id);
+    cluster.isolate(id);
     // The node has not noticed the partition yet.
-    expect(problem(made, id)).toMatch(/^It (?:has not caught up with the leader|knows no leader)/);
-    made.run(made.nowMs + 2000);
-    expect(problem(made, id)).toBe('It knows no leader');
-    made.heal();
-    made.elected();
-    made.run(made.nowMs + 1000);
-    expect(problem(made, id)).toBe('');
+    expect(checkReadiness(cluster, id)).toMatch(/^It (?:has not caught up with the leader|knows no leader)/);
+    cluster.run(cluster.nowMs + 2000);
+    expect(checkReadiness(cluster, id)).toBe('It knows no leader');
+    cluster.heal();
+    cluster.elected();
+    cluster.run(cluster.nowMs + 1000);
+    expect(checkReadiness(cluster, id)).toBe('');
   }
 });
 
 test('a node that lost its directory is not ready until it is added again', () => {
-  const { made, leader, other } = network(3);
-  made.wipe(other);
-  made.start(other);
-  expect(problem(made, other)).not.toBe('');
-  made.run(made.nowMs + 1000);
-  expect(problem(made, other)).toMatch(/^It is refused by n\d: n\d is on a new data directory/);
-  expect(problem(made, leader)).toBe('');
+  const { cluster, leader, other } = network(3);
+  cluster.wipe(other);
+  cluster.start(other);
+  expect(checkReadiness(cluster, other)).not.toBe('');
+  cluster.run(cluster.nowMs + 1000);
+  expect(checkReadiness(cluster, other)).toMatch(/^It is refused by n\d: n\d is on a new data directory/);
+  expect(checkReadiness(cluster, leader)).toBe('');
 });
 
 test('a node that was removed is not ready, nor is one that waits to be added', () => {
-  const { made, leader, other } = network(4);
-  const waiting = made.join();
-  expect(problem(made, waiting)).toBe('It waits to be added to a cluster');
+  const { cluster, leader, other } = network(4);
+  const waiting = cluster.join();
+  expect(checkReadiness(cluster, waiting)).toBe('It waits to be added to a cluster');
   // The node also tells clients so at once.
-  for (const request of [NEWEST, writeOf(putOf('k', 'v'))])
-    expect(made.ask(waiting, request)).toMatchObject({
+  for (const request of [READ_NEWEST_REVISION, writeOf(putOf('k', 'v'))])
+    expect(cluster.ask(waiting, request)).toMatchObject({
       code: 'unavailable',
       message: 'This node waits to be added to a cluster',
     });
-  expect(made.ask(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: other }] }).kind).toBe(
-    'ok',
-  );
-  expect(problem(made, other)).not.toBe('');
-  made.run(made.nowMs + 1000);
-  expect(problem(made, other)).toMatch(/no longer a member of this cluster$/);
+  expect(
+    cluster.ask(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: other }] }).kind,
+  ).toBe('ok');
+  expect(checkReadiness(cluster, other)).not.toBe('');
+  cluster.run(cluster.nowMs + 1000);
+  expect(checkReadiness(cluster, other)).toMatch(/no longer a member of this cluster$/);
 });
 
 test('a node with a different engine than the cluster reports the mismatch, and so does the request to add it', () => {
   const newcomer = new Solo({ voters: [] });
-  newcomer.hear(2, { ...helloOf(2), engine: 'lsm' });
+  newcomer.deliver(2, { ...createHello(2), engine: 'lsm' });
   newcomer.turn();
   const own =
     'It refuses n2: n2 uses the storage engine "lsm", but n1 uses "memory": start n1 with --engine lsm on an empty directory';
   expect(newcomer.ask(READY)).toMatchObject([{ code: 'unavailable', message: own }]);
   expect(newcomer.node.status().problems).toEqual([own]);
 
-  const leader = new Solo().greet();
+  const leader = new Solo().completeHandshakes();
   leader.lead();
-  leader.hear(4, { ...helloOf(4), founders: [], engine: 'lsm' });
+  leader.deliver(4, { ...createHello(4), founders: [], engine: 'lsm' });
   leader.turn();
   const why =
     'n4 uses the storage engine "lsm", but n1 uses "memory": start n4 with --engine memory on an empty directory';
@@ -111,10 +111,10 @@ test('a node with a different engine than the cluster reports the mismatch, and 
 test('an initial member that all others reject reports that reason, and not only that it knows no leader', () => {
   const founder = new Solo();
   // The rejection of a non-member does not count as the reason.
-  founder.hear(4, { ...helloOf(4), cluster: 'other' });
+  founder.deliver(4, { ...createHello(4), cluster: 'other' });
   founder.turn();
   expect(founder.ask(READY)).toMatchObject([{ message: 'It knows no leader' }]);
-  founder.hear(2, { ...helloOf(2), cluster: 'other' });
+  founder.deliver(2, { ...createHello(2), cluster: 'other' });
   founder.turn();
   expect(founder.ask(READY)).toMatchObject([
     { message: 'It refuses n2: n2 belongs to another cluster: to "other", not to "test"' },

@@ -15,10 +15,10 @@ import {
   type Reply,
   type WriteRequest,
 } from '../../src/net/protocol.ts';
-import { PENDING_MAX, READ_BYTES_PER_TURN, type Requests } from '../../src/node/requests.ts';
+import { PENDING_MAX, READ_BYTES_PER_TURN, type RequestTracker } from '../../src/node/requests.ts';
 import type { Refusal } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import { Desk, FIRST_ID } from './desk.ts';
+import { RequestFixture, FIRST_ID } from './desk.ts';
 import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
 
 const SET: WriteRequest = writeOf(putOf('k', 'v'));
@@ -43,7 +43,7 @@ function applied(index: number): Result {
 }
 
 /** Creates a state machine that has applied `count` puts of `k`. */
-function machineAt(count: number): StateMachine {
+function createMachine(count: number): StateMachine {
   const machine = new StateMachine(new MemoryEngine());
   for (let i = 1; i <= count; i++) machine.apply(i, encodeCommand(commandOf(putOf('k', `v${i}`))));
   return machine;
@@ -51,25 +51,25 @@ function machineAt(count: number): StateMachine {
 
 describe('Requests on a leader', () => {
   test('proposes a write, and responds with its result once it is applied', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(SET);
     const { proposals, reads, forwards } = desk.dispatch(0, SELF, true);
     expect(proposals.map((proposal) => proposal.id)).toEqual([id]);
     expect([reads, forwards]).toEqual([[], []]);
     desk.settle({ id, ok: true, kind: 'committed', index: 7 }, 0);
     expect(desk.outcome).toBeUndefined();
-    desk.requests.applied(6, applied(6));
+    desk.requests.onApplied(6, applied(6));
     expect(desk.outcome).toBeUndefined();
-    desk.requests.applied(7, applied(7));
+    desk.requests.onApplied(7, applied(7));
     expect(desk.only).toEqual([applied(7)]);
-    desk.requests.applied(7, applied(7));
+    desk.requests.onApplied(7, applied(7));
     desk.requests.expire(10_000);
     expect(desk.only).toHaveLength(1);
     expect(desk.requests.deadlineMs).toBe(Infinity);
   });
 
   test('survives more committed proposals than its limit, while a long log is applied after a start', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     for (const nowMs of [0, 1000]) {
       const ids = Array.from({ length: PENDING_MAX }, () => desk.ask(SET));
       desk.dispatch(nowMs, SELF, true);
@@ -80,13 +80,13 @@ describe('Requests on a leader', () => {
   });
 
   test('serves a read from the current state once the read index is applied', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(GET);
     expect(desk.dispatch(0, SELF, true).reads).toEqual([id]);
     desk.settle({ id, ok: true, kind: 'readable', index: 3 }, 0);
-    desk.serveReads(machineAt(2), () => 0);
+    desk.serveReads(createMachine(2), () => 0);
     expect(desk.outcome).toBeUndefined();
-    desk.serveReads(machineAt(3), () => 0);
+    desk.serveReads(createMachine(3), () => 0);
     expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v3') } } }]);
   });
 
@@ -94,7 +94,7 @@ describe('Requests on a leader', () => {
     { what: 'gets', request: GET },
     { what: 'queries', request: PAGE },
   ])('serves large $what in order, one slice per turn', ({ request }) => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const machine = new StateMachine(new MemoryEngine());
     const value = 'v'.repeat(READ_BYTES_PER_TURN / 2);
     machine.apply(1, encodeCommand(commandOf(putOf('k', value))));
@@ -115,17 +115,17 @@ describe('Requests on a leader', () => {
     ]);
   });
 
-  test.each<{ readonly result: Parameters<Requests['applied']>[1]; readonly code: string }>([
+  test.each<{ readonly result: Parameters<RequestTracker['onApplied']>[1]; readonly code: string }>([
     { result: applied(1), code: 'done' },
     { result: { kind: 'session', id: 1 }, code: 'session' },
     { result: { kind: 'sessionExpired', id: 1 }, code: 'session_expired' },
     { result: { kind: 'sessionRefused', id: 1, why: 'because' }, code: 'bad_request' },
   ])('reports the result $result.kind as $code', ({ result, code }) => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(SET);
     desk.dispatch(0, SELF, true);
     desk.settle({ id, ok: true, kind: 'committed', index: 1 }, 0);
-    desk.requests.applied(1, result);
+    desk.requests.onApplied(1, result);
     expect(desk.outcome).toBe(code);
   });
 });
@@ -160,10 +160,10 @@ describe('Requests that the core rejects', () => {
   ])(
     '$request.kind, forwarded: $forward, $reason.kind: $outcome',
     ({ request, forward, reason, outcome }) => {
-      const desk = new Desk();
+      const desk = new RequestFixture();
       const id = desk.ask(request, forward);
       desk.dispatch(0, SELF, true);
-      desk.refuse(id, reason, N2);
+      desk.reject(id, reason, N2);
       expect(desk.outcome).toBe(outcome);
       if (outcome === 'not_leader') expect(desk.only[0]).toMatchObject({ leader: N2 });
       if (outcome !== undefined) return;
@@ -177,40 +177,40 @@ describe('Requests that the core rejects', () => {
 
 describe('a lease read', () => {
   test('is confirmed by a majority if the lease has expired when the value is read', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(GET);
     expect(desk.dispatch(0, SELF, true)).toEqual({ ...NOTHING, reads: [id] });
     desk.settle({ id, ok: true, kind: 'readable', index: 1, validUntilMs: 225 }, 1);
     // The thread was paused in between.
-    desk.serveReads(machineAt(1), () => 225);
+    desk.serveReads(createMachine(1), () => 225);
     expect(desk.only).toEqual([]);
     expect(desk.requests.wantsTurn).toBe(true);
     expect(desk.dispatch(226, SELF, true)).toEqual({ ...NOTHING, rereads: [id] });
     desk.settle({ id, ok: true, kind: 'readable', index: 2 }, 227);
-    desk.serveReads(machineAt(2), () => 10_000);
+    desk.serveReads(createMachine(2), () => 10_000);
     expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v2') } } }]);
   });
 
   test('is served while the lease is valid', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(GET);
     desk.dispatch(0, SELF, true);
     desk.settle({ id, ok: true, kind: 'readable', index: 1, validUntilMs: 225 }, 1);
-    desk.serveReads(machineAt(1), () => 224);
+    desk.serveReads(createMachine(1), () => 224);
     expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v1') } } }]);
   });
 });
 
 describe('Requests on a follower', () => {
   test('rejects a request with a leader hint if it may not be forwarded', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(SET, false);
     expect(desk.dispatch(0, N2, false)).toEqual(NOTHING);
     expect(desk.only).toMatchObject([{ code: 'not_leader', leader: N2 }]);
   });
 
   test('rejects a request without a hint if no leader is known', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(GET, false);
     desk.dispatch(0, undefined, false);
     expect(desk.only).toEqual([expect.not.objectContaining({ leader: expect.anything() })]);
@@ -218,24 +218,24 @@ describe('Requests on a follower', () => {
   });
 
   test('forwards a request, and accepts one response, only from the leader', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(SET);
     expect(desk.dispatch(0, N2, false).forwards).toEqual([{ to: 2, id, request: SET }]);
-    desk.requests.forwarded(3, id, { kind: 'ok', index: 1 }, 0);
-    desk.requests.forwarded(2, id + 1, { kind: 'ok', index: 1 }, 0);
+    desk.requests.onForwardedReply(3, id, { kind: 'ok', index: 1 }, 0);
+    desk.requests.onForwardedReply(2, id + 1, { kind: 'ok', index: 1 }, 0);
     expect(desk.outcome).toBeUndefined();
-    desk.requests.forwarded(2, id, { kind: 'ok', index: 9 }, 0);
-    desk.requests.forwarded(2, id, { kind: 'ok', index: 10 }, 0);
+    desk.requests.onForwardedReply(2, id, { kind: 'ok', index: 9 }, 0);
+    desk.requests.onForwardedReply(2, id, { kind: 'ok', index: 10 }, 0);
     // The response is held back until the write can be read on this node.
-    desk.serveReads(machineAt(8), () => 0);
+    desk.serveReads(createMachine(8), () => 0);
     expect(desk.outcome).toBeUndefined();
-    desk.serveReads(machineAt(9), () => 0);
-    desk.serveReads(machineAt(10), () => 0);
+    desk.serveReads(createMachine(9), () => 0);
+    desk.serveReads(createMachine(10), () => 0);
     expect(desk.only).toEqual([{ kind: 'ok', index: 9 }]);
   });
 
   test('parks requests while there is no leader, and forwards them as soon as there is one', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(SET);
     expect(desk.dispatch(0, undefined, false).forwards).toEqual([]);
     expect(desk.dispatch(1, undefined, false).forwards).toEqual([]);
@@ -243,21 +243,21 @@ describe('Requests on a follower', () => {
   });
 
   test("reads from its own state at the leader's read index", () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(GET);
     expect(desk.dispatch(0, N2, false)).toEqual({ ...NOTHING, reads: [id] });
     desk.settle({ id, ok: true, kind: 'readable', index: 3 }, 1);
-    desk.serveReads(machineAt(2), () => 2);
+    desk.serveReads(createMachine(2), () => 2);
     expect(desk.only).toEqual([]);
-    desk.serveReads(machineAt(3), () => 3);
+    desk.serveReads(createMachine(3), () => 3);
     expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v3') } } }]);
   });
 
   test('forwards a read like a write if it cannot read locally', () => {
-    const desk = new Desk(500, false);
+    const desk = new RequestFixture(500, false);
     const id = desk.ask(GET);
     expect(desk.dispatch(0, N2, false)).toEqual({ ...NOTHING, forwards: [{ to: 2, id, request: GET }] });
-    desk.requests.forwarded(2, id, found(utf8('theirs')), 5);
+    desk.requests.onForwardedReply(2, id, found(utf8('theirs')), 5);
     desk.ask(GET, false);
     expect(desk.dispatch(6, N2, false)).toEqual(NOTHING);
     expect(desk.replies).toMatchObject([
@@ -267,48 +267,48 @@ describe('Requests on a follower', () => {
   });
 
   test('requests the read index from the next leader if the first one is lost', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(GET);
     desk.dispatch(0, N2, false);
-    desk.refuse(id, { kind: 'notLeader', leader: 0 });
+    desk.reject(id, { kind: 'notLeader', leader: 0 });
     expect(desk.dispatch(1, undefined, false).reads).toEqual([]);
     expect(desk.dispatch(2, N3, false).reads).toEqual([id]);
   });
 
   test('leaves the retry to the client if a read may not be forwarded', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(GET, false);
     expect(desk.dispatch(0, N2, false)).toEqual(NOTHING);
     expect(desk.only).toMatchObject([{ code: 'not_leader', leader: N2 }]);
   });
 
   test('retries after a delay if the supposed leader responds that it does not lead', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
-    desk.requests.forwarded(2, id, error('not_leader'), 10);
+    desk.requests.onForwardedReply(2, id, error('not_leader'), 10);
     expect(desk.requests.deadlineMs).toBe(30);
     expect(desk.dispatch(29, N2, false).forwards).toEqual([]);
     expect(desk.dispatch(30, N2, false).forwards).toHaveLength(1);
     // Each attempt certainly had no effect.
-    desk.requests.forwarded(2, id, error('overloaded'), 31);
+    desk.requests.onForwardedReply(2, id, error('overloaded'), 31);
     expect(desk.outcome).toBe('overloaded');
   });
 
   test('reports an unknown outcome once two copies were sent, even if one got a definite error', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(SESSION_SET);
     desk.dispatch(0, N2, false);
     // The first copy got no response. It may have been proposed, and the leader may have been deposed before the second arrived.
     expect(desk.dispatch(500, N2, false).forwards).toHaveLength(1);
-    desk.requests.forwarded(2, id, error('not_leader'), 510);
+    desk.requests.onForwardedReply(2, id, error('not_leader'), 510);
     desk.dispatch(530, undefined, false);
     desk.requests.expire(1_000_000);
     expect(desk.outcome).toBe('unknown');
   });
 
   test('handles its parked requests itself when it becomes leader', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const ids = [desk.ask(SET), desk.ask(GET)];
     desk.dispatch(0, undefined, false);
     const { proposals, reads } = desk.dispatch(1, SELF, true);
@@ -318,21 +318,21 @@ describe('Requests on a follower', () => {
 
 describe('Requests whose leader changes while they are forwarded', () => {
   test.each([SESSION_SET, OPEN_SESSION])('$kind is sent to the new leader', (request) => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(request);
     desk.dispatch(0, N2, false);
     expect(desk.dispatch(1, undefined, false).forwards).toEqual([]);
     expect(desk.dispatch(2, N3, false).forwards).toEqual([{ to: 3, id, request }]);
     // The old leader's response is late, and refers to an earlier attempt.
-    desk.requests.forwarded(2, id, error('not_leader'), 3);
+    desk.requests.onForwardedReply(2, id, error('not_leader'), 3);
     expect(desk.outcome).toBeUndefined();
-    desk.requests.forwarded(3, id, { kind: 'ok', index: 4 }, 4);
-    desk.serveReads(machineAt(4), () => 4);
+    desk.requests.onForwardedReply(3, id, { kind: 'ok', index: 4 }, 4);
+    desk.serveReads(createMachine(4), () => 4);
     expect(desk.outcome).toBe('ok');
   });
 
   test('a write without a session is not resent, and is unknown unless the old leader responds in time', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(SET);
     desk.dispatch(0, N2, false);
     expect(desk.dispatch(1, N3, false).forwards).toEqual([]);
@@ -343,17 +343,17 @@ describe('Requests whose leader changes while they are forwarded', () => {
   });
 
   test('a write without a session accepts the old leader’s late response', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(SET);
     desk.dispatch(0, N2, false);
     desk.dispatch(1, N3, false);
-    desk.requests.forwarded(2, id, { kind: 'ok', index: 1 }, 2);
-    desk.serveReads(machineAt(1), () => 2);
+    desk.requests.onForwardedReply(2, id, { kind: 'ok', index: 1 }, 2);
+    desk.serveReads(createMachine(1), () => 2);
     expect(desk.outcome).toBe('ok');
   });
 
   test('a write at a lost leader times out before other requests if the timeout is long', () => {
-    const desk = new Desk(60_000);
+    const desk = new RequestFixture(60_000);
     desk.ask(GET);
     desk.ask(SET);
     desk.dispatch(0, N2, false);
@@ -367,39 +367,39 @@ describe('Requests whose leader changes while they are forwarded', () => {
   test.each<ErrorCode>(['overloaded', 'storage_failed', 'unavailable', 'session_expired', 'bad_request'])(
     'a rejection of the second attempt with %s says nothing about the first',
     (code) => {
-      const desk = new Desk();
+      const desk = new RequestFixture();
       const id = desk.ask(SESSION_SET);
       desk.dispatch(0, N2, false);
       desk.dispatch(1, N3, false);
-      desk.requests.forwarded(3, id, error(code), 2);
+      desk.requests.onForwardedReply(3, id, error(code), 2);
       expect(desk.outcome).toBe('unknown');
     },
   );
 
   test('a rejection by this node as the new leader says nothing about the first attempt', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(SESSION_SET);
     desk.dispatch(0, N2, false);
     desk.dispatch(1, SELF, true);
-    desk.refuse(id, { kind: 'overloaded', uncommittedBytes: 1 });
+    desk.reject(id, { kind: 'overloaded', uncommittedBytes: 1 });
     expect(desk.outcome).toBe('unknown');
   });
 
   test('a read may get a definite error after any number of attempts', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(GET);
     desk.dispatch(0, N2, false);
     desk.dispatch(1, N3, false);
-    desk.refuse(id, { kind: 'tooManyReads', readsMax: 1 });
+    desk.reject(id, { kind: 'tooManyReads', readsMax: 1 });
     expect(desk.outcome).toBe('overloaded');
   });
 
   test('an unknown outcome at the leader is retried if the write has a session, and is passed on otherwise', () => {
     for (const request of [SESSION_SET, SET]) {
-      const desk = new Desk();
+      const desk = new RequestFixture();
       const id = desk.ask(request);
       desk.dispatch(0, N2, false);
-      desk.requests.forwarded(2, id, error('unknown'), 1);
+      desk.requests.onForwardedReply(2, id, error('unknown'), 1);
       expect(desk.outcome).toBe(request === SET ? 'unknown' : undefined);
       if (request === SET) continue;
       expect(desk.dispatch(50, N2, false).forwards).toHaveLength(1);
@@ -421,7 +421,7 @@ describe('Requests that time out', () => {
     { stage: 'forwarded', request: SET, outcome: 'unknown' },
     { stage: 'forwarded', request: GET, outcome: 'unavailable' },
   ])('$request.kind while $stage: $outcome', ({ stage, request, outcome }) => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(request);
     const isLeader = !['parked', 'forwarded'].includes(stage);
     desk.dispatch(0, stage === 'parked' ? undefined : isLeader ? SELF : N2, isLeader);
@@ -433,9 +433,9 @@ describe('Requests that time out', () => {
     desk.requests.expire(500);
     expect(desk.outcome).toBe(outcome);
     // Any response that arrives now is too late.
-    desk.requests.forwarded(2, id, { kind: 'ok', index: 1 }, 501);
-    desk.requests.applied(5, applied(5));
-    desk.serveReads(machineAt(5), () => 0);
+    desk.requests.onForwardedReply(2, id, { kind: 'ok', index: 1 }, 501);
+    desk.requests.onApplied(5, applied(5));
+    desk.serveReads(createMachine(5), () => 0);
     desk.dispatch(502, N2, false);
     desk.requests.failAll(error('closed'));
     expect(desk.only).toHaveLength(1);
@@ -444,7 +444,7 @@ describe('Requests that time out', () => {
 });
 
 test('a node that the members reject redirects clients at once, including those that are already waiting', () => {
-  const desk = new Desk(10_000);
+  const desk = new RequestFixture(10_000);
   for (const request of [GET, SESSION_SET, SET]) desk.ask(request);
   desk.dispatch(0, N2, false);
   desk.exclusion = 'It is refused by n2';
@@ -454,12 +454,12 @@ test('a node that the members reject redirects clients at once, including those 
   expect(codes.join()).toBe('unavailable,unknown,,unavailable,unavailable');
   expect(desk.replies[0]).toMatchObject([{ message: 'This node is refused by n2' }]);
   // The leader may still report the outcome of the write that is not resent.
-  desk.requests.forwarded(2, FIRST_ID + 2, { kind: 'ok', index: 7 }, 20);
+  desk.requests.onForwardedReply(2, FIRST_ID + 2, { kind: 'ok', index: 7 }, 20);
   expect(desk.replies[2]).toMatchObject([{ kind: 'ok' }]);
 });
 
 test('a request that times out without a leader reports that there is no leader', () => {
-  const desk = new Desk();
+  const desk = new RequestFixture();
   desk.ask(GET);
   desk.dispatch(0, undefined, false);
   desk.requests.expire(500);
@@ -470,7 +470,7 @@ describe('Requests to change the cluster', () => {
   const ADD: LeaderRequest = { kind: 'changeMembers', changes: [{ kind: 'add', node: 4, address: '' }] };
   const TRANSFER: LeaderRequest = { kind: 'transferLeader', to: 2 };
   test('are passed to the core of a leader, and get its outcome as their reply', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const ids = [desk.ask(ADD), desk.ask(TRANSFER)] as const;
     expect(desk.dispatch(0, SELF, true)).toEqual({
       ...NOTHING,
@@ -485,7 +485,7 @@ describe('Requests to change the cluster', () => {
   });
 
   test.each([ADD, TRANSFER])('are forwarded only once: $kind', (request) => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(request);
     expect(desk.dispatch(0, N2, false).forwards).toHaveLength(1);
     for (let nowMs = 10; nowMs < 500; nowMs += 10) expect(desk.dispatch(nowMs, N2, false)).toEqual(NOTHING);
@@ -495,7 +495,7 @@ describe('Requests to change the cluster', () => {
   });
 
   test('wait only briefly for a leader, and then fail with a definite error', () => {
-    const desk = new Desk(10_000);
+    const desk = new RequestFixture(10_000);
     desk.ask(ADD);
     for (let nowMs = 0; nowMs <= 1000; nowMs += 50) desk.dispatch(nowMs, undefined, false);
     expect(desk.outcome).toBeUndefined();
@@ -504,13 +504,13 @@ describe('Requests to change the cluster', () => {
   });
 
   test('wait for the first entry of a new leader', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(ADD);
     desk.dispatch(0, SELF, true);
-    desk.refuse(id, { kind: 'noopUncommitted' });
+    desk.reject(id, { kind: 'noopUncommitted' });
     expect(desk.outcome).toBeUndefined();
     expect(desk.dispatch(50, SELF, true).orders).toHaveLength(1);
-    desk.refuse(id, { kind: 'lostLeadership', mayCommit: true });
+    desk.reject(id, { kind: 'lostLeadership', mayCommit: true });
     expect(desk.outcome).toBe('unknown');
   });
 
@@ -520,17 +520,17 @@ describe('Requests to change the cluster', () => {
     [{ kind: 'invalidChange', problem: 'named_twice', node: 4 }, 'bad_request'],
     [{ kind: 'transferAborted', to: 2 }, 'unknown'],
   ])('fail with a specific error code: %j', (reason, code) => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const id = desk.ask(ADD);
     desk.dispatch(0, SELF, true);
-    desk.refuse(id, reason);
+    desk.reject(id, reason);
     expect(desk.outcome).toBe(code);
   });
 });
 
 describe('Requests that all fail at once', () => {
   test('get different errors, depending on whether they may have taken effect', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     const asked: readonly LeaderRequest[] = [SET, GET];
     for (const request of asked) desk.ask(request); // proposed, reading
     desk.dispatch(0, SELF, true);
@@ -551,7 +551,7 @@ describe('Requests that all fail at once', () => {
   });
 
   test('a parked write has an unknown outcome if an earlier attempt may have taken effect', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(SESSION_SET);
     desk.dispatch(0, N2, false);
     desk.dispatch(1, undefined, false);
@@ -562,14 +562,14 @@ describe('Requests that all fail at once', () => {
 
 describe('Requests over a limit', () => {
   test('are rejected before any other processing', () => {
-    const desk = new Desk();
+    const desk = new RequestFixture();
     desk.ask(writeOf(putOf('k', 'v'.repeat(LIMITS.requestBytesMax + 1))));
     expect(desk.outcome).toBe('too_large');
     expect(desk.requests.deadlineMs).toBe(Infinity);
   });
 
   test('are rejected while too many are pending, and accepted again once some have ended', () => {
-    const { requests } = new Desk();
+    const { requests } = new RequestFixture();
     const counts = new Map<string, number>();
     const ask = (): void =>
       requests.submit(GET, { forward: true }, (reply) => {

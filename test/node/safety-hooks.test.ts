@@ -1,7 +1,7 @@
 /** Checks that every safety hook is needed. Each mutant is caught by a script that passes with the correct hooks. */
 import { describe, expect, it } from 'vitest';
 import { BROKEN_DUTIES } from '../../src/sim/mutants/node.ts';
-import { DUTIES } from '../../src/node/safety-hooks.ts';
+import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { type Catch, catchOf, differing } from '../support/breaking.ts';
 
 const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
@@ -25,13 +25,13 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
 
 describe('mutants of the safety hooks', () => {
   it('every safety hook has a mutant', () => {
-    const broken = new Set(BROKEN_DUTIES.flatMap(({ duties }) => differing(duties, DUTIES)));
-    expect(Object.keys(DUTIES).filter((name) => !broken.has(name))).toEqual([]);
+    const broken = new Set(BROKEN_DUTIES.flatMap(({ safetyHooks }) => differing(safetyHooks, SAFETY_HOOKS)));
+    expect(Object.keys(SAFETY_HOOKS).filter((name) => !broken.has(name))).toEqual([]);
   });
 
   it('every mutant has a unique name, breaks exactly one hook, and has a script', () => {
-    for (const { name, duties, what } of BROKEN_DUTIES) {
-      expect(differing(duties, DUTIES), name).toHaveLength(1);
+    for (const { name, safetyHooks, what } of BROKEN_DUTIES) {
+      expect(differing(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
       expect(what, name).toMatch(/^[A-Z].*\.$/);
     }
     expect(BROKEN_DUTIES.map(({ name }) => name).toSorted()).toEqual([...CAUGHT.keys()].toSorted());

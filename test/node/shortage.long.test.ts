@@ -12,7 +12,7 @@ import type { Call } from '../../src/sim/engine/disk.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
-import { Solo, helloOf, newDisk, said, setEntries } from './solo.ts';
+import { Solo, createHello, newDisk, withoutHandshakes, createPutEntries } from './solo.ts';
 
 const ENGINES = [
   ['memory', { kind: 'memory' }],
@@ -39,12 +39,12 @@ function fill(network: NodeNetwork, ids: readonly number[], leftBytes = 0): void
   for (const { id, fs } of network.hosts) if (ids.includes(id)) fs.capacityBytes = fs.usedBytes + leftBytes;
 }
 
-function makeRoom(network: NodeNetwork): void {
+function freeSpace(network: NodeNetwork): void {
   for (const { fs } of network.hosts) fs.capacityBytes = Infinity;
 }
 
 /** Returns the response to a request, and how long it took. */
-function timed(
+function timeRequest(
   network: NodeNetwork,
   id: number,
   request: Request,
@@ -68,10 +68,10 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
       for (let round = 0; round < 5; round++) {
         network.run(network.nowMs + 1000);
         for (const { id, running } of network.hosts) {
-          expect(timed(network, id, GET)).toMatchObject({
+          expect(timeRequest(network, id, GET)).toMatchObject({
             reply: { kind: 'read', result: { row: { value: utf8('v'.repeat(300)) } } },
           });
-          const { reply, ms } = timed(network, id, set(`refused by n${id}`));
+          const { reply, ms } = timeRequest(network, id, set(`refused by n${id}`));
           expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
           expect(ms).toBeLessThan(100);
           expect(running.status().storage).toBe('full');
@@ -79,7 +79,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
         expect(network.leader?.id).toBe(leader);
       }
       expect(early.outcome, 'nobody knows, and the client is told so').toMatchObject({ code: 'unknown' });
-      makeRoom(network);
+      freeSpace(network);
       network.run(network.nowMs + 700);
       for (const { id } of network.hosts) expect(network.ask(id, set(`again ${id}`)).kind).toBe('done');
       network.run(network.nowMs + 1000);
@@ -154,7 +154,7 @@ describe('a cluster in which some disks are full', () => {
     for (let i = 0; i < 10; i++) {
       fill(network, [1, 2, 3]);
       network.run(network.nowMs + 900);
-      makeRoom(network);
+      freeSpace(network);
       network.run(network.nowMs + 700);
       expect(network.ask(1 + (i % 3), set(`again ${i}`)).kind).toBe('done');
     }
@@ -231,24 +231,26 @@ test('a node that joins while its disk is full still knows after a restart that 
   fs.syncDirectory('.');
   fs.syncDirectory('data');
   const joining = new Solo({ fs, voters: [] });
-  for (const peer of [2, 3]) joining.hear(peer, helloOf(peer));
+  for (const peer of [2, 3]) joining.deliver(peer, createHello(peer));
   joining.turn();
   fs.capacityBytes = fs.usedBytes;
   const prev = { index: 9, term: 1 };
-  joining.hearRaft(2, { kind: 'append', term: 2, prev, entries: [], commit: 0, round: 1 });
+  joining.deliverRaft(2, { kind: 'append', term: 2, prev, entries: [], commit: 0, round: 1 });
   joining.turn();
-  joining.hearRaft(3, { kind: 'append', term: 3, prev, entries: [], commit: 0, round: 1 });
+  joining.deliverRaft(3, { kind: 'append', term: 3, prev, entries: [], commit: 0, round: 1 });
   joining.turn();
   fs.capacityBytes = Infinity;
-  expect(said(joining.turn(1000))).toMatchObject([{ message: { kind: 'appendReject', lost: true } }]);
+  expect(withoutHandshakes(joining.turn(1000))).toMatchObject([
+    { message: { kind: 'appendReject', lost: true } },
+  ]);
   const begin = { index: 0, term: 0 };
-  const entries = setEntries(1, 1, 3);
-  joining.hearRaft(3, { kind: 'append', term: 3, prev: begin, entries, commit: 0, round: 2 });
-  expect(said(joining.turn())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
+  const entries = createPutEntries(1, 1, 3);
+  joining.deliverRaft(3, { kind: 'append', term: 3, prev: begin, entries, commit: 0, round: 2 });
+  expect(withoutHandshakes(joining.turn())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
 
   const again = new Solo({ fs: fs.crash(new Random(1), 'worst'), voters: [] });
-  again.hear(2, helloOf(2));
+  again.deliver(2, createHello(2));
   again.turn(10_000);
-  again.hearRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 3, term: 1 } });
-  expect(said(again.turn())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
+  again.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 3, term: 1 } });
+  expect(withoutHandshakes(again.turn())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
 });

@@ -93,7 +93,7 @@ export class Solo {
   }
 
   /** Delivers envelopes from a peer to the inbox. */
-  hear(from: number, ...envelopes: readonly Envelope[]): void {
+  deliver(from: number, ...envelopes: readonly Envelope[]): void {
     const { run } = this.node;
     const meant = (each: Envelope): Envelope =>
       each.kind === 'hello' && each.greeted === GREETED ? { ...each, greeted: run } : each;
@@ -101,8 +101,8 @@ export class Solo {
   }
 
   /** Delivers Raft messages from a peer to the inbox. */
-  hearRaft(from: number, ...messages: readonly MessageBody[]): void {
-    this.hear(
+  deliverRaft(from: number, ...messages: readonly MessageBody[]): void {
+    this.deliver(
       from,
       ...messages.map((body): Envelope => ({ kind: 'raft', message: { ...body, from, to: 1 } })),
     );
@@ -121,8 +121,8 @@ export class Solo {
   }
 
   /** Completes the handshake with both peers, which use the same engine. */
-  greet(): this {
-    for (const from of [2, 3]) this.hear(from, { ...helloOf(from), engine: this.#engine });
+  completeHandshakes(): this {
+    for (const from of [2, 3]) this.deliver(from, { ...createHello(from), engine: this.#engine });
     this.turn();
     return this;
   }
@@ -131,9 +131,9 @@ export class Solo {
   lead(): number {
     this.turn(10_000);
     const { term } = this.node.status().raft;
-    this.hearRaft(2, { kind: 'voteReply', pre: true, granted: true, term: term + 1 });
+    this.deliverRaft(2, { kind: 'voteReply', pre: true, granted: true, term: term + 1 });
     this.turn();
-    this.hearRaft(2, { kind: 'voteReply', pre: false, granted: true, term: term + 1 });
+    this.deliverRaft(2, { kind: 'voteReply', pre: false, granted: true, term: term + 1 });
     this.turn();
     return term + 1;
   }
@@ -159,7 +159,7 @@ export function newDisk(): CrashFileSystem {
   return fs;
 }
 
-export function helloOf(
+export function createHello(
   from: number,
   incarnation = `n${from}`,
 ): Extract<Envelope, { readonly kind: 'hello' }> {
@@ -180,12 +180,12 @@ export function helloOf(
 }
 
 /** Returns the envelopes that a node sent, except for hellos and alarms. */
-export function said(sent: ReturnType<Solo['turn']>): readonly Envelope[] {
+export function withoutHandshakes(sent: ReturnType<Solo['turn']>): readonly Envelope[] {
   return sent.map(({ envelope }) => envelope).filter(({ kind }) => kind !== 'hello' && kind !== 'alarm');
 }
 
 /** Creates entries that each set the key `k<index>`. */
-export function setEntries(term: number, from: number, to: number): readonly Entry[] {
+export function createPutEntries(term: number, from: number, to: number): readonly Entry[] {
   return Array.from({ length: to - from + 1 }, (_, i) =>
     makeEntry({
       term,

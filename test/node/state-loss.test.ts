@@ -17,7 +17,7 @@ import { findManifest } from '../../src/storage/lsm/manifest.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, newDisk, setEntries, snapshotPart } from './solo.ts';
+import { Solo, newDisk, createPutEntries, snapshotPart } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
@@ -51,12 +51,12 @@ function damageData(fs: CrashFileSystem, folder: string, part: string): string {
   return names.at(-1) ?? '';
 }
 
-function homeOf(fs: CrashFileSystem): string {
+function findDataDirectory(fs: CrashFileSystem): string {
   return fs.list('.').find((name) => fs.exists(`${name}/wal`)) ?? '.';
 }
 
 /** Starts three nodes with 100 keys, whose logs begin after a snapshot. */
-function grown(storage: StorageChoice): NodeNetwork {
+function startClusterWithData(storage: StorageChoice): NodeNetwork {
   const network = new NodeNetwork({
     nodes: 3,
     seed: 5,
@@ -75,7 +75,7 @@ function ask(network: NodeNetwork, request: Request): Reply {
   return network.ask(network.leader?.id ?? 1, request);
 }
 
-function saidBy(network: NodeNetwork, id: number): string {
+function readEvents(network: NodeNetwork, id: number): string {
   return network
     .host(id)
     .takeEvents()
@@ -84,11 +84,11 @@ function saidBy(network: NodeNetwork, id: number): string {
 }
 
 /** Reads every key through a node, and returns whether any read failed. */
-function meetsDamage(network: NodeNetwork, id: number): boolean {
+function hasFailedRead(network: NodeNetwork, id: number): boolean {
   return Array.from({ length: 100 }, (_, i) => network.ask(id, get(`k${i}`)).kind).includes('error');
 }
 
-function expectWhole(network: NodeNetwork, id: number): void {
+function expectRepaired(network: NodeNetwork, id: number): void {
   const { running } = network.host(id);
   const leader = network.leader?.running ?? running;
   expect(running.status().raft.last).toEqual(leader.status().raft.last);
@@ -101,27 +101,27 @@ describe.each([
 ] as const)('a damaged %s', (_, storage) => {
   const folder = storage.kind === 'lsm' ? 'lsm' : 'snapshots';
   test('found at the start: the node starts without data, and its peers repair it', () => {
-    const network = grown(storage);
+    const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
     const rotten = leader === 1 ? 2 : 1;
     const before = network.host(rotten).running.status();
     network.crash(rotten);
     const { fs } = network.host(rotten);
-    const home = homeOf(fs);
+    const home = findDataDirectory(fs);
     const name = damageData(fs, `${home}/${folder}`, storage.kind === 'lsm' ? 'MANIFEST-' : '.jsonl');
     expect(network.start(rotten)).toBe(true);
     const { running } = network.host(rotten);
     expect(running.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
     expect(running.status().raft.term).toBeGreaterThanOrEqual(before.raft.term);
     expect(running.observe().isAbstaining).toBe(true);
-    expect(saidBy(network, rotten)).toMatch(
+    expect(readEvents(network, rotten)).toMatch(
       /does not vote until a leader has brought its log up to entry \d+; its data were damaged and are set aside in "damaged-data": Cannot /,
     );
     expect(fs.list(`${home}/damaged-data`)).toContain(name);
     network.run(network.nowMs + 3000);
     expect(running.observe().isAbstaining).toBe(false);
-    expect(saidBy(network, rotten)).toContain('votes again: the lost entries are restored');
-    expectWhole(network, rotten);
+    expect(readEvents(network, rotten)).toContain('votes again: the lost entries are restored');
+    expectRepaired(network, rotten);
     // The node counts again, so it and one other node can elect a leader and accept writes.
     network.crash(network.leader?.id ?? 0);
     network.elected();
@@ -130,24 +130,24 @@ describe.each([
   });
 
   test('on a leader: another node takes over, and no acknowledged write is lost', () => {
-    const network = grown(storage);
+    const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
     const { fs } = network.host(leader);
     if (storage.kind === 'memory') network.crash(leader);
-    damageData(fs, `${homeOf(fs)}/${folder}`, storage.kind === 'lsm' ? '.sst' : '.jsonl');
+    damageData(fs, `${findDataDirectory(fs)}/${folder}`, storage.kind === 'lsm' ? '.sst' : '.jsonl');
     if (storage.kind === 'memory') expect(network.start(leader)).toBe(true);
     else {
       // A table is read only when a request needs it.
-      expect(meetsDamage(network, leader)).toBe(true);
+      expect(hasFailedRead(network, leader)).toBe(true);
       expect(network.host(leader).running.mustRestart).toBe(true);
-      expect(saidBy(network, leader)).toContain('starts again without its data');
+      expect(readEvents(network, leader)).toContain('starts again without its data');
       network.crash(leader);
       expect(network.start(leader)).toBe(true);
     }
     network.elected();
     expect(network.leader?.id).not.toBe(leader);
     network.run(network.nowMs + 3000);
-    expectWhole(network, leader);
+    expectRepaired(network, leader);
     for (const key of ['k0', 'k50', 'k99']) expect(network.ask(leader, get(key)).kind).toBe('read');
   });
 
@@ -158,14 +158,16 @@ describe.each([
     const { fs } = network.host(1);
     const names = fs.list('data/wal');
     const isTree = storage.kind === 'lsm';
-    damageData(fs, `${homeOf(fs)}/${isTree ? 'lsm' : 'snapshots'}`, isTree ? '.sst' : '.jsonl');
+    damageData(fs, `${findDataDirectory(fs)}/${isTree ? 'lsm' : 'snapshots'}`, isTree ? '.sst' : '.jsonl');
     if (storage.kind === 'memory') {
       network.crash(1);
       expect(() => network.start(1)).toThrow(CorruptionError);
     } else {
-      expect(meetsDamage(network, 1)).toBe(true);
+      expect(hasFailedRead(network, 1)).toBe(true);
       expect(network.host(1).running.mustRestart).toBe(false);
-      expect(saidBy(network, 1)).toMatch(/stops voting and acknowledging: Cannot read table "data\/lsm\//);
+      expect(readEvents(network, 1)).toMatch(
+        /stops voting and acknowledging: Cannot read table "data\/lsm\//,
+      );
     }
     expect(fs.list('data/wal')).toEqual(names);
     expect([fs.exists('data/damage.json'), fs.exists('data/damaged-data')]).toEqual([false, false]);
@@ -174,7 +176,7 @@ describe.each([
 
 /** Returns the checksum of each file in these folders of a node. */
 function readFiles(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap<string, number> {
-  const home = homeOf(fs);
+  const home = findDataDirectory(fs);
   const paths = folders
     .filter((folder) => fs.exists(`${home}/${folder}`))
     .flatMap((folder) => fs.list(`${home}/${folder}`).map((name) => `${home}/${folder}/${name}`));
@@ -182,7 +184,7 @@ function readFiles(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap
 }
 
 function expectNothingSetAside(fs: CrashFileSystem): void {
-  expect(fs.list(homeOf(fs)).filter((name) => name.startsWith('damage'))).toEqual([]);
+  expect(fs.list(findDataDirectory(fs)).filter((name) => name.startsWith('damage'))).toEqual([]);
 }
 
 /** From now on all nodes write checkpoints that have valid checksums and cannot be restored, as a bug would. */
@@ -200,7 +202,7 @@ describe.each([
 
   test('a state that cannot be restored stops every node at every start, and changes no file', () => {
     breakCheckpoints();
-    const network = grown(storage);
+    const network = startClusterWithData(storage);
     for (const id of [1, 2, 3]) {
       network.crash(id);
       const { fs } = network.host(id);
@@ -212,7 +214,7 @@ describe.each([
   });
 
   test('a missing file stops the node', () => {
-    const network = grown(storage);
+    const network = startClusterWithData(storage);
     network.crash(1);
     const { fs } = network.host(1);
     for (const path of readFiles(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
@@ -224,7 +226,7 @@ describe.each([
   });
 
   test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
-    const network = grown(storage);
+    const network = startClusterWithData(storage);
     const behind = network.leader?.id === 1 ? 2 : 1;
     network.crash(behind);
     breakCheckpoints();
@@ -233,7 +235,7 @@ describe.each([
     vi.restoreAllMocks();
     network.start(behind);
     network.run(network.nowMs + 3000);
-    expect(saidBy(network, behind)).toContain('stops voting and acknowledging: Cannot restore state');
+    expect(readEvents(network, behind)).toContain('stops voting and acknowledging: Cannot restore state');
     expectNothingSetAside(network.host(behind).fs);
     network.crash(behind);
     expect(network.start(behind)).toBe(true);
@@ -245,8 +247,8 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
   const head = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
 
   function expectStop(send: (solo: Solo) => void, why: RegExp): void {
-    const solo = new Solo().greet();
-    solo.hear(2, snapshotPart(3, head.prev));
+    const solo = new Solo().completeHandshakes();
+    solo.deliver(2, snapshotPart(3, head.prev));
     solo.turn();
     const before = readFiles(solo.fs, ['snapshots']);
     send(solo);
@@ -259,7 +261,7 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
 
   test('a committed entry that is not a command', () => {
     const entries = [makeEntry({ term: 3, index: 4, kind: 'command', payload: Uint8Array.of(0xee, 0) })];
-    expectStop((solo) => solo.hearRaft(2, { ...head, commit: 4, entries }), /kind is 0xee/);
+    expectStop((solo) => solo.deliverRaft(2, { ...head, commit: 4, entries }), /kind is 0xee/);
   });
 
   test('a snapshot with a line that is not a version', () => {
@@ -268,7 +270,7 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
     const bytes = Buffer.concat([...encodeSnapshot(meta, [], [['{}']])]);
     const sums = { totalBytes: bytes.length, crc32: crc32(bytes), partCrc32: crc32(bytes) };
     const part = { ...snapshotPart(3, position), ...sums, transfer: 2, bytes };
-    expectStop((solo) => solo.hear(2, part), /it is not a version/);
+    expectStop((solo) => solo.deliver(2, part), /it is not a version/);
   });
 });
 
@@ -280,7 +282,7 @@ function cutManifest(fs: CrashFileSystem, directory: string): void {
   fs.poke(path, fs.peek(path).slice(0, found.baseBytes));
 }
 
-function tablesIn(fs: CrashFileSystem, folder: string): readonly string[] {
+function listTables(fs: CrashFileSystem, folder: string): readonly string[] {
   return fs.list(folder).filter((name) => name.endsWith('.sst'));
 }
 
@@ -298,24 +300,24 @@ describe('a manifest that is truncated at a record boundary', () => {
     for (let i = 0; i < 100; i++) expect(network.ask(1, set(`k${i}`)).kind).toBe('done');
     network.crash(1);
     const { fs } = network.host(1);
-    const home = homeOf(fs);
-    const tables = tablesIn(fs, `${home}/lsm`);
+    const home = findDataDirectory(fs);
+    const tables = listTables(fs, `${home}/lsm`);
     expect(tables.length).toBeGreaterThan(1);
     cutManifest(fs, `${home}/lsm`);
     expect(() => network.start(1)).toThrow(CorruptionError);
-    expect(tablesIn(fs, `${home}/lsm`)).toEqual(tables);
+    expect(listTables(fs, `${home}/lsm`)).toEqual(tables);
   });
 
   test('with peers: no checksum proves damage, so the node stops and keeps its tables', () => {
-    const network = grown(TREE);
+    const network = startClusterWithData(TREE);
     const rotten = network.leader?.id === 1 ? 2 : 1;
     network.crash(rotten);
     const { fs } = network.host(rotten);
-    const home = homeOf(fs);
-    const tables = tablesIn(fs, `${home}/lsm`);
+    const home = findDataDirectory(fs);
+    const tables = listTables(fs, `${home}/lsm`);
     cutManifest(fs, `${home}/lsm`);
     expect(() => network.start(rotten)).toThrow(/the log begins after/);
-    expect(tablesIn(fs, `${home}/lsm`)).toEqual(tables);
+    expect(listTables(fs, `${home}/lsm`)).toEqual(tables);
   });
 });
 
@@ -327,34 +329,34 @@ describe('a manifest whose last records fail their checksums, like a torn write'
     ['it names tables that were merged', compacting],
   ])('is repaired by peers if %s', (_, storage) => {
     for (const share of [0.3, 0.999]) {
-      const network = grown(storage);
+      const network = startClusterWithData(storage);
       const rotten = network.leader?.id === 1 ? 2 : 1;
       network.crash(rotten);
       const { fs } = network.host(rotten);
-      const directory = `${homeOf(fs)}/lsm`;
+      const directory = `${findDataDirectory(fs)}/lsm`;
       const { number, baseBytes, end } = findManifest({ fs, directory }) ?? expect.fail('no manifest');
       const path = `${directory}/${manifestName(number)}`;
       const start = baseBytes + Math.floor((end - baseBytes) * (1 - share));
       fs.poke(path, fs.peek(path).slice().fill(0, start));
       expect(network.start(rotten)).toBe(true);
       network.run(network.nowMs + 3000);
-      expectWhole(network, rotten);
+      expectRepaired(network, rotten);
     }
   });
 });
 
 /** Creates the disk of node 1, with a snapshot up to index 3, acknowledged entries up to index 5, and a vote in term 4. */
-function promised(): CrashFileSystem {
+function createDiskWithAcknowledgedLog(): CrashFileSystem {
   const fs = newDisk();
   fs.syncDirectory('.');
   fs.syncDirectory('data');
-  const solo = new Solo({ fs }).greet();
+  const solo = new Solo({ fs }).completeHandshakes();
   const head = { kind: 'append', term: 3, round: 1, commit: 0 } as const;
-  solo.hear(2, snapshotPart(3, { index: 3, term: 2 }));
+  solo.deliver(2, snapshotPart(3, { index: 3, term: 2 }));
   solo.turn();
-  solo.hearRaft(2, { ...head, prev: { index: 3, term: 2 }, entries: setEntries(3, 4, 5) });
+  solo.deliverRaft(2, { ...head, prev: { index: 3, term: 2 }, entries: createPutEntries(3, 4, 5) });
   solo.turn();
-  solo.hearRaft(3, { kind: 'vote', term: 4, pre: false, last: { index: 9, term: 3 } });
+  solo.deliverRaft(3, { kind: 'vote', term: 4, pre: false, last: { index: 9, term: 3 } });
   solo.turn(60_000);
   expect(solo.node.status().raft).toMatchObject({ term: 4, last: { index: 5, term: 3 } });
   solo.node.stop();
@@ -364,8 +366,8 @@ function promised(): CrashFileSystem {
 
 describe('a node that sets its damaged data aside', () => {
   test('keeps its term, its vote, and the last index of its log', () => {
-    const fs = promised();
-    const solo = new Solo({ fs, seed: 2 }).greet();
+    const fs = createDiskWithAcknowledgedLog();
+    const solo = new Solo({ fs, seed: 2 }).completeHandshakes();
     expect(solo.node.observe()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
     // A log that ends at index 4 lacks an acknowledged entry, and one that ends at index 5 does not.
     expect(RULES.mustAbstain({ index: 5, term: 4 }, { index: 4, term: 3 })).toBe(true);
@@ -376,7 +378,7 @@ describe('a node that sets its damaged data aside', () => {
 
   test('keeps its term, vote and last index through a power cut at any call', () => {
     for (let n = 1; ; n++) {
-      const fs = promised();
+      const fs = createDiskWithAcknowledgedLog();
       const log = fs.peek('data/wal/000001.wal').slice();
       fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
       try {

@@ -6,7 +6,7 @@ import { writeOf } from '../../src/net/request-kinds.ts';
 import { type TestNode, NodeNetwork } from '../support/node-network.ts';
 
 /** Returns the leader, some time after its election. */
-function leaderOf(network: NodeNetwork): TestNode {
+function waitForLeader(network: NodeNetwork): TestNode {
   network.elected();
   network.run(network.nowMs + 1000);
   return network.elected();
@@ -23,19 +23,19 @@ function measureLease(network: NodeNetwork, { id, running }: TestNode): number {
 describe('the status of a node', () => {
   test('reports the duration of the leader lease, only on the leader', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1, raft: { leaseReads: true } });
-    const leader = leaderOf(network);
+    const leader = waitForLeader(network);
     expect(measureLease(network, leader)).toBeGreaterThan(100);
     expect(measureLease(network, leader)).toBeLessThanOrEqual(225);
     const leases = (of: NodeNetwork): readonly number[] => of.hosts.map((host) => measureLease(of, host));
     expect(leases(network).filter((ms) => ms > 0)).toHaveLength(1);
     const plain = new NodeNetwork({ nodes: 3, seed: 1 });
-    leaderOf(plain);
+    waitForLeader(plain);
     expect(leases(plain)).toEqual([0, 0, 0]);
   });
 
   test('reports the target of a leadership transfer while the transfer lasts', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
-    const { id, running } = leaderOf(network);
+    const { id, running } = waitForLeader(network);
     const to = (id % 3) + 1;
     network.link(id, to, { isCut: true });
     const request = network.submit(id, { kind: 'transferLeader', to });
@@ -48,7 +48,7 @@ describe('the status of a node', () => {
 
   test('decodes each entry only once, since large values would otherwise stall the node ten times a second', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1 });
-    const leader = leaderOf(network);
+    const leader = waitForLeader(network);
     const set = (value: string): unknown => network.ask(leader.id, writeOf(putOf('k', value)));
     set('x'.repeat(1_000_000));
     const before = readStatus(leader).local.log;
@@ -62,7 +62,7 @@ describe('the status of a node', () => {
 describe('a membership change', () => {
   test('is reported to all users by the leader only', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
-    const { id: leader } = leaderOf(network);
+    const { id: leader } = waitForLeader(network);
     const told: string[] = [];
     network.afterTurn = (host) => {
       for (const { kind, level } of host.takeEvents())

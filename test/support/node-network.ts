@@ -6,7 +6,7 @@ import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { InFlight } from '../../src/lib/in-flight.ts';
 import type { Reply, Request, SubmitOptions } from '../../src/net/protocol.ts';
-import { DUTIES, type Duties } from '../../src/node/safety-hooks.ts';
+import { SAFETY_HOOKS, type SafetyHooks } from '../../src/node/safety-hooks.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { NodeEvent } from '../../src/node/events.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
@@ -28,7 +28,7 @@ export interface NodeNetworkOptions extends Partial<Omit<NodePlan, 'id' | 'seed'
   readonly nodes: number;
   readonly seed: number | string;
   readonly rules?: Rules;
-  readonly duties?: Duties;
+  readonly safetyHooks?: SafetyHooks;
 }
 
 /** A request that was sent to a node. */
@@ -116,11 +116,11 @@ export class NodeNetwork {
 
   /** Starts all nodes. */
   constructor(options: NodeNetworkOptions) {
-    const { nodes, seed, rules = RULES, duties = DUTIES, raft = {}, ...plan } = options;
+    const { nodes, seed, rules = RULES, safetyHooks = SAFETY_HOOKS, raft = {}, ...plan } = options;
     const ids = Array.from({ length: nodes + SPARES }, (_, i) => i + 1);
     const { voters = ids.slice(0, nodes) } = plan;
     this.#invariants = new Invariants({ voters });
-    this.#places = new InProcessHost({ seed: String(seed), breaker: () => ({ rules, duties }) });
+    this.#places = new InProcessHost({ seed: String(seed), breaker: () => ({ rules, safetyHooks }) });
     this.#scheduler = new Scheduler({
       nodes: ids,
       plan: { ...DEFAULTS, ...plan, voters, seed: String(seed), raft },

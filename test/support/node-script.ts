@@ -28,7 +28,7 @@ import { putOf, deletionOf } from '../../src/kv/operation.ts';
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import type { Request } from '../../src/net/protocol.ts';
-import type { Duties } from '../../src/node/safety-hooks.ts';
+import type { SafetyHooks } from '../../src/node/safety-hooks.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { Rules } from '../../src/raft/rules.ts';
 import type { Fault } from '../../src/sim/engine/disk.ts';
@@ -56,7 +56,7 @@ import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
 const HIDDEN: readonly string[] = ['commit', 'quiesce', 'drop', 'reject'];
 
 /** The broken rules and safety hooks with which the nodes of a script run. */
-type Broken = { readonly rules?: Rules; readonly duties?: Duties };
+type Broken = { readonly rules?: Rules; readonly safetyHooks?: SafetyHooks };
 
 /** Creates a script runner for whole nodes. Without `broken`, the nodes are correct. */
 export function nodeScript(broken: Broken = {}): Script<InFlightMessage> {

@@ -9,7 +9,7 @@ import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
 import { type Entry, type LogIndex, type NodeId, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
-import { DUTIES } from '../../src/node/safety-hooks.ts';
+import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
 import { type Choice, MessageControl } from '../../src/sim/engine/message-control.ts';
 import { ExpectationFailure, type Groups } from '../../src/sim/engine/selectors.ts';
@@ -71,7 +71,7 @@ export class RaftNetwork {
     this.#tell = options.tell;
     this.#cluster = new CoreCluster(
       planOf(options),
-      { rules: options.rules ?? RULES, duties: DUTIES },
+      { rules: options.rules ?? RULES, safetyHooks: SAFETY_HOOKS },
       undefined,
       this.#hooks(options),
     );

@@ -3,7 +3,7 @@
  * reported.
  */
 import { at } from '../../lib/assert.ts';
-import { decodeLogRecord, emptyReplay, type Replay, replayRecord } from '../../node/log-replay.ts';
+import { decodeLogRecord, createEmptyReplay, type Replay, replayRecord } from '../../node/log-replay.ts';
 import type { Entry } from '../../raft/entry.ts';
 import { readFile } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
@@ -33,7 +33,7 @@ export function* inspectLog(
   directory: string,
   findings: Findings,
 ): Generator<ReadProgress, LogContents> {
-  const reading: Reading = { segments: [], replay: emptyReplay(), isBroken: false, hasRecords: false };
+  const reading: Reading = { segments: [], replay: createEmptyReplay(), isBroken: false, hasRecords: false };
   const numbers = segmentNumbers(fs, `${directory}/wal`, findings);
   let previous: { readonly number: number; readonly bytes: number } | undefined;
   for (const [position, number] of numbers.entries()) {

@@ -1,7 +1,7 @@
 /** Reads the snapshot files of a data directory without changing them. */
 import { decodeUtf8 } from '../../lib/bytes.ts';
 import { tryValidate, isNatural, expectObject, parseJson } from '../../lib/validate.ts';
-import { configOfSnapshot } from '../../node/snapshot/checkpoints.ts';
+import { parseSnapshotConfig } from '../../node/snapshot/checkpoints.ts';
 import type { Config } from '../../raft/membership.ts';
 import { TEMPORARY_SUFFIX } from '../../storage/files.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';
@@ -48,7 +48,7 @@ export function* inspectSnapshots(
       const found = yield* inspectSnapshot(fs, path, { name: file, index, verify, findings });
       if (found === undefined) continue;
       reports.push(found.report);
-      config = findings.attempt(file, () => configOfSnapshot(found.meta)) ?? config;
+      config = findings.attempt(file, () => parseSnapshotConfig(found.meta)) ?? config;
     }
   }
   return { reports, config, leftovers };

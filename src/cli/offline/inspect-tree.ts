@@ -1,5 +1,5 @@
 /** Reads the LSM tree of a data directory without changing it: manifest, tables, checkpoint, and unreferenced files. */
-import { configOfSnapshot } from '../../node/snapshot/checkpoints.ts';
+import { parseSnapshotConfig } from '../../node/snapshot/checkpoints.ts';
 import type { Config } from '../../raft/membership.ts';
 import { fileBytes } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
@@ -104,7 +104,7 @@ function* inspectCheckpoint(
   const name = `lsm${path.slice(root.length)}`;
   const found = yield* inspectSnapshot(fs, path, { name, verify: false, findings });
   if (found === undefined) return { checkpoint: undefined, config: undefined };
-  const config = findings.attempt(name, () => configOfSnapshot(found.meta));
+  const config = findings.attempt(name, () => parseSnapshotConfig(found.meta));
   checkSize(findings, name, found.report.bytes, checkpoint.bytes);
   if (verify) {
     findings.attempt(name, () => readStateFile(fs, root, checkpoint));

@@ -9,9 +9,9 @@ import { fileBytes } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import { SEALED_FORMAT, readSealedJson } from '../../storage/sealed-json.ts';
-import { BOOK } from '../../node/peer-store.ts';
-import { notedContradiction } from '../../node/corruption-alarm.ts';
-import { notedDamage } from '../../node/state-loss.ts';
+import { PEERS_FILE } from '../../node/peer-store.ts';
+import { readCorruptionAlarm } from '../../node/corruption-alarm.ts';
+import { readRecordedDamage } from '../../node/state-loss.ts';
 import { Findings } from './findings.ts';
 import { type LogContents, inspectLog } from './inspect-log.ts';
 import { type SnapshotContents, inspectSnapshots } from './inspect-snapshots.ts';
@@ -55,12 +55,12 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   // The log of a witness, or of a later format, has records that this version would mistake for damage.
   const isForeign = findings.list.some(({ kind }) => kind === 'unreadable');
   const peers = findings.attempt('peers.json', () =>
-    fs.exists(`${path}/peers.json`) ? readSealedJson(fs, `${path}/peers.json`, BOOK) : undefined,
+    fs.exists(`${path}/peers.json`) ? readSealedJson(fs, `${path}/peers.json`, PEERS_FILE) : undefined,
   );
-  const damage = findings.attempt('damage.json', () => notedDamage(fs, path));
+  const damage = findings.attempt('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined)
     findings.add('damage.json', 'damaged', `the next start sets the data aside: ${damage}`);
-  const contradiction = findings.attempt('contradiction.json', () => notedContradiction(fs, path));
+  const contradiction = findings.attempt('contradiction.json', () => readCorruptionAlarm(fs, path));
   if (contradiction !== undefined)
     findings.add(
       'contradiction.json',

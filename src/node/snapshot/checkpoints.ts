@@ -20,7 +20,7 @@ import type { SnapshotFields } from '../../storage/snapshot-file.ts';
 import type { EngineKind, VersionEngine } from '../../storage/version-engine.ts';
 
 /** While the store is small, checkpoints write at most this many versions per applied entry. */
-const VERSIONS_AN_ENTRY = 4;
+const VERSIONS_PER_ENTRY = 4;
 /** A store with more versions than this writes one version per applied entry. Otherwise a node would mostly write checkpoints. */
 const SMALL_VERSIONS_MAX = 30_000;
 
@@ -41,7 +41,7 @@ export class Checkpoints {
     this.engine = store.engine;
     this.kind = this.engine.stats.kind;
     const { newest } = store;
-    this.config = newest === undefined ? undefined : configOfSnapshot(newest.meta);
+    this.config = newest === undefined ? undefined : parseSnapshotConfig(newest.meta);
   }
 
   /** The position of the newest checkpoint. Index and term are 0 if there is none. */
@@ -62,18 +62,18 @@ export class Checkpoints {
   get costEntries(): number {
     const { stats } = this.engine;
     if (stats.kind !== 'memory') return 0;
-    return Math.ceil(stats.versions / (stats.versions > SMALL_VERSIONS_MAX ? 1 : VERSIONS_AN_ENTRY));
+    return Math.ceil(stats.versions / (stats.versions > SMALL_VERSIONS_MAX ? 1 : VERSIONS_PER_ENTRY));
   }
 
   /** Estimates the number of bytes that a checkpoint of this store has to write. */
-  costBytes({ bytes, historyBytes, count }: StoreReader): number {
+  estimateCheckpointBytes({ bytes, historyBytes, count }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'lsm') return stats.memtableBytes + stats.flushingBytes;
     return (bytes + historyBytes) * TEXT_FACTOR + count * LINE_BYTES;
   }
 
   /** Returns the most that the engine's next compaction can write: its two upper levels, but never more than all data. */
-  mergeBytes({ bytes, historyBytes }: StoreReader): number {
+  estimateMergeBytes({ bytes, historyBytes }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'memory') return 0;
     const [level0, level1] = stats.levels;
@@ -118,7 +118,7 @@ export class Checkpoints {
 }
 
 /** @throws CorruptionError if the configuration in the checkpoint is invalid */
-export function configOfSnapshot(meta: SnapshotFields): Config {
+export function parseSnapshotConfig(meta: SnapshotFields): Config {
   const config = tryValidate(CONFIG, meta['config']);
   if (config === undefined)
     throw new CorruptionError(`Cannot read snapshot ${meta.index}: its configuration is invalid`);

@@ -49,18 +49,18 @@ export class LogRetention {
   readonly #catchingUp: Map<NodeId, CatchingUp> = new Map();
 
   /** Records that a follower has installed a snapshot that ends at `index`. */
-  delivered(peer: NodeId, index: LogIndex, nowMs: number): void {
+  recordDelivery(peer: NodeId, index: LogIndex, nowMs: number): void {
     this.#catchingUp.set(peer, { match: index, progressMs: nowMs });
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot was saved. */
-  floor(view: RetentionView): LogIndex {
+  computeFloor(view: RetentionView): LogIndex {
     const { snapshotIndex, trailingEntries, snapshotEntries, sending, dataBytes, spareBytes } = view;
     const usual = Math.max(0, snapshotIndex - trailingEntries);
     this.#updateCatchingUp(view);
     const needed = [...sending.values(), ...[...this.#catchingUp.values()].map(({ match }) => match)];
     const earliest = Math.min(
-      this.#fewSnapshotsAgo(snapshotIndex),
+      this.#recordSnapshot(snapshotIndex),
       snapshotIndex - SNAPSHOTS_MAX * Math.max(trailingEntries, snapshotEntries),
     );
     const usualBytesMax = Math.min(KEPT_BYTES_MAX, Math.max(KEPT_BYTES_MIN, dataBytes * KEPT_RATIO_MAX));
@@ -72,7 +72,7 @@ export class LogRetention {
    * Records a snapshot, and returns the index of the one {@link SNAPSHOTS_MAX} before it, or 0 until there are that many. Large
    * stores save their snapshots farther apart.
    */
-  #fewSnapshotsAgo(snapshotIndex: LogIndex): LogIndex {
+  #recordSnapshot(snapshotIndex: LogIndex): LogIndex {
     this.#saved.push(snapshotIndex);
     if (this.#saved.length <= SNAPSHOTS_MAX) return 0;
     if (this.#saved.length > SNAPSHOTS_MAX + 1) this.#saved.shift();

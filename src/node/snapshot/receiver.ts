@@ -72,11 +72,11 @@ export class SnapshotReceiver {
     const { term, transfer, offset, bytes } = part;
     // The core reports the new term to a deposed leader.
     if (term < Math.max(view.term, this.incoming?.term ?? 0)) return undefined;
-    const outcome = outcomeOf(part, view);
+    const outcome = findEarlyOutcome(part, view);
     // The snapshot is being installed, and is not durable yet.
     if (outcome === 'installed' && this.arrived !== undefined) return undefined;
     if (outcome !== undefined) return { kind: 'snapshotEnd', term, transfer, outcome };
-    const file = this.#fileOf(from, part);
+    const file = this.#selectFile(from, part);
     if (file === undefined) return undefined;
     if (bytes.length > 0) {
       if (offset < file.received) return undefined;
@@ -94,7 +94,7 @@ export class SnapshotReceiver {
     const incoming = this.incoming;
     if (incoming === undefined || incoming.hasArrived) return undefined;
     const { file, position } = incoming;
-    if (!view.wants(position.index)) this.giveUp();
+    if (!view.wants(position.index)) this.abort();
     else if (file.isComplete) {
       const { kind } = file.verify();
       if (kind === 'whole') {
@@ -125,7 +125,7 @@ export class SnapshotReceiver {
   }
 
   /** Deletes a snapshot that is not verified yet, to free its space. */
-  giveUp(): void {
+  abort(): void {
     if (this.arrived !== undefined) return;
     this.incoming?.file.discard();
     this.incoming = undefined;
@@ -134,7 +134,7 @@ export class SnapshotReceiver {
   /**
    * Returns the file that a part belongs to, or undefined if a newer snapshot is arriving or a snapshot waits to be installed.
    */
-  #fileOf(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
+  #selectFile(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
     const { term, transfer, position, totalBytes } = part;
     const identity = { ...position, totalBytes, crc32: part.crc32 };
     const present = this.incoming;
@@ -152,7 +152,7 @@ export class SnapshotReceiver {
 }
 
 /** Returns the outcome of a transfer that ends before it begins, or undefined if its parts are wanted. */
-function outcomeOf(part: SnapshotPart, view: ReceiverView): SnapshotOutcome | undefined {
+function findEarlyOutcome(part: SnapshotPart, view: ReceiverView): SnapshotOutcome | undefined {
   if (!view.wants(part.position.index)) return 'installed';
   return part.totalBytes > LIMITS.snapshotBytesMax ? 'tooLarge' : undefined;
 }

@@ -34,7 +34,7 @@ const STUCK_MS = 60_000;
 const INSTALL_MS_MIN = 30_000;
 const INSTALL_MS_PER_MIB = 100;
 /** After a rejection, the sender waits this long before it ends the transfer. */
-const REFUSED_MS = 10_000;
+const REJECTED_MS = 10_000;
 /** A snapshot that arrives damaged this many times counts as rejected. */
 const DAMAGED_MAX = 3;
 
@@ -67,7 +67,7 @@ interface Outgoing {
   progressMs: number;
   damagedCount: number;
   /** This is set after a rejection, and the transfer ends at `untilMs`. */
-  refusal: { readonly why: string; readonly untilMs: number } | undefined;
+  rejection: { readonly why: string; readonly untilMs: number } | undefined;
   /** Whether the receiver has confirmed that it installed the snapshot. */
   isInstalled: boolean;
 }
@@ -125,20 +125,20 @@ export class SnapshotSender {
       lastMessageMs: nowMs,
       progressMs: nowMs,
       damagedCount: 0,
-      refusal: undefined,
+      rejection: undefined,
       isInstalled: false,
     });
     return true;
   }
 
   /** Records that a message of any kind came from this peer. */
-  messageReceived(from: NodeId, nowMs: number): void {
+  onMessage(from: NodeId, nowMs: number): void {
     const outgoing = this.#outgoing.get(from);
     if (outgoing !== undefined) outgoing.lastMessageMs = nowMs;
   }
 
   /** Restarts the transfer to a peer that has reconnected, because the parts in flight are lost. */
-  connected(peer: NodeId, nowMs: number): void {
+  onConnected(peer: NodeId, nowMs: number): void {
     const outgoing = this.#outgoing.get(peer);
     if (outgoing === undefined) return;
     this.#restart(outgoing, nowMs);
@@ -146,7 +146,7 @@ export class SnapshotSender {
   }
 
   acknowledge(from: NodeId, { term, transfer, offset }: Ack, nowMs: number): void {
-    const outgoing = this.#matching(from, { term, transfer });
+    const outgoing = this.#findTransfer(from, { term, transfer });
     if (outgoing === undefined || offset > outgoing.source.bytes.totalBytes) return;
     const { received, next, isProbing } = outgoing;
     if (!isProbing && offset <= received) {
@@ -165,15 +165,15 @@ export class SnapshotSender {
 
   /** Handles the message with which the receiver ends a transfer. */
   end(from: NodeId, end: End, nowMs: number): void {
-    const outgoing = this.#matching(from, end);
-    if (outgoing === undefined || outgoing.refusal !== undefined) return;
+    const outgoing = this.#findTransfer(from, end);
+    if (outgoing === undefined || outgoing.rejection !== undefined) return;
     if (end.outcome === 'installed') {
       outgoing.isInstalled = true;
       return;
     }
     if (end.outcome === 'damaged' && ++outgoing.damagedCount < DAMAGED_MAX)
       return this.#restart(outgoing, nowMs);
-    outgoing.refusal = { why: REFUSALS[end.outcome], untilMs: nowMs + REFUSED_MS };
+    outgoing.rejection = { why: REJECTIONS[end.outcome], untilMs: nowMs + REJECTED_MS };
   }
 
   /**
@@ -198,14 +198,14 @@ export class SnapshotSender {
         this.#outgoing.delete(peer);
         continue;
       }
-      const end = endOf(outgoing, nowMs);
+      const end = findTransferResult(outgoing, nowMs);
       if (end !== undefined) {
         this.#outgoing.delete(peer);
         ended.push({ peer, position: outgoing.source.position, ...end });
-      } else if (outgoing.source.isVerified && outgoing.refusal === undefined) {
+      } else if (outgoing.source.isVerified && outgoing.rejection === undefined) {
         // After a timeout, the parts in flight count as lost.
         if (nowMs >= outgoing.probeAtMs && outgoing.next > outgoing.received) this.#restart(outgoing, nowMs);
-        for (const part of partsOf(outgoing, nowMs)) parts.push({ to: peer, part });
+        for (const part of generateParts(outgoing, nowMs)) parts.push({ to: peer, part });
       }
     }
     return { parts, ended };
@@ -216,7 +216,7 @@ export class SnapshotSender {
     let deadlineMs = Infinity;
     for (const outgoing of this.#outgoing.values()) {
       if (!outgoing.source.isVerified) return -Infinity;
-      deadlineMs = Math.min(deadlineMs, outgoing.refusal?.untilMs ?? outgoing.probeAtMs);
+      deadlineMs = Math.min(deadlineMs, outgoing.rejection?.untilMs ?? outgoing.probeAtMs);
     }
     return deadlineMs;
   }
@@ -251,9 +251,12 @@ export class SnapshotSender {
     this.#sources.clear();
   }
 
-  #matching(from: NodeId, answer: { readonly term: Term; readonly transfer: number }): Outgoing | undefined {
+  #findTransfer(
+    from: NodeId,
+    response: { readonly term: Term; readonly transfer: number },
+  ): Outgoing | undefined {
     const outgoing = this.#outgoing.get(from);
-    return outgoing?.term === answer.term && outgoing.transfer === answer.transfer ? outgoing : undefined;
+    return outgoing?.term === response.term && outgoing.transfer === response.transfer ? outgoing : undefined;
   }
 
   #restart(outgoing: Outgoing, nowMs: number): void {
@@ -264,20 +267,21 @@ export class SnapshotSender {
   }
 }
 
-const REFUSALS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>> = {
+const REJECTIONS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>> = {
   tooLarge: 'it exceeds the limit there',
   damaged: 'it is damaged in transfer again and again',
   unreadable: 'its format is unknown there',
 };
 
 /** Returns the result of a transfer that has ended, or undefined if it is still in progress. */
-function endOf(
+function findTransferResult(
   outgoing: Outgoing,
   nowMs: number,
 ): { readonly ok: boolean; readonly why: string } | undefined {
   if (outgoing.isInstalled) return { ok: true, why: 'it is installed' };
-  const { refusal, source } = outgoing;
-  if (refusal !== undefined) return nowMs < refusal.untilMs ? undefined : { ok: false, why: refusal.why };
+  const { rejection, source } = outgoing;
+  if (rejection !== undefined)
+    return nowMs < rejection.untilMs ? undefined : { ok: false, why: rejection.why };
   const silentMs = nowMs - outgoing.lastMessageMs;
   const stuckMs = nowMs - outgoing.progressMs;
   if (outgoing.received === source.bytes.totalBytes) {
@@ -290,24 +294,24 @@ function endOf(
   return undefined;
 }
 
-function* partsOf(outgoing: Outgoing, nowMs: number): IterableIterator<SnapshotPart> {
+function* generateParts(outgoing: Outgoing, nowMs: number): IterableIterator<SnapshotPart> {
   const { bytes } = outgoing.source;
   if (nowMs >= outgoing.probeAtMs) {
     outgoing.probeAtMs = nowMs + outgoing.probeMs;
     outgoing.probeMs = Math.min(outgoing.probeMs * 2, PROBE_MS_MAX);
-    yield partOf(outgoing, outgoing.received, new Uint8Array(0));
+    yield createPart(outgoing, outgoing.received, new Uint8Array(0));
   }
   const arrived = outgoing.received - outgoing.noLossFrom;
   const inFlight = Math.min(IN_FLIGHT_BYTES_MIN + arrived, IN_FLIGHT_BYTES_MAX);
   const end = Math.min(outgoing.received + inFlight, bytes.totalBytes);
   while (!outgoing.isProbing && outgoing.next < end) {
     const part = bytes.read(outgoing.next);
-    yield partOf(outgoing, outgoing.next, part);
+    yield createPart(outgoing, outgoing.next, part);
     outgoing.next += part.length;
   }
 }
 
-function partOf(outgoing: Outgoing, offset: number, bytes: Uint8Array): SnapshotPart {
+function createPart(outgoing: Outgoing, offset: number, bytes: Uint8Array): SnapshotPart {
   const { term, transfer, source } = outgoing;
   return {
     kind: 'snapshotPart',

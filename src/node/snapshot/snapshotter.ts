@@ -8,12 +8,12 @@ import type { LogIndex } from '../../raft/entry.ts';
 import type { Raft } from '../../raft/raft.ts';
 import type { CheckpointWriter } from '../../storage/checkpoint.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../storage/snapshot-file.ts';
-import type { LongWork } from '../busy-heartbeat.ts';
-import type { DiskRoom } from '../disk-quota.ts';
+import type { BusyHeartbeat } from '../busy-heartbeat.ts';
+import type { DiskQuota } from '../disk-quota.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { LogStore } from '../log-store.ts';
-import type { Duties } from '../safety-hooks.ts';
+import type { SafetyHooks } from '../safety-hooks.ts';
 import type { Checkpoints } from './checkpoints.ts';
 import type { SnapshotTransfer } from './transfer.ts';
 
@@ -39,7 +39,7 @@ const REST_FACTOR = 2;
 /** The time limit for the slices of one turn, when the log grows so fast that one slice is not enough. */
 const SLICES_MS_MAX = 25;
 
-interface Saving {
+interface SnapshotInProgress {
   readonly index: LogIndex;
   readonly writer: CheckpointWriter;
   /** The approximate size of the snapshot. */
@@ -50,27 +50,27 @@ interface Saving {
   readonly waiting: readonly ((reply: Reply) => void)[];
 }
 
-export interface SavingContext extends EventSink {
+export interface SnapshotterContext extends EventSink {
   readonly env: Pick<NodeEnv, 'nowMs' | 'wake'>;
   readonly options: Pick<NodeOptions, 'snapshotEntries' | 'trailingEntries'>;
-  readonly duties: Pick<Duties, 'snapshotState'>;
+  readonly safetyHooks: Pick<SafetyHooks, 'snapshotState'>;
   readonly checkpoints: Checkpoints;
   readonly store: Pick<LogStore, 'compact' | 'isRemoving' | 'removeSlice'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'stateLines'>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
-  readonly room: Pick<
-    DiskRoom,
-    'spareBytes' | 'failure' | 'isPaused' | 'isInstalling' | 'tryInBackground' | 'resumed'
+  readonly quota: Pick<
+    DiskQuota,
+    'spareBytes' | 'failure' | 'isPaused' | 'isInstalling' | 'tryInBackground' | 'markResumed'
   >;
-  readonly snapshots: Pick<SnapshotTransfer, 'logFloor'>;
-  readonly longWork: Pick<LongWork, 'done'>;
+  readonly snapshots: Pick<SnapshotTransfer, 'computeLogFloor'>;
+  readonly busyHeartbeat: Pick<BusyHeartbeat, 'finishWork'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
 
-export class SnapshotSaving {
-  readonly #node: SavingContext;
-  #saving: Saving | undefined;
+export class Snapshotter {
+  readonly #node: SnapshotterContext;
+  #saving: SnapshotInProgress | undefined;
   #requests: ((reply: Reply) => void)[] = [];
   /** The time at which the next slice is due. If it is undefined, the slice is due at once. */
   #restUntilMs: number | undefined;
@@ -79,7 +79,7 @@ export class SnapshotSaving {
   /** The time at which the last snapshot began. */
   #beganMs = -Infinity;
 
-  constructor(node: SavingContext) {
+  constructor(node: SnapshotterContext) {
     this.#node = node;
   }
 
@@ -89,10 +89,10 @@ export class SnapshotSaving {
   }
 
   /** A snapshot is urgent if a client waits for it, or if the engine, the log or the disk is full or soon will be. */
-  get #isAwaited(): boolean {
-    const { checkpoints, room } = this.#node;
+  get #isUrgent(): boolean {
+    const { checkpoints, quota } = this.#node;
     const waiting = this.#requests.length + (this.#saving?.waiting.length ?? 0);
-    const isFull = checkpoints.isDue || this.#loggedBytes > Math.min(LOG_BYTES_MAX, room.spareBytes);
+    const isFull = checkpoints.isDue || this.#loggedBytes > Math.min(LOG_BYTES_MAX, quota.spareBytes);
     return waiting > 0 || isFull || this.#isBehind;
   }
 
@@ -107,16 +107,16 @@ export class SnapshotSaving {
   }
 
   /** The disk space that the next snapshot will need, or that the one being written still needs. */
-  get roomBytes(): number {
+  get neededBytes(): number {
     if (this.#saving === undefined) return this.#costBytes;
     return Math.max(0, this.#saving.costBytes - this.#saving.writer.writtenBytes);
   }
 
   get #costBytes(): number {
-    return this.#node.checkpoints.costBytes(this.#node.machine.store);
+    return this.#node.checkpoints.estimateCheckpointBytes(this.#node.machine.store);
   }
 
-  applied(bytes: number): void {
+  recordApplied(bytes: number): void {
     this.#loggedBytes += bytes;
   }
 
@@ -134,16 +134,16 @@ export class SnapshotSaving {
 
   /** Does a slice of the snapshot and of the engine's background work. */
   work(): void {
-    const { room, checkpoints, env, nowMs } = this.#node;
+    const { quota, checkpoints, env, nowMs } = this.#node;
     const beganMs = env.nowMs();
-    const isResting = beganMs < (this.#restUntilMs ?? -Infinity) && !this.#isAwaited;
+    const isResting = beganMs < (this.#restUntilMs ?? -Infinity) && !this.#isUrgent;
     if (!isResting) this.#restUntilMs = undefined;
-    if (room.failure !== undefined || room.isPaused || room.isInstalling) return;
+    if (quota.failure !== undefined || quota.isPaused || quota.isInstalling) return;
     let hasMore = false;
-    const isDone = room.tryInBackground('a snapshot', () => {
+    const isDone = quota.tryInBackground('a snapshot', () => {
       if (!isResting) this.#advance(nowMs);
-      if (!this.#isBusy) room.resumed();
-      else if (!isResting && !this.#isAwaited && env.nowMs() > beganMs)
+      if (!this.#isBusy) quota.markResumed();
+      else if (!isResting && !this.#isUrgent && env.nowMs() > beganMs)
         this.#restUntilMs = env.nowMs() + REST_FACTOR * (env.nowMs() - beganMs);
       hasMore = checkpoints.engine.work() || (this.#isBusy && this.#restUntilMs === undefined);
     });
@@ -165,7 +165,7 @@ export class SnapshotSaving {
     if (!isDone) return;
     this.#saving = undefined;
     this.#node.logEvent(2, 'snapshot', `saves a snapshot at ${index}`, { kind: 'snapshotSaved', index });
-    this.#saved(index, waiting, nowMs);
+    this.#onSaved(index, waiting, nowMs);
   }
 
   /** Aborts the current snapshot, as when a newer one was received. Its requests wait for the next snapshot. */
@@ -177,15 +177,15 @@ export class SnapshotSaving {
   }
 
   /** Fails all requests, without touching the disk. */
-  fail(refusal: ErrorReply): void {
+  fail(rejection: ErrorReply): void {
     const waiting = [...(this.#saving?.waiting ?? []), ...this.#requests];
     this.#saving = undefined;
     this.#requests = [];
-    for (const done of waiting) done(refusal);
+    for (const done of waiting) done(rejection);
   }
 
   #begin(nowMs: number): void {
-    const { checkpoints, machine, raft, duties, longWork, env } = this.#node;
+    const { checkpoints, machine, raft, safetyHooks, busyHeartbeat, env } = this.#node;
     const { applied } = machine;
     const newest = checkpoints.position.index;
     if (!this.#isDue(applied - newest, nowMs) && this.#requests.length === 0) return;
@@ -195,12 +195,12 @@ export class SnapshotSaving {
       // Nothing was applied since the newest snapshot, so that one satisfies the requests.
       this.#loggedBytes = 0;
       this.#requests = [];
-      if (waiting.length > 0) this.#saved(newest, waiting, nowMs);
+      if (waiting.length > 0) this.#onSaved(newest, waiting, nowMs);
       return;
     }
     const begunMs = env.nowMs();
-    const state = duties.snapshotState(machine.stateLines());
-    longWork.done(begunMs);
+    const state = safetyHooks.snapshotState(machine.stateLines());
+    busyHeartbeat.finishWork(begunMs);
     const costBytes = this.#costBytes;
     const writer = checkpoints.begin({ index: applied, term }, raft.log.configAt(applied), state);
     this.#saving = { index: applied, writer, costBytes, loggedBytes: this.#loggedBytes, waiting };
@@ -211,26 +211,26 @@ export class SnapshotSaving {
 
   /** Returns whether a snapshot pays off, given that `entryCount` entries were applied since the newest one. */
   #isDue(entryCount: number, nowMs: number): boolean {
-    const { checkpoints, options, room } = this.#node;
+    const { checkpoints, options, quota } = this.#node;
     if (checkpoints.isDue || entryCount >= Math.max(options.snapshotEntries, checkpoints.costEntries))
       return true;
     const costBytes = this.#costBytes;
     if (this.#loggedBytes >= Math.max(LOG_BYTES_MAX, costBytes)) return true;
-    if (room.spareBytes <= 0 && nowMs < this.#beganMs + FULL_MS) return false;
-    return this.#loggedBytes >= Math.max(room.spareBytes / 4, costBytes * GAIN_RATIO_MIN);
+    if (quota.spareBytes <= 0 && nowMs < this.#beganMs + FULL_MS) return false;
+    return this.#loggedBytes >= Math.max(quota.spareBytes / 4, costBytes * GAIN_RATIO_MIN);
   }
 
   /** Replies to the requests for a snapshot that has become durable, and compacts the log. */
-  #saved(snapshotIndex: LogIndex, waiting: Saving['waiting'], nowMs: number): void {
-    const { raft, store, snapshots, options, room } = this.#node;
+  #onSaved(snapshotIndex: LogIndex, waiting: SnapshotInProgress['waiting'], nowMs: number): void {
+    const { raft, store, snapshots, options, quota } = this.#node;
     for (const done of waiting) done({ kind: 'ok', index: snapshotIndex });
     const { snapshotEntries } = options;
     const entriesMax = Math.min(options.trailingEntries ?? TRAILING_ENTRIES, snapshotEntries);
     const usual = Math.max(TRAILING_BYTES, this.#costBytes * TRAILING_RATIO);
-    const bytesMax = Math.min(usual, room.spareBytes / 8);
+    const bytesMax = Math.min(usual, quota.spareBytes / 8);
     const trailingEntries =
       waiting.length > 0 ? 0 : raft.log.countBefore(snapshotIndex, entriesMax, bytesMax);
-    const index = snapshots.logFloor({ nowMs, snapshotIndex, trailingEntries, snapshotEntries });
+    const index = snapshots.computeLogFloor({ nowMs, snapshotIndex, trailingEntries, snapshotEntries });
     raft.step(nowMs, { kind: 'compact', index });
     store.compact(index);
   }

@@ -12,9 +12,9 @@ import type { Config } from '../../raft/membership.ts';
 import type { InstalledSnapshot } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { RULES } from '../../raft/rules.ts';
-import { type Checkpoints, configOfSnapshot } from './checkpoints.ts';
+import { type Checkpoints, parseSnapshotConfig } from './checkpoints.ts';
 import { LogRetention, type SavedSnapshot } from './log-retention.ts';
-import type { DiskRoom } from '../disk-quota.ts';
+import type { DiskQuota } from '../disk-quota.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { LogStore } from '../log-store.ts';
@@ -32,9 +32,9 @@ export interface TransferContext extends EventSink {
   readonly store: Pick<LogStore, 'walBytes'>;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
-  readonly room: Pick<DiskRoom, 'spareBytes' | 'failure' | 'isPaused' | 'isInstalling' | 'tryInBackground'>;
+  readonly quota: Pick<DiskQuota, 'spareBytes' | 'failure' | 'isPaused' | 'isInstalling' | 'tryInBackground'>;
   /** Aborts the snapshot that this node is saving. */
-  readonly saving: { abort(): void };
+  readonly snapshotter: { abort(): void };
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -50,12 +50,12 @@ export class SnapshotTransfer {
     this.receiver = new SnapshotReceiver(node.checkpoints);
   }
 
-  take(from: NodeId, envelope: SnapshotEnvelope, nowMs: number): void {
+  handleEnvelope(from: NodeId, envelope: SnapshotEnvelope, nowMs: number): void {
     switch (envelope.kind) {
       case 'snapshotPart':
         // The sender resends a part that is not acknowledged.
-        if (this.#node.room.isPaused) return;
-        return this.#receiving(() => this.#takePart(from, envelope, nowMs));
+        if (this.#node.quota.isPaused) return;
+        return this.#tryReceiving(() => this.#handlePart(from, envelope, nowMs));
       case 'snapshotAck':
         return this.sender.acknowledge(from, envelope, nowMs);
       case 'snapshotEnd':
@@ -66,13 +66,13 @@ export class SnapshotTransfer {
   }
 
   /** Continues to verify a received snapshot, and passes it to the core once it is verified. */
-  takeArrivals(nowMs: number): void {
-    this.#receiving(() => {
-      const news = this.receiver.advance(this.#view);
-      if (news === undefined) {
+  verifyIncoming(nowMs: number): void {
+    this.#tryReceiving(() => {
+      const result = this.receiver.advance(this.#view);
+      if (result === undefined) {
         if (this.receiver.isVerifying) this.#node.env.wake();
-      } else if ('arrived' in news) this.#arrive(news.arrived, nowMs);
-      else this.#sendEnd(news);
+      } else if ('arrived' in result) this.#passToCore(result.arrived, nowMs);
+      else this.#sendEnd(result);
     });
   }
 
@@ -82,11 +82,11 @@ export class SnapshotTransfer {
    */
   install({ position }: InstalledSnapshot): void {
     const { index } = position;
-    const { checkpoints, saving, raft, machine } = this.#node;
+    const { checkpoints, snapshotter, raft, machine } = this.#node;
     // An earlier attempt has already installed the snapshot.
     if (checkpoints.position.index >= index) return;
     // An older snapshot in progress would otherwise be finished after this one.
-    saving.abort();
+    snapshotter.abort();
     checkpoints.install(
       defined(this.receiver.arrived, 'the snapshot that the core has accepted').file,
       machine,
@@ -95,9 +95,9 @@ export class SnapshotTransfer {
   }
 
   /** Ends an incoming transfer once the core has no more output. By then, the snapshot is either durable or rejected. */
-  settleArrivals(): void {
+  settleIncoming(): void {
     const { arrived } = this.receiver;
-    if (arrived === undefined || this.#node.room.isInstalling) return;
+    if (arrived === undefined || this.#node.quota.isInstalling) return;
     if (arrived.position.index <= this.#node.raft.status.commit)
       this.#sendEnd(this.receiver.settle('installed'));
     // The core rejected the snapshot, because it came from a deposed leader.
@@ -110,7 +110,7 @@ export class SnapshotTransfer {
     const { position } = checkpoints;
     const { term, first } = raft.status;
     const snapshot = { position, logBase: first - 1, open: () => checkpoints.openSource() };
-    this.#sending(() => {
+    this.#trySending(() => {
       if (this.sender.start(peer, term, snapshot, nowMs))
         this.#node.logEvent(2, 'snapshot', `sends n${peer} its snapshot at ${position.index}`, {
           kind: 'snapshotSent',
@@ -122,10 +122,10 @@ export class SnapshotTransfer {
 
   /** Continues sending, after all other messages of the turn. */
   advance(nowMs: number): void {
-    const { raft, room } = this.#node;
-    if (room.failure !== undefined) return;
+    const { raft, quota } = this.#node;
+    if (quota.failure !== undefined) return;
     if (!raft.isLeader) this.sender.clear();
-    else if (!this.sender.isIdle) this.#sending(() => this.#send(nowMs));
+    else if (!this.sender.isIdle) this.#trySending(() => this.#send(nowMs));
   }
 
   #send(nowMs: number): void {
@@ -136,7 +136,7 @@ export class SnapshotTransfer {
     const behind = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
     // A follower's first acknowledgement of an entry may arrive before its acknowledgement of the snapshot.
     for (const [peer, index] of this.sender.positions)
-      if (!behind.has(peer)) this.#retention.delivered(peer, index, nowMs);
+      if (!behind.has(peer)) this.#retention.recordDelivery(peer, index, nowMs);
     const isNeeded = (peer: NodeId, of: number): boolean => of === term && behind.has(peer);
     const { parts, ended } = this.sender.advance(nowMs, isNeeded);
     for (const { to, part } of parts) env.transport.send(to, [part]);
@@ -146,12 +146,12 @@ export class SnapshotTransfer {
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot. */
-  logFloor(saved: SavedSnapshot): LogIndex {
-    const { raft, store, machine, room } = this.#node;
+  computeLogFloor(saved: SavedSnapshot): LogIndex {
+    const { raft, store, machine, quota } = this.#node;
     this.sender.closeUnused(saved.snapshotIndex);
     const { peers } = raft.status;
-    const bytes = { walBytes: store.walBytes, dataBytes: machine.store.bytes, spareBytes: room.spareBytes };
-    return this.#retention.floor({ ...saved, ...bytes, peers, sending: this.sender.positions });
+    const bytes = { walBytes: store.walBytes, dataBytes: machine.store.bytes, spareBytes: quota.spareBytes };
+    return this.#retention.computeFloor({ ...saved, ...bytes, peers, sending: this.sender.positions });
   }
 
   /** Ends all transfers and closes their files. Received parts stay on disk. */
@@ -161,32 +161,32 @@ export class SnapshotTransfer {
   }
 
   /** Runs a step of receiving a snapshot, and aborts the transfer if a resource is exhausted. */
-  #receiving(run: () => void): void {
-    if (!this.#node.room.tryInBackground('receiving a snapshot', run)) this.receiver.giveUp();
+  #tryReceiving(run: () => void): void {
+    if (!this.#node.quota.tryInBackground('receiving a snapshot', run)) this.receiver.abort();
   }
 
   /**
    * Runs a step of sending a snapshot. If a resource is exhausted, all transfers end, and the core probes the followers again.
    */
-  #sending(run: () => void): void {
-    const { raft, room, nowMs } = this.#node;
-    if (room.tryInBackground('sending a snapshot', run)) return;
+  #trySending(run: () => void): void {
+    const { raft, quota, nowMs } = this.#node;
+    if (quota.tryInBackground('sending a snapshot', run)) return;
     this.sender.clear();
     for (const { id, mode } of raft.status.peers)
       if (mode === 'snapshot') raft.step(nowMs, { kind: 'snapshotSent', peer: id, ok: false });
   }
 
-  #takePart(from: NodeId, part: EnvelopeOf<'snapshotPart'>, nowMs: number): void {
+  #handlePart(from: NodeId, part: EnvelopeOf<'snapshotPart'>, nowMs: number): void {
     this.#node.raft.step(nowMs, { kind: 'snapshotPart', from, term: part.term });
-    const answer = this.receiver.receive(from, part, this.#view);
-    if (answer !== undefined) this.#node.outbox.add(from, answer);
+    const response = this.receiver.receive(from, part, this.#view);
+    if (response !== undefined) this.#node.outbox.add(from, response);
   }
 
   /** Passes a snapshot to the core. An invalid configuration in it is a peer's fault, and counts as damage in transfer. */
-  #arrive({ from, term, position, file }: ArrivedSnapshot, nowMs: number): void {
+  #passToCore({ from, term, position, file }: ArrivedSnapshot, nowMs: number): void {
     let config: Config;
     try {
-      config = configOfSnapshot(file.meta);
+      config = parseSnapshotConfig(file.meta);
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
       this.#sendEnd(this.receiver.settle('damaged'));
@@ -203,7 +203,7 @@ export class SnapshotTransfer {
   }
 
   #end({ peer, ok, position, why }: EndedTransfer, nowMs: number): void {
-    if (ok) this.#retention.delivered(peer, position.index, nowMs);
+    if (ok) this.#retention.recordDelivery(peer, position.index, nowMs);
     else
       this.#node.logEvent(
         1,

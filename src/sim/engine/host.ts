@@ -3,7 +3,7 @@
  * data.
  */
 import type { NodeStatus, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
-import type { Duties } from '../../node/safety-hooks.ts';
+import type { SafetyHooks } from '../../node/safety-hooks.ts';
 import type { NodeEvent } from '../../node/events.ts';
 import type { Node } from '../../node/node.ts';
 import type { RaftConfig } from '../../raft/config.ts';
@@ -16,7 +16,10 @@ import type { CrashMode, DiskFault } from './disk.ts';
  * Returns the Raft rules and safety hooks, with the named mutant in place of the correct one. If `name` is undefined, all are
  * correct.
  */
-export type Breaker = (name: string | undefined) => { readonly rules: Rules; readonly duties: Duties };
+export type Breaker = (name: string | undefined) => {
+  readonly rules: Rules;
+  readonly safetyHooks: SafetyHooks;
+};
 
 /** The settings of a simulated node, the same at every start. */
 export interface NodePlan {
@@ -30,7 +33,7 @@ export interface NodePlan {
   readonly cluster: string;
   /** See `NodeOptions`. */
   readonly electsAtOnce?: boolean;
-  readonly listensAloneMs?: number;
+  readonly soleVoterWaitMs?: number;
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
   /** How many entries below the index of a snapshot stay in the log for slow followers. */

@@ -1,6 +1,6 @@
 /** A host that runs all simulated nodes on the current thread and calls them directly. */
 import { assert } from '../../lib/assert.ts';
-import { DUTIES } from '../../node/safety-hooks.ts';
+import { SAFETY_HOOKS } from '../../node/safety-hooks.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { RULES } from '../../raft/rules.ts';
 import type { Breaker, HostCall, HostResult, NodeHost } from './host.ts';
@@ -17,7 +17,7 @@ export interface InProcessOptions {
 
 const soundOnly: Breaker = (name) => {
   assert(name === undefined, `No breaker was given for the rule "${name}"`);
-  return { rules: RULES, duties: DUTIES };
+  return { rules: RULES, safetyHooks: SAFETY_HOOKS };
 };
 
 export class InProcessHost implements NodeHost {

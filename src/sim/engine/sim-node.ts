@@ -136,7 +136,7 @@ export class SimNode {
       engine: plan.storage.kind,
       newIncarnation: () => `n${plan.id}-${life}`,
     });
-    const { rules, duties } = this.#breaker(plan.broken);
+    const { rules, safetyHooks } = this.#breaker(plan.broken);
     const random = new Random(`${plan.seed}/${plan.id}/${life}`);
     const env = {
       fs: this.fs,
@@ -157,7 +157,11 @@ export class SimNode {
       },
       flushReplies: () => undefined,
     };
-    const node = new Node(env, { ...plan, rules, duties, directory: DATA_DIRECTORY, incarnation }, nowMs);
+    const node = new Node(
+      env,
+      { ...plan, rules, safetyHooks, directory: DATA_DIRECTORY, incarnation },
+      nowMs,
+    );
     this.#node = node;
     this.#observer = new NodeObserver(node);
     this.#isAwake = true;

@@ -3,7 +3,7 @@
  * name.
  */
 import { OxideError } from '../../lib/errors.ts';
-import { DUTIES } from '../../node/safety-hooks.ts';
+import { SAFETY_HOOKS } from '../../node/safety-hooks.ts';
 import { RULES } from '../../raft/rules.ts';
 import type { Breaker } from '../engine/host.ts';
 import { BROKEN_DUTIES } from './node.ts';
@@ -21,10 +21,10 @@ export const BREAKABLE: readonly { readonly name: string; readonly what: string 
  * @throws OxideError for an unknown name
  */
 export const breaker: Breaker = (name) => {
-  if (name === undefined) return { rules: RULES, duties: DUTIES };
+  if (name === undefined) return { rules: RULES, safetyHooks: SAFETY_HOOKS };
   const rule = BROKEN_RULES.find((twin) => twin.name === name);
-  if (rule !== undefined) return { rules: rule.rules, duties: DUTIES };
+  if (rule !== undefined) return { rules: rule.rules, safetyHooks: SAFETY_HOOKS };
   const duty = BROKEN_DUTIES.find((twin) => twin.name === name);
-  if (duty !== undefined) return { rules: RULES, duties: duty.duties };
+  if (duty !== undefined) return { rules: RULES, safetyHooks: duty.safetyHooks };
   throw new OxideError('bad_request', `There is no broken rule "${name}"`);
 };

@@ -4,7 +4,7 @@
  */
 import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
-import { DUTIES, type Duties } from '../../node/safety-hooks.ts';
+import { SAFETY_HOOKS, type SafetyHooks } from '../../node/safety-hooks.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';
 import { scanSegment, segmentNumber } from '../../storage/wal/segment.ts';
 import { operationIn, writeOf } from '../../net/request-kinds.ts';
@@ -14,7 +14,7 @@ export interface BrokenDuty {
   readonly name: string;
   /** The bug, in one sentence. */
   readonly what: string;
-  readonly duties: Duties;
+  readonly safetyHooks: SafetyHooks;
 }
 
 /** At least one mutant of every safety hook. Mutants are never used in production. */
@@ -91,8 +91,8 @@ export const BROKEN_DUTIES: readonly BrokenDuty[] = [
   ),
 ];
 
-function broken(name: string, what: string, wrong: Partial<Duties>): BrokenDuty {
-  return { name, what, duties: { ...DUTIES, ...wrong } };
+function broken(name: string, what: string, wrong: Partial<SafetyHooks>): BrokenDuty {
+  return { name, what, safetyHooks: { ...SAFETY_HOOKS, ...wrong } };
 }
 
 function withoutSession(request: LeaderRequest): LeaderRequest {

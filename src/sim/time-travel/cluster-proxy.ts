@@ -27,7 +27,7 @@ import {
   operationIn,
 } from '../../net/request-kinds.ts';
 import { CLIENT_SESSION_IDS_END, drawSessionId } from '../../net/session.ts';
-import { OwnSession } from '../../node/proxy-session.ts';
+import { ProxySession } from '../../node/proxy-session.ts';
 import type { Answer } from '../engine/scheduler.ts';
 import type { VisitListener } from './api.ts';
 import type { VirtualClients } from './virtual-clients.ts';
@@ -87,7 +87,7 @@ export class ClusterProxy implements NodeService {
    * This session numbers the writes that have none, so that they can be retried at the next leader and still take effect only
    * once.
    */
-  readonly #session: OwnSession = new OwnSession((...write) => this.#enqueue(...write), OPEN_SESSION);
+  readonly #session: ProxySession = new ProxySession((...write) => this.#enqueue(...write), OPEN_SESSION);
   /** The server's memory budget bounds the number of pending requests. */
   readonly #pending: Set<PendingRequest> = new Set();
   readonly #watches: Set<OpenWatch> = new Set();

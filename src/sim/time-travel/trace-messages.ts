@@ -1,7 +1,7 @@
 /** Describes the messages and log entries of our nodes in the names of Figure 2 of the paper, with a note where they differ from it. */
 import { unreachable } from '../../lib/assert.ts';
 import type { Envelope } from '../../net/protocol.ts';
-import { summaryOf } from '../../node/status.ts';
+import { summarizeEntry } from '../../node/status.ts';
 import type { Entry } from '../../raft/entry.ts';
 import { decodeConfig, isJoint } from '../../raft/membership.ts';
 import type { Message as RaftMessage } from '../../raft/messages.ts';
@@ -41,7 +41,7 @@ export function describeEntry(entry: Entry): LogEntry {
   const { index, term } = entry;
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
   if (config === undefined)
-    return { index, term, command: summaryOf(entry).replace(/^open session$/, 'session') };
+    return { index, term, command: summarizeEntry(entry).replace(/^open session$/, 'session') };
   if (isJoint(config)) return { index, term, command: 'C-old,new' };
   const learner = config.learners.find((id) => config.since.get(id) === index);
   return { index, term, command: learner === undefined ? 'C-new' : `add n${learner}` };

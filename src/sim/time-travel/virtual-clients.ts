@@ -23,7 +23,7 @@ import type { VirtualRun } from './virtual-run.ts';
 import { type VirtualTime, betweenSlices } from './virtual-time.ts';
 import { operationIn } from '../../net/request-kinds.ts';
 
-/** See `Node.watchesApart`. Returns undefined if the node is down. */
+/** See `Node.createDetachedWatches`. Returns undefined if the node is down. */
 type WatchesAt = (node: number, wake: () => void) => Watches | undefined;
 
 /** The program that a client belongs to. */

@@ -173,7 +173,7 @@ export class VirtualCluster implements ShownCluster {
     this.#clients = new VirtualClients(
       run,
       this.#clock,
-      (id, wake) => this.#host.node(id).node?.watchesApart(wake),
+      (id, wake) => this.#host.node(id).node?.createDetachedWatches(wake),
       (isAnswered) =>
         void (isAnswered ? this.#notice('request') : this.#news.watch('request', this.time.nowMs())),
     );

@@ -12,7 +12,7 @@ import { READ_ALL, rowsIn } from '../../support/all-rows.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { openDataDirectory } from '../../../src/storage/data-directory.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
-import { Solo, helloOf } from '../../node/solo.ts';
+import { Solo, createHello } from '../../node/solo.ts';
 import { openRows } from '../../../src/cli/offline/rows.ts';
 import { imageOf, reportOn } from './support.ts';
 import { writeOf } from '../../../src/net/request-kinds.ts';
@@ -187,13 +187,13 @@ test('a node recovers its vote, log and peers from the frozen directory of a mem
   const { raft } = solo.node.status();
   expect(raft).toMatchObject({ term: 1, vote: 1, commit: 8, last: { index: 9, term: 1 } });
   // Node 2 is the peer that the directory knows, and node 3 has lost its own directory since.
-  const known = { ...helloOf(2), cluster: 'frozen', incarnation: '48e4103f-7b20-4771-acc3-b70eb08636c4' };
-  solo.hear(2, { ...known, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
-  solo.hear(3, { ...helloOf(3), cluster: 'frozen' });
+  const known = { ...createHello(2), cluster: 'frozen', incarnation: '48e4103f-7b20-4771-acc3-b70eb08636c4' };
+  solo.deliver(2, { ...known, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
+  solo.deliver(3, { ...createHello(3), cluster: 'frozen' });
   solo.turn();
   expect([2, 3].map((id) => solo.node.isKnown(id))).toEqual([true, false]);
   const term = solo.lead();
-  solo.hearRaft(2, { kind: 'appendReply', term, match: 10, round: 1 });
+  solo.deliverRaft(2, { kind: 'appendReply', term, match: 10, round: 1 });
   solo.turn();
   const replies = solo.ask({ ...READ_ALL, serializable: true });
   solo.turn();

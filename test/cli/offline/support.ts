@@ -1,7 +1,7 @@
 /** Builds small data directories of both engines, for the tools that read them without a node. */
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { RESTART, WRITE, encodeRestart, encodeWrite } from '../../../src/node/log-replay.ts';
-import { PeerBook } from '../../../src/node/peer-store.ts';
+import { PeerStore } from '../../../src/node/peer-store.ts';
 import { inspect } from '../../../src/cli/offline/inspect.ts';
 import type { NodeReport } from '../../../src/cli/offline/report.ts';
 import { type EntryKind, makeEntry } from '../../../src/raft/entry.ts';
@@ -36,7 +36,7 @@ export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'ls
     engine: kind,
     newIncarnation: () => 'first-life',
   });
-  new PeerBook(fs, path, [1, 2, 3]).remember(2, {
+  new PeerStore(fs, path, [1, 2, 3]).record(2, {
     since: 0,
     incarnation: 'life-of-2',
     generation: 1,

@@ -1,22 +1,28 @@
 /** Tests snapshots so large that they fill the windows of both sides several times. */
 import { describe, expect, test } from 'vitest';
-import { arrivesOverLosses, bad, installed, runUntilParts, withSnapshot } from '../late-follower.ts';
+import {
+  expectTransferDespiteLosses,
+  degradeLinks,
+  isInstalled,
+  runUntilParts,
+  startWithSnapshot,
+} from '../late-follower.ts';
 
 describe('a follower far behind', { timeout: 120_000 }, () => {
   test('receives 64 MiB over links that lose every tenth frame, without delaying a heartbeat', () => {
-    arrivesOverLosses(1024);
+    expectTransferDespiteLosses(1024);
   });
 
   test('resumes the transfer after a crash, and after a power cut', () => {
     for (const isPowerCut of [false, true]) {
-      const { network, watch, totalBytes } = withSnapshot({ rows: 4400, rowBytes: 10_000 });
-      bad(network, { jitterMs: 20 });
+      const { network, watch, totalBytes } = startWithSnapshot({ rows: 4400, rowBytes: 10_000 });
+      degradeLinks(network, { jitterMs: 20 });
       runUntilParts(network, watch, 36_000_000);
       if (isPowerCut) network.cutPower(3);
       else network.crash(3);
       network.run(network.nowMs + 200);
       network.start(3);
-      expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
+      expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       // Up to 24 MiB may not have been durable, and 16 MiB were in flight. A power cut may also lose the file's directory entry.
       const again = isPowerCut ? totalBytes : 40.5 * 1024 * 1024;
       expect(watch.partBytes.get(3)).toBeLessThan(totalBytes + again);

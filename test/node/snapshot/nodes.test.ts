@@ -6,12 +6,12 @@ import { Random } from '../../../src/lib/random.ts';
 import { snapshotBytes } from '../../support/snapshots.ts';
 import {
   SLICE,
-  arrivesOverLosses,
-  bad,
-  installed,
-  modeOfThird,
+  expectTransferDespiteLosses,
+  degradeLinks,
+  isInstalled,
+  getThirdNodeMode,
   runUntilParts,
-  withSnapshot,
+  startWithSnapshot,
 } from '../late-follower.ts';
 import { writeOf } from '../../../src/net/request-kinds.ts';
 
@@ -26,28 +26,28 @@ const MANY_SNAPSHOTS = {
 
 describe('a follower far behind', () => {
   test('is sent its snapshot once, over a good link, and then follows the log', () => {
-    const { network, watch, totalBytes } = withSnapshot({ rows: 300, rowBytes: 10_000 });
+    const { network, watch, totalBytes } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
     const leader = network.elected();
-    expect(network.runUntil(() => installed(network), 20_000)).toBe(true);
+    expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     expect(network.ask(leader.id, writeOf(putOf('new', '1'))).kind).toBe('done');
     network.run(network.nowMs + 3000);
     expect(watch.partBytes.get(3)).toBe(totalBytes);
     expect(watch.ends).toEqual(['installed']);
-    expect(modeOfThird(leader)).toBe('replicate');
+    expect(getThirdNodeMode(leader)).toBe('replicate');
     expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
     expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
   });
 
   test('receives 8 MiB over links that lose every tenth frame, without delaying a heartbeat', () => {
-    arrivesOverLosses(128);
+    expectTransferDespiteLosses(128);
   });
 
   test.each([1, 2, 3, 4])(
     'receives its snapshot over links that lose, duplicate and reorder frames: seed %i',
     (seed) => {
-      const { network } = withSnapshot({ rows: 60, rowBytes: 30_000, seed });
-      bad(network, { loss: 0.1, duplicate: 0.2, reorder: 1, jitterMs: 5 });
-      expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
+      const { network } = startWithSnapshot({ rows: 60, rowBytes: 30_000, seed });
+      degradeLinks(network, { loss: 0.1, duplicate: 0.2, reorder: 1, jitterMs: 5 });
+      expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       network.heal();
       network.run(network.nowMs + 3000);
       expect(network.host(3).running.stateHash === network.host(1).running.stateHash).toBe(true);
@@ -55,7 +55,7 @@ describe('a follower far behind', () => {
   );
 
   test('starts no election while parts arrive, even if they delay every heartbeat', () => {
-    const { network, watch } = withSnapshot({ rows: 900, rowBytes: 10_000 });
+    const { network, watch } = startWithSnapshot({ rows: 900, rowBytes: 10_000 });
     const leader = network.elected();
     network.messages.lose(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
     network.link(leader.id, 3, { jitterMs: 150 });
@@ -68,7 +68,7 @@ describe('a follower far behind', () => {
   });
 
   test('rejects a snapshot with an invalid configuration, keeps running, and accepts a valid one', () => {
-    const { network, watch } = withSnapshot({ rows: 3, rowBytes: 10 });
+    const { network, watch } = startWithSnapshot({ rows: 3, rowBytes: 10 });
     const leader = network.elected();
     const path = `data/snapshots/snapshot-${'1000'.padStart(20, '0')}.jsonl`;
     const config = { voters: [3, 3], outgoing: [], learners: [], promoting: [], addresses: [], since: [] };
@@ -82,12 +82,12 @@ describe('a follower far behind', () => {
     // The leader writes its next snapshot from its own memory.
     expect(network.ask(leader.id, writeOf(putOf('new', '1'))).kind).toBe('done');
     expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
-    expect(network.runUntil(() => installed(network), 120_000)).toBe(true);
+    expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
     expect(watch.ends.at(-1)).toBe('installed');
   });
 
   test('has its transfer aborted while it is down, and restarted when it returns', () => {
-    const { network, watch } = withSnapshot({ rows: 300, rowBytes: 10_000 });
+    const { network, watch } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
     const leader = network.elected();
     runUntilParts(network, watch, 1_000_000);
     network.crash(3);
@@ -97,50 +97,50 @@ describe('a follower far behind', () => {
     expect(given).toBeLessThanOrEqual(3);
     expect(leader.running.status().raft.role).toBe('leader');
     network.start(3);
-    expect(network.runUntil(() => installed(network), 5000)).toBe(true);
+    expect(network.runUntil(() => isInstalled(network), 5000)).toBe(true);
     network.run(network.nowMs + 1000);
-    expect(modeOfThird(leader)).toBe('replicate');
+    expect(getThirdNodeMode(leader)).toBe('replicate');
   });
 
   test('is not sent the whole snapshot again if it is so slow that the core probes it again', () => {
-    const { network, watch, totalBytes } = withSnapshot({
+    const { network, watch, totalBytes } = startWithSnapshot({
       rows: 400,
       rowBytes: 10_000,
       raft: { electionMs: 100, heartbeatMs: 20 },
     });
     network.elected();
-    bad(network, { loss: 0.4 });
-    expect(network.runUntil(() => installed(network), 300_000)).toBe(true);
+    degradeLinks(network, { loss: 0.4 });
+    expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
     expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
     expect(watch.partBytes.get(3)).toBeLessThan(totalBytes * 4);
   });
 
   test('is sent nothing twice while it installs, however long that takes', () => {
-    const { network, watch, totalBytes } = withSnapshot({ rows: 300, rowBytes: 10_000 });
+    const { network, watch, totalBytes } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
     const leader = network.elected();
     watch.onAck = (offset) => {
       if (offset === totalBytes && network.nowMs < 5000) network.freeze(3, 8000);
     };
-    expect(network.runUntil(() => installed(network), 20_000)).toBe(true);
+    expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
     expect(watch.partBytes.get(3)).toBe(totalBytes);
-    expect(modeOfThird(leader)).toBe('replicate');
+    expect(getThirdNodeMode(leader)).toBe('replicate');
   });
 
   test('resumes the transfer with the next leader, whose snapshot has the same bytes', () => {
-    const { network, watch, totalBytes } = withSnapshot({ rows: 800, rowBytes: 10_000 });
-    bad(network, { jitterMs: 20 });
+    const { network, watch, totalBytes } = startWithSnapshot({ rows: 800, rowBytes: 10_000 });
+    degradeLinks(network, { jitterMs: 20 });
     const first = network.elected();
     runUntilParts(network, watch, 6_000_000);
     network.crash(first.id);
     const before = watch.partBytes.get(3) ?? 0;
-    expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
+    expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
     expect(network.leader?.id).not.toBe(first.id);
     expect((watch.partBytes.get(3) ?? 0) - before).toBeLessThan(totalBytes - before + 16 * SLICE);
   });
 
   test('receives its snapshot even if the leader loses and regains leadership meanwhile', () => {
-    const { network, watch } = withSnapshot({ rows: 800, rowBytes: 10_000 });
+    const { network, watch } = startWithSnapshot({ rows: 800, rowBytes: 10_000 });
     const random = new Random('leaders');
     network.elected();
     runUntilParts(network, watch, 500_000);
@@ -151,10 +151,10 @@ describe('a follower far behind', () => {
       network.heal();
       network.run(network.nowMs + random.int(1, 400));
     }
-    expect(network.runUntil(() => installed(network), 60_000)).toBe(true);
+    expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
     const follows = (): boolean => {
       const { leader } = network;
-      return leader?.id === 3 || (leader !== undefined && modeOfThird(leader) === 'replicate');
+      return leader?.id === 3 || (leader !== undefined && getThirdNodeMode(leader) === 'replicate');
     };
     expect(network.runUntil(follows, 20_000)).toBe(true);
   });
@@ -162,7 +162,7 @@ describe('a follower far behind', () => {
 
 describe('a leader', () => {
   test('whose snapshot is damaged on disk sends none of it, reports the damage and stops, and another node takes over', () => {
-    const { network, watch } = withSnapshot({ rows: 300, rowBytes: 10_000 });
+    const { network, watch } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
     network.isolate(3);
     const leader = network.elected();
     const path = `data/snapshots/${leader.fs.list('data/snapshots')[0] ?? ''}`;
@@ -174,13 +174,13 @@ describe('a leader', () => {
     expect(watch.partBytes.get(3)).toBeUndefined();
     expect(watch.eventsWith('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(1);
     expect(watch.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
-    expect(network.runUntil(() => installed(network), 30_000)).toBe(true);
+    expect(network.runUntil(() => isInstalled(network), 30_000)).toBe(true);
   });
 
   test('closes a sent snapshot when there is a newer one, to free its disk space', () => {
-    const { network } = withSnapshot({ rows: 3, rowBytes: 10 });
+    const { network } = startWithSnapshot({ rows: 3, rowBytes: 10 });
     const leader = network.elected();
-    expect(network.runUntil(() => installed(network), 20_000)).toBe(true);
+    expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     const { openFiles } = leader.fs;
     expect(network.ask(leader.id, writeOf(putOf('new', '1'))).kind).toBe('done');
     expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
@@ -188,7 +188,7 @@ describe('a leader', () => {
   });
 
   test('keeps the log that a follower needs after its snapshot, although many more snapshots are saved', () => {
-    const { network, watch } = withSnapshot(MANY_SNAPSHOTS);
+    const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
     const leader = network.elected();
     network.link(leader.id, 3, { jitterMs: 50 });
     network.link(3, leader.id, { jitterMs: 50 });
@@ -209,7 +209,7 @@ describe('a leader', () => {
   });
 
   test('keeps the log for a follower that has installed a snapshot, even if its confirmation is lost', () => {
-    const { network, watch } = withSnapshot(MANY_SNAPSHOTS);
+    const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
     const leader = network.elected();
     const ends: number[] = [];
     network.messages.lose(({ envelope }) => {

@@ -18,12 +18,12 @@ import { MemoryStore } from '../../../src/storage/memory-store.ts';
 export type Part = Extract<Envelope, { readonly kind: 'snapshotPart' }>;
 
 /** The delivery of one envelope. It has one delay for each copy that arrives, and none if the envelope is lost. */
-export interface Fate {
+export interface Delivery {
   readonly delaysMs: readonly number[];
   readonly isDamaged?: boolean;
 }
 
-export const GOOD: Fate = { delaysMs: [1] };
+export const GOOD: Delivery = { delaysMs: [1] };
 export const POSITION = { index: 9, term: 2 } as const;
 
 const SENDER = 1;
@@ -47,7 +47,7 @@ export class TransferRig {
   /** The receiver's commit index. */
   commit = 0;
   /** Decides how the nth envelope is delivered, counting both directions. */
-  fate: (number: number, envelope: Envelope) => Fate = () => GOOD;
+  fate: (number: number, envelope: Envelope) => Delivery = () => GOOD;
   /** Whether the sender's core still needs the snapshot to be sent. */
   isNeeded = true;
   /** While the receiver's node is busy, it installs nothing. */
@@ -118,7 +118,7 @@ export class TransferRig {
     this.receiver.clear();
     this.#store = new MemoryStore({ fs: this.fs, directory: DIRECTORY });
     this.receiver = this.#newReceiver();
-    this.sender.connected(RECEIVER, this.nowMs);
+    this.sender.onConnected(RECEIVER, this.nowMs);
   }
 
   /** Restarts the leader in a later term, and starts the transfer again. */
@@ -165,7 +165,7 @@ export class TransferRig {
       if (answer !== undefined) this.#send(SENDER, answer);
       return;
     }
-    this.sender.messageReceived(RECEIVER, this.nowMs);
+    this.sender.onMessage(RECEIVER, this.nowMs);
     if (envelope.kind === 'snapshotAck') this.sender.acknowledge(RECEIVER, envelope, this.nowMs);
     else if (envelope.kind === 'snapshotEnd') this.sender.end(RECEIVER, envelope, this.nowMs);
     else assert(false, 'Another envelope');
@@ -173,13 +173,13 @@ export class TransferRig {
 
   #send(to: number, envelope: Envelope): void {
     const { delaysMs, isDamaged = false } = this.fate(this.envelopes++, envelope);
-    const carried = isDamaged ? damaged(envelope) : envelope;
+    const carried = isDamaged ? corruptPart(envelope) : envelope;
     for (const delayMs of delaysMs) this.#onWay.push({ atMs: this.nowMs + delayMs, to, envelope: carried });
   }
 }
 
 /** Returns a copy of a part with one bit flipped. */
-function damaged(envelope: Envelope): Envelope {
+function corruptPart(envelope: Envelope): Envelope {
   if (envelope.kind !== 'snapshotPart' || envelope.bytes.length === 0) return envelope;
   const bytes = envelope.bytes.slice();
   bytes[7] = (bytes[7] ?? 0) ^ 1;

@@ -15,7 +15,7 @@ import { UNSYNCED_BYTES_MAX } from '../../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../../src/storage/snapshot-store.ts';
 import { often, tryMore } from '../../support/often.ts';
-import { type Fate, GOOD, POSITION, type Part, TransferRig } from './transfer-rig.ts';
+import { type Delivery, GOOD, POSITION, type Part, TransferRig } from './transfer-rig.ts';
 
 tryMore();
 
@@ -23,8 +23,8 @@ const SLICE = SNAPSHOT_SLICE_BYTES;
 const MIB = 1024 * 1024;
 /** The number of parts that may be in flight at once. */
 const WINDOW_PARTS = MIB / SLICE;
-const LOST: Fate = { delaysMs: [] };
-const FAULTS: readonly Fate[] = [
+const LOST: Delivery = { delaysMs: [] };
+const FAULTS: readonly Delivery[] = [
   LOST,
   { delaysMs: [1, 2] },
   { delaysMs: [1], isDamaged: true },
@@ -32,7 +32,7 @@ const FAULTS: readonly Fate[] = [
 ];
 
 /** Returns the parts of a transfer over a good link. The first part is the offer. */
-function partsOf(rig: TransferRig): readonly Part[] {
+function collectParts(rig: TransferRig): readonly Part[] {
   const parts: Part[] = [];
   rig.fate = (_number, envelope) => {
     if (envelope.kind === 'snapshotPart') parts.push(envelope);
@@ -94,7 +94,7 @@ describe('a snapshot in transfer', () => {
       for (let i = 0; i < 100_000 && rig.ended.length === 0; i++) {
         rig.step();
         // The follower responds to heartbeats.
-        rig.sender.messageReceived(2, rig.nowMs);
+        rig.sender.onMessage(2, rig.nowMs);
         if (random.chance(0.003)) rig.restartReceiver();
         if (random.chance(0.003)) rig.restartSender();
       }
@@ -162,7 +162,7 @@ describe('SnapshotSender', () => {
     rig.fate = (_number, { kind }) => (kind === 'snapshotAck' ? LOST : GOOD);
     for (let i = 0; i < 100_000 && rig.ended.length === 0; i++) {
       rig.step();
-      rig.sender.messageReceived(2, rig.nowMs);
+      rig.sender.onMessage(2, rig.nowMs);
     }
     expect(rig.ended).toMatchObject([
       { ok: false, why: expect.stringMatching(/^no progress for 6\d{4} ms$/) },
@@ -342,10 +342,10 @@ describe('SnapshotReceiver', () => {
   });
 
   test('never mixes a part of an older transfer into a newer one, whenever it arrives', () => {
-    const old = partsOf(new TransferRig(3 * SLICE));
+    const old = collectParts(new TransferRig(3 * SLICE));
     const rig = new TransferRig(5 * SLICE);
     rig.start();
-    rig.sender.connected(2, 0);
+    rig.sender.onConnected(2, 0);
     let replayed = 0;
     rig.fate = () => {
       for (const part of old) {
@@ -362,7 +362,7 @@ describe('SnapshotReceiver', () => {
 
   test('receives one snapshot at a time, and prefers the newest one of the latest leader', () => {
     const rig = new TransferRig(3 * SLICE);
-    const [offer] = partsOf(new TransferRig(3 * SLICE));
+    const [offer] = collectParts(new TransferRig(3 * SLICE));
     if (offer === undefined) throw new Error('An offer was expected');
     const from = (node: number, term: number, transfer = 2): unknown =>
       rig.receiver.receive(node, { ...offer, term, transfer, crc32: transfer }, { ...rig.view, term: 0 });
@@ -378,7 +378,7 @@ describe('SnapshotReceiver', () => {
 
   test('declines with a reason a snapshot that is too large or not needed, and ignores a deposed leader', () => {
     const rig = new TransferRig(SLICE);
-    const [offer] = partsOf(new TransferRig(SLICE));
+    const [offer] = collectParts(new TransferRig(SLICE));
     if (offer === undefined) throw new Error('An offer was expected');
     const answer = (part: Partial<Part>, commit = 0): unknown =>
       rig.receiver.receive(7, { ...offer, ...part }, { ...rig.view, wants: (index) => index > commit });
@@ -397,7 +397,7 @@ describe('SnapshotReceiver', () => {
   test('does not confirm a snapshot before it is installed, and accepts no other one meanwhile', () => {
     const rig = new TransferRig(SLICE).start();
     rig.isBusy = true;
-    const [offer] = partsOf(new TransferRig(SLICE));
+    const [offer] = collectParts(new TransferRig(SLICE));
     if (offer === undefined) throw new Error('An offer was expected');
     while (rig.receiver.arrived === undefined) rig.step();
     const answer = (commit: number, index: number): unknown =>

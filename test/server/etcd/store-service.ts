@@ -14,7 +14,7 @@ import type {
   WatchRequest,
 } from '../../../src/net/protocol.ts';
 import { NO_ROOM } from '../../../src/net/protocol.ts';
-import { readFrom, replyTo } from '../../../src/node/replies.ts';
+import { serveRead, createResultReply } from '../../../src/node/replies.ts';
 import { Watches } from '../../../src/node/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { STATUS } from '../fake-service.ts';
@@ -71,9 +71,9 @@ export class StoreService implements NodeService {
     switch (request.kind) {
       case 'write':
         this.#turn();
-        return replyTo(this.machine.apply(this.machine.applied + 1, request.command));
+        return createResultReply(this.machine.apply(this.machine.applied + 1, request.command));
       case 'query':
-        return readFrom(this.machine, request);
+        return serveRead(this.machine, request);
       case 'status':
         return { kind: 'status', status: STATUS };
       case 'transferLeader':

@@ -316,7 +316,7 @@ export class CoreCluster {
     const { name, segmentBytesMax } = this.plan;
     if (segmentBytesMax === undefined) return undefined;
     const random = new Random(`${name}/log${node.id}/${node.life}`);
-    return new RealLog({ segmentBytesMax, duties: this.#code.duties, random });
+    return new RealLog({ segmentBytesMax, safetyHooks: this.#code.safetyHooks, random });
   }
 
   /** Calls `act` after a delay, unless the node crashes first. Returns the time at which the call is due. */

@@ -5,7 +5,7 @@
 import { assert } from '../../../lib/assert.ts';
 import { StorageError } from '../../../lib/errors.ts';
 import type { Random } from '../../../lib/random.ts';
-import type { Duties } from '../../../node/safety-hooks.ts';
+import type { SafetyHooks } from '../../../node/safety-hooks.ts';
 import { LogStore, type Recovered } from '../../../node/log-store.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
@@ -22,7 +22,7 @@ const RESTART_SHARE = 0.1;
 
 export interface RealLogOptions {
   readonly segmentBytesMax: number;
-  readonly duties: Duties;
+  readonly safetyHooks: SafetyHooks;
   /** A random stream for this log alone. */
   readonly random: Random;
 }
@@ -159,12 +159,12 @@ export class RealLog {
   }
 
   #open(fs: CrashFileSystem): { readonly store: LogStore; readonly recovered: Recovered } {
-    const { duties, segmentBytesMax } = this.#options;
+    const { safetyHooks, segmentBytesMax } = this.#options;
     const opened = LogStore.open({
-      fs: duties.fileSystem(fs),
+      fs: safetyHooks.fileSystem(fs),
       directory: DIRECTORY,
       covered: this.#checkpoint,
-      duties,
+      safetyHooks,
       // A power cut never damages durable data.
       mayLose: () => false,
       segmentBytesMax,

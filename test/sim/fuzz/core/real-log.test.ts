@@ -8,7 +8,7 @@ import { compareLogs, adoptLog } from '../../../../src/sim/fuzz/core/survivors.t
 import { commandOf } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { breaker } from '../../../../src/sim/mutants/index.ts';
 import { Random } from '../../../../src/lib/random.ts';
-import { DUTIES } from '../../../../src/node/safety-hooks.ts';
+import { SAFETY_HOOKS } from '../../../../src/node/safety-hooks.ts';
 import { type Entry, makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
@@ -27,10 +27,10 @@ class Follower {
   #term = 1;
   #commands = 0;
 
-  constructor(seed: string, duties = DUTIES) {
+  constructor(seed: string, safetyHooks = SAFETY_HOOKS) {
     this.#random = new Random(seed);
     const segmentBytesMax = this.#random.pick([60, 300, 5000]);
-    this.real = new RealLog({ segmentBytesMax, duties, random: this.#random.fork('disk') });
+    this.real = new RealLog({ segmentBytesMax, safetyHooks, random: this.#random.fork('disk') });
     this.node.disk.real = this.real;
   }
 
@@ -89,7 +89,7 @@ class Follower {
   }
 }
 
-function play(seed: string, duties = DUTIES): void {
+function play(seed: string, duties = SAFETY_HOOKS): void {
   const follower = new Follower(seed, duties);
   const random = new Random(`${seed}/steps`);
   for (let i = 0; i < WRITES; i++) {
@@ -109,9 +109,9 @@ describe('the model of the log', () => {
   it.each(['cuts-only-in-memory', 'never-syncs'])(
     'differs from a log with a broken safety hook: %s',
     (name) => {
-      const { duties } = breaker(name);
+      const { safetyHooks } = breaker(name);
       expect(() => {
-        for (let seed = 1; seed <= 20; seed++) play(`real log ${seed}`, duties);
+        for (let seed = 1; seed <= 20; seed++) play(`real log ${seed}`, safetyHooks);
       }).toThrow();
     },
   );
