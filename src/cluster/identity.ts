@@ -17,7 +17,7 @@ import {
   expectText,
 } from '../lib/validate.ts';
 import { readIdentity } from '../storage/data-directory.ts';
-import { laterFormat, readTextFile, replaceFile } from '../storage/files.ts';
+import { describeNewerFormat, readTextFile, replaceFile } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
@@ -220,7 +220,7 @@ function readIdentityQuietly(fs: FileSystem, path: string): boolean {
 function read(json: string, dataDir: string): Contents {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format > FORMAT)
-    throw new StorageError(`Cannot read "${dataDir}/${NAME}": ${laterFormat(format, FORMAT)}`);
+    throw new StorageError(`Cannot read "${dataDir}/${NAME}": ${describeNewerFormat(format, FORMAT)}`);
   const contents = format === FORMAT ? tryValidate(CONTENTS, fields) : undefined;
   if (contents === undefined || contents.nextId <= contents.nodes)
     throw new CorruptionError(`Cannot read "${dataDir}/${NAME}": it does not describe a cluster`);

@@ -7,7 +7,7 @@ import { CorruptionError, StorageError } from '../lib/errors.ts';
 import { decodeLogRecord, createEmptyReplay, replayRecord } from '../node/log-replay.ts';
 import type { Entry } from '../raft/entry.ts';
 import { readIdentity } from '../storage/data-directory.ts';
-import { fileBytes, readFile, withFile } from '../storage/files.ts';
+import { readFileSize, readFile, withFile } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../storage/snapshot-file.ts';
 import { segmentNumbers } from '../storage/wal/recovery.ts';
@@ -52,7 +52,7 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
     .toSorted()
     .at(-1);
   if (newest === undefined) return '';
-  const length = Math.min(fileBytes(fs, newest), SNAPSHOT_SLICE_BYTES);
+  const length = Math.min(readFileSize(fs, newest), SNAPSHOT_SLICE_BYTES);
   return latin1(withFile(fs, newest, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
 }
 

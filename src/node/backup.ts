@@ -17,8 +17,8 @@ import type { Lease, LeaseTable } from '../kv/leases.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import { type Backup, type BackupPart, type ErrorReply, failed } from '../net/protocol.ts';
 import type { Raft } from '../raft/raft.ts';
-import { type BoltBucket, type BoltPart, type BoltRow, boltFile } from '../storage/bolt-file.ts';
-import { sorted } from '../storage/history.ts';
+import { type BoltBucket, type BoltPart, type BoltKeyValue, encodeBoltFile } from '../storage/bolt-file.ts';
+import { sortInSteps } from '../storage/history.ts';
 import type { History } from '../storage/version-engine.ts';
 import { type ExclusionContext, findExclusionReason } from './readiness.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
@@ -148,7 +148,7 @@ function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, v
     // The first step only captures the state, and must yield no part, even if the store is empty.
     yield undefined;
     const leases = yield* collectLeases(held, machine.leases);
-    yield* boltFile(buildBuckets(history, leases, meta));
+    yield* encodeBoltFile(buildBuckets(history, leases, meta));
   } finally {
     history.close();
   }
@@ -168,7 +168,7 @@ function* collectLeases(
     found.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
     if (found.length % LEASES_PER_SLICE === 0) yield undefined;
   }
-  const inOrder = yield* sorted(found, compareLeases);
+  const inOrder = yield* sortInSteps(found, compareLeases);
   // A client may have chosen the id that the backup assigns to the lease of a single key.
   return inOrder.filter(({ id }, i) => id !== inOrder[i - 1]?.id);
 }
@@ -183,9 +183,9 @@ function compareLeases({ id: a }: EtcdLease, { id: b }: EtcdLease): number {
 function buildBuckets(
   history: History,
   leases: readonly EtcdLease[],
-  meta: readonly BoltRow[],
+  meta: readonly BoltKeyValue[],
 ): readonly BoltBucket[] {
-  const rows: Readonly<Record<string, () => Iterable<BoltRow>>> = {
+  const rows: Readonly<Record<string, () => Iterable<BoltKeyValue>>> = {
     key: () => mapIterable(history.versions(), rowOfVersion),
     lease: () => mapIterable(leases, rowOfLease),
     meta: () => meta,
@@ -199,7 +199,7 @@ function* mapIterable<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIte
 }
 
 /** Returns the contents of the `meta` bucket: the log position, which a restore replaces, and the compacted revision. */
-function buildMetaRows({ machine, raft }: BackupContext): readonly BoltRow[] {
+function buildMetaRows({ machine, raft }: BackupContext): readonly BoltKeyValue[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;
   const compacted = revisionKey(compactedRevision, 0);

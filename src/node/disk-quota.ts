@@ -18,7 +18,7 @@ import type { StateMachine } from '../kv/state-machine.ts';
 import type { NodeStatus } from '../net/protocol.ts';
 import type { InstalledSnapshot, Write } from '../raft/messages.ts';
 import type { Raft } from '../raft/raft.ts';
-import { freeBytesOf } from '../storage/files.ts';
+import { readFreeBytes } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
 import type { EventSink, NodeEventDetail } from './events.ts';
@@ -161,7 +161,7 @@ export class DiskQuota {
     this.#checkSpaceAtMs = nowMs + CHECK_SPACE_MS;
     const { fs, options, checkpoints, machine, snapshotter } = this.#node;
     const { directory, reserveBytes = RESERVE_BYTES } = options;
-    this.freeBytes = freeBytesOf(fs, directory);
+    this.freeBytes = readFreeBytes(fs, directory);
     if (reserveBytes === 0) return;
     this.spareBytes =
       this.freeBytes - reserveBytes - snapshotter.neededBytes - checkpoints.estimateMergeBytes(machine.store);

@@ -166,7 +166,7 @@ export class LeaderTasks {
     const half = Math.ceil((compactedRevision + revision) / 2);
     // If a few values are large, half of the revisions may contain hardly any bytes. A compaction keeps the changes at its own
     // revision.
-    const needed = (checkpoints.engine.revisionFor?.(bytesMax / 2) ?? 0) + 1;
+    const needed = (checkpoints.engine.findCompactionRevision?.(bytesMax / 2) ?? 0) + 1;
     return Math.min(revision, Math.max(half, needed));
   }
 

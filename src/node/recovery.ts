@@ -69,7 +69,7 @@ function open(options: RecoveryOptions): OpenedDirectory {
     });
     store = log.store;
     const { recovered } = log;
-    data.tidy();
+    data.removeOrphans();
     const hasLostData = recovered.damage !== undefined || recovered.lost !== undefined;
     return {
       checkpoints,

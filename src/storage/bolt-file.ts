@@ -18,7 +18,7 @@ import { fnv64 } from '../lib/fnv64.ts';
 import { utf8, writeUint64 } from '../lib/bytes.ts';
 
 export const PAGE_BYTES = 4096;
-export const HEAD_BYTES = 16;
+export const PAGE_HEADER_BYTES = 16;
 /** An element has the same size in leaf pages and in branch pages. */
 export const ELEMENT_BYTES = 16;
 export const FLAGS = { branch: 1, leaf: 2, meta: 4, freeList: 16 } as const;
@@ -31,10 +31,10 @@ const FREE_LIST = 2;
 /** Pages are collected into parts of about this size. A part is larger if it contains a larger value. */
 const PART_BYTES = 128 * 1024;
 /** These limits keep one step of the generator to about a millisecond. */
-const ROWS_A_SLICE = 512;
-const BYTES_A_SLICE = 64 * 1024;
+const KEY_VALUES_PER_STEP = 512;
+const BYTES_PER_STEP = 64 * 1024;
 
-export interface BoltRow {
+export interface BoltKeyValue {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
@@ -45,7 +45,7 @@ export interface BoltBucket {
    * Returns the key-values in key order. It is called twice, and must return the same key-values both times. The bytes of a
    * key-value must not change while later ones are read.
    */
-  readonly rows: () => Iterable<BoltRow>;
+  readonly keyValues: () => Iterable<BoltKeyValue>;
 }
 
 /** The next pages of the file, and the number of bytes still to come. */
@@ -56,32 +56,35 @@ export interface BoltPart {
 }
 
 /** Generates a bbolt file in short steps, some of which yield no part. The buckets must be sorted by name. */
-export function* boltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, void> {
-  const plan = new Pages();
-  const root = yield* layOut(plan, buckets);
-  const pages = new Pages({ root, pageCount: plan.next });
-  const found = yield* layOut(pages, buckets);
+export function* encodeBoltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, void> {
+  const plan = new PageWriter();
+  const root = yield* writeBuckets(plan, buckets);
+  const pages = new PageWriter({ root, pageCount: plan.next });
+  const found = yield* writeBuckets(pages, buckets);
   assert(found === root && pages.next === plan.next, 'The same rows give the same pages');
   yield pages.take();
 }
 
 /** Writes one tree for each bucket, and a root tree that lists the buckets. Returns the page number of the root. */
-function* layOut(pages: Pages, buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, number> {
-  const all = new Tree(pages, 'bucket');
-  for (const { name, rows } of buckets) {
-    const tree = new Tree(pages, 'bytes');
+function* writeBuckets(
+  pages: PageWriter,
+  buckets: readonly BoltBucket[],
+): Generator<BoltPart | undefined, number> {
+  const all = new TreeBuilder(pages, 'bucket');
+  for (const { name, keyValues } of buckets) {
+    const tree = new TreeBuilder(pages, 'bytes');
     let count = 0;
     let bytes = 0;
-    for (const row of rows()) {
-      tree.add(row);
+    for (const keyValue of keyValues()) {
+      tree.add(keyValue);
       count += 1;
-      bytes += row.value.length;
-      if (count < ROWS_A_SLICE && bytes < BYTES_A_SLICE) continue;
+      bytes += keyValue.value.length;
+      if (count < KEY_VALUES_PER_STEP && bytes < BYTES_PER_STEP) continue;
       yield pages.take();
       count = 0;
       bytes = 0;
     }
-    all.add({ key: utf8(name), value: pageNumber(tree.finish(), 16) });
+    all.add({ key: utf8(name), value: encodePageNumber(tree.finish(), 16) });
   }
   return all.finish();
 }
@@ -89,54 +92,56 @@ function* layOut(pages: Pages, buckets: readonly BoltBucket[]): Generator<BoltPa
 type Content = 'bytes' | 'bucket' | 'branch';
 
 /** Builds a B+ tree from sorted key-values. Each level has one open page, which is written when it is full. */
-class Tree {
-  readonly #pages: Pages;
+class TreeBuilder {
+  readonly #pages: PageWriter;
   readonly #content: Content;
-  #rows: BoltRow[] = [];
-  #bytes = HEAD_BYTES;
+  #keyValues: BoltKeyValue[] = [];
+  #bytes = PAGE_HEADER_BYTES;
   /** The level above this one. It is undefined while this level has a single page. */
-  #parent: Tree | undefined;
+  #parent: TreeBuilder | undefined;
 
-  constructor(pages: Pages, content: Content) {
+  constructor(pages: PageWriter, content: Content) {
     this.#pages = pages;
     this.#content = content;
   }
 
-  add(row: BoltRow): void {
-    const bytes = sizeOf(row, this.#content);
+  add(keyValue: BoltKeyValue): void {
+    const bytes = measureKeyValue(keyValue, this.#content);
     // bbolt cannot delete from a branch page with a single child. The last child of a full branch page therefore moves to the
     // next page, so that the next page starts with two children.
     const restCount = this.#content === 'branch' ? 1 : 0;
-    if (this.#bytes + bytes > PAGE_BYTES && this.#rows.length > 2 * restCount) this.#endPage(restCount);
-    this.#rows.push(row);
+    if (this.#bytes + bytes > PAGE_BYTES && this.#keyValues.length > 2 * restCount) this.#endPage(restCount);
+    this.#keyValues.push(keyValue);
     this.#bytes += bytes;
   }
 
   /** Writes the open pages, and returns the page number of the root. */
   finish(): number {
-    if (this.#parent === undefined) return this.#write(this.#rows, this.#bytes);
+    if (this.#parent === undefined) return this.#write(this.#keyValues, this.#bytes);
     this.#endPage(0);
     return this.#parent.finish();
   }
 
   #endPage(restCount: number): void {
-    const rest = this.#rows.splice(this.#rows.length - restCount);
-    const restBytes = rest.reduce((sum, row) => sum + sizeOf(row, this.#content), 0);
-    const page = this.#write(this.#rows, this.#bytes - restBytes);
-    this.#parent ??= new Tree(this.#pages, 'branch');
-    this.#parent.add({ key: at(this.#rows, 0).key, value: pageNumber(page, 8) });
-    this.#rows = rest;
-    this.#bytes = HEAD_BYTES + restBytes;
+    const rest = this.#keyValues.splice(this.#keyValues.length - restCount);
+    const restBytes = rest.reduce((sum, keyValue) => sum + measureKeyValue(keyValue, this.#content), 0);
+    const page = this.#write(this.#keyValues, this.#bytes - restBytes);
+    this.#parent ??= new TreeBuilder(this.#pages, 'branch');
+    this.#parent.add({ key: at(this.#keyValues, 0).key, value: encodePageNumber(page, 8) });
+    this.#keyValues = rest;
+    this.#bytes = PAGE_HEADER_BYTES + restBytes;
   }
 
-  #write(rows: readonly BoltRow[], bytes: number): number {
+  #write(keyValues: readonly BoltKeyValue[], bytes: number): number {
     const kind = this.#content === 'branch' ? 'branch' : 'leaf';
-    return this.#pages.add(kind, rows.length, bytes, (page) => writeRows(page, this.#content, rows));
+    return this.#pages.add(kind, keyValues.length, bytes, (page) =>
+      writeElements(page, this.#content, keyValues),
+    );
   }
 }
 
 /** Returns the size of a key-value in a page. In a branch page the value is a page number, which is part of the element. */
-function sizeOf({ key, value }: BoltRow, content: Content): number {
+function measureKeyValue({ key, value }: BoltKeyValue, content: Content): number {
   return ELEMENT_BYTES + key.length + (content === 'branch' ? 0 : value.length);
 }
 
@@ -146,7 +151,7 @@ interface Plan {
 }
 
 /** Assigns page numbers. In the second pass, when the plan is known, it also encodes the pages. */
-class Pages {
+class PageWriter {
   next = 0;
   readonly #plan: Plan | undefined;
   /** This buffer is reused for each part, because a large file would otherwise create a lot of garbage. */
@@ -162,18 +167,23 @@ class Pages {
   }
 
   /** Adds a page, followed by overflow pages if its content needs them. Returns its page number. */
-  add(kind: keyof typeof FLAGS, rowCount: number, bytes: number, write: (page: Uint8Array) => void): number {
+  add(
+    kind: keyof typeof FLAGS,
+    elementCount: number,
+    bytes: number,
+    write: (page: Uint8Array) => void,
+  ): number {
     const page = this.next;
-    const places = Math.ceil(bytes / PAGE_BYTES);
-    this.next += places;
+    const pageSpan = Math.ceil(bytes / PAGE_BYTES);
+    this.next += pageSpan;
     if (this.#plan === undefined) return page;
-    const room = this.#roomFor(places * PAGE_BYTES);
-    const view = viewOf(room);
+    const buffer = this.#allocate(pageSpan * PAGE_BYTES);
+    const view = createView(buffer);
     writeUint64(view, 0, page);
     view.setUint16(8, FLAGS[kind], true);
-    view.setUint16(10, rowCount, true);
-    view.setUint32(12, places - 1, true);
-    write(room);
+    view.setUint16(10, elementCount, true);
+    view.setUint32(12, pageSpan - 1, true);
+    write(buffer);
     return page;
   }
 
@@ -189,7 +199,7 @@ class Pages {
     return { bytes, remainingBytes: remaining * PAGE_BYTES };
   }
 
-  #roomFor(bytes: number): Uint8Array {
+  #allocate(bytes: number): Uint8Array {
     const start = this.#length;
     this.#length += bytes;
     if (this.#length > this.#part.length) {
@@ -202,11 +212,11 @@ class Pages {
 }
 
 /** Writes the elements, keys and values of a page after its header. */
-function writeRows(page: Uint8Array, content: Content, rows: readonly BoltRow[]): void {
-  const view = viewOf(page);
-  let element = HEAD_BYTES;
-  let offset = HEAD_BYTES + rows.length * ELEMENT_BYTES;
-  for (const { key, value } of rows) {
+function writeElements(page: Uint8Array, content: Content, keyValues: readonly BoltKeyValue[]): void {
+  const view = createView(page);
+  let element = PAGE_HEADER_BYTES;
+  let offset = PAGE_HEADER_BYTES + keyValues.length * ELEMENT_BYTES;
+  for (const { key, value } of keyValues) {
     const keyOffset = offset - element;
     page.set(key, offset);
     offset += key.length;
@@ -231,8 +241,8 @@ function writeMeta(
   transaction: number,
   { root, pageCount }: Plan = { root: 0, pageCount: 0 },
 ): void {
-  const meta = page.subarray(HEAD_BYTES);
-  const view = viewOf(meta);
+  const meta = page.subarray(PAGE_HEADER_BYTES);
+  const view = createView(meta);
   for (const [i, field] of [MAGIC, VERSION, PAGE_BYTES, 0].entries()) view.setUint32(4 * i, field, true);
   for (const [i, field] of [root, 0, FREE_LIST, pageCount, transaction].entries())
     writeUint64(view, 16 + 8 * i, field);
@@ -240,12 +250,12 @@ function writeMeta(
 }
 
 /** Encodes a page number as the value of a branch element (8 bytes), or as a bucket whose sequence is 0 (16 bytes). */
-function pageNumber(page: number, bytes: 8 | 16): Uint8Array {
+function encodePageNumber(page: number, bytes: 8 | 16): Uint8Array {
   const value = new Uint8Array(bytes);
-  writeUint64(viewOf(value), 0, page);
+  writeUint64(createView(value), 0, page);
   return value;
 }
 
-function viewOf(bytes: Uint8Array): DataView {
+function createView(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -6,10 +6,10 @@ import { equalBytes, readUint64, utf8 } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { fnv64 } from '../lib/fnv64.ts';
 import {
-  type BoltRow,
+  type BoltKeyValue,
   ELEMENT_BYTES,
   FLAGS,
-  HEAD_BYTES,
+  PAGE_HEADER_BYTES,
   MAGIC,
   META_BYTES,
   PAGE_BYTES,
@@ -24,12 +24,12 @@ const DEPTH_MAX = 64;
 
 /** Whether a file begins like a bbolt file. */
 export function isBoltFile(file: Pick<File, 'read'>): boolean {
-  const magic = file.read(HEAD_BYTES, 4);
-  return magic.length === 4 && viewOf(magic).getUint32(0, true) === MAGIC;
+  const magic = file.read(PAGE_HEADER_BYTES, 4);
+  return magic.length === 4 && createView(magic).getUint32(0, true) === MAGIC;
 }
 
 /** A key-value, with the offset of its value in the file. */
-export interface PlacedRow extends BoltRow {
+export interface LocatedKeyValue extends BoltKeyValue {
   readonly offset: number;
 }
 
@@ -58,7 +58,7 @@ export class BoltReader {
   constructor(file: Pick<File, 'size' | 'read'>, path: string) {
     this.#file = file;
     this.#path = path;
-    this.#meta = this.#newestMeta();
+    this.#meta = this.#readNewestMeta();
   }
 
   /** The total size of the pages. Any bytes after the last page are not counted. */
@@ -71,53 +71,53 @@ export class BoltReader {
   }
 
   /** Yields the key-values of a bucket in key order, or nothing if the bucket does not exist. */
-  *rows(bucket: string): IterableIterator<PlacedRow> {
+  *readBucket(bucket: string): IterableIterator<LocatedKeyValue> {
     const found = this.#findBucket(bucket);
     if (found === undefined) return;
     const { value, offset } = found;
-    if (value.length < HEAD_BYTES) throw this.#damaged(offset, 'a bucket is cut off');
-    const root = readUint64(viewOf(value), 0);
+    if (value.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a bucket is cut off');
+    const root = readUint64(createView(value), 0);
     // A small bucket is stored inline, as a page in the value.
-    const inline = { bytes: value.subarray(HEAD_BYTES), offset: offset + HEAD_BYTES };
-    yield* this.#walkInOrder(root === 0 ? inline : this.#page(root));
+    const inline = { bytes: value.subarray(PAGE_HEADER_BYTES), offset: offset + PAGE_HEADER_BYTES };
+    yield* this.#walkInOrder(root === 0 ? inline : this.#readPage(root));
   }
 
-  #findBucket(bucket: string): PlacedRow | undefined {
+  #findBucket(bucket: string): LocatedKeyValue | undefined {
     const name = utf8(bucket);
     this.#pagesLeft = this.#meta.pageCount;
-    return [...this.#walkInOrder(this.#page(this.#meta.root))].find(({ key }) => equalBytes(key, name));
+    return [...this.#walkInOrder(this.#readPage(this.#meta.root))].find(({ key }) => equalBytes(key, name));
   }
 
-  *#walkInOrder(root: Page): IterableIterator<PlacedRow> {
+  *#walkInOrder(root: Page): IterableIterator<LocatedKeyValue> {
     let previous: Uint8Array | undefined;
-    for (const row of this.#walk(root, 0)) {
-      if (previous !== undefined && Buffer.compare(previous, row.key) >= 0)
-        throw this.#damaged(row.offset, 'the rows are out of order');
-      previous = row.key;
-      yield row;
+    for (const keyValue of this.#walk(root, 0)) {
+      if (previous !== undefined && Buffer.compare(previous, keyValue.key) >= 0)
+        throw this.#createError(keyValue.offset, 'the rows are out of order');
+      previous = keyValue.key;
+      yield keyValue;
     }
   }
 
-  *#walk({ bytes, offset }: Page, depth: number): IterableIterator<PlacedRow> {
-    const view = viewOf(bytes);
-    if (bytes.length < HEAD_BYTES) throw this.#damaged(offset, 'a page is cut off');
+  *#walk({ bytes, offset }: Page, depth: number): IterableIterator<LocatedKeyValue> {
+    const view = createView(bytes);
+    if (bytes.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a page is cut off');
     const flags = view.getUint16(8, true);
     const count = view.getUint16(10, true);
     const isBranch = flags === FLAGS.branch;
     const isPossible = isBranch ? depth < DEPTH_MAX && count > 0 : flags === FLAGS.leaf;
-    if (!isPossible || HEAD_BYTES + count * ELEMENT_BYTES > bytes.length)
-      throw this.#damaged(offset, 'this is not a valid branch or leaf page');
-    let end = HEAD_BYTES + count * ELEMENT_BYTES;
-    for (let at = HEAD_BYTES; at < HEAD_BYTES + count * ELEMENT_BYTES; at += ELEMENT_BYTES) {
+    if (!isPossible || PAGE_HEADER_BYTES + count * ELEMENT_BYTES > bytes.length)
+      throw this.#createError(offset, 'this is not a valid branch or leaf page');
+    let end = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
+    for (let at = PAGE_HEADER_BYTES; at < PAGE_HEADER_BYTES + count * ELEMENT_BYTES; at += ELEMENT_BYTES) {
       if (isBranch) {
-        yield* this.#walk(this.#page(readUint64(view, at + 8)), depth + 1);
+        yield* this.#walk(this.#readPage(readUint64(view, at + 8)), depth + 1);
         continue;
       }
       const keyAt = at + view.getUint32(at + 4, true);
       const valueAt = keyAt + view.getUint32(at + 8, true);
-      if (keyAt !== end) throw this.#damaged(offset + at, 'a row does not follow the one before it');
+      if (keyAt !== end) throw this.#createError(offset + at, 'a row does not follow the one before it');
       end = valueAt + view.getUint32(at + 12, true);
-      if (end > bytes.length) throw this.#damaged(offset + at, 'a row is longer than its page');
+      if (end > bytes.length) throw this.#createError(offset + at, 'a row is longer than its page');
       yield {
         key: bytes.subarray(keyAt, valueAt),
         value: bytes.subarray(valueAt, end),
@@ -126,44 +126,45 @@ export class BoltReader {
     }
   }
 
-  #page(page: number): Page {
+  #readPage(page: number): Page {
     const { pageBytes, pageCount } = this.#meta;
     const offset = page * pageBytes;
     this.#pagesLeft -= 1;
     if (page < 2 || page >= pageCount || this.#pagesLeft < 0)
-      throw this.#damaged(
+      throw this.#createError(
         Math.min(offset, this.bytes),
         'a page number is out of range, or the pages form a cycle',
       );
-    const head = this.#read(offset, HEAD_BYTES);
-    const pages = 1 + viewOf(head).getUint32(12, true);
+    const head = this.#read(offset, PAGE_HEADER_BYTES);
+    const pages = 1 + createView(head).getUint32(12, true);
     this.#pagesLeft -= pages - 1;
-    if (readUint64(viewOf(head), 0) !== page) throw this.#damaged(offset, 'a page has the number of another');
-    if (page + pages > pageCount) throw this.#damaged(offset, 'a page is longer than the file');
+    if (readUint64(createView(head), 0) !== page)
+      throw this.#createError(offset, 'a page has the number of another');
+    if (page + pages > pageCount) throw this.#createError(offset, 'a page is longer than the file');
     return { bytes: this.#read(offset, pages * pageBytes), offset };
   }
 
   /** Returns the valid meta page with the newest transaction. The other meta page may have been torn by a crash. */
-  #newestMeta(): Meta {
+  #readNewestMeta(): Meta {
     let newest: Meta | undefined;
     for (let pageBytes = PAGE_BYTES / 4; pageBytes <= PAGE_BYTES_MAX; pageBytes *= 2)
       for (const offset of [0, pageBytes]) {
-        const meta = this.#metaAt(offset);
+        const meta = this.#readMeta(offset);
         if (meta?.pageBytes !== pageBytes) continue;
         if (newest === undefined || meta.transaction > newest.transaction) newest = meta;
       }
-    if (newest === undefined) throw this.#damaged(0, 'it is not an etcd database');
+    if (newest === undefined) throw this.#createError(0, 'it is not an etcd database');
     if (newest.pageCount * newest.pageBytes > this.#file.size())
-      throw this.#damaged(this.#file.size(), 'the rest is missing: the file was truncated');
+      throw this.#createError(this.#file.size(), 'the rest is missing: the file was truncated');
     return newest;
   }
 
-  #metaAt(offset: number): Meta | undefined {
-    const bytes = this.#file.read(offset + HEAD_BYTES, META_BYTES + 8);
+  #readMeta(offset: number): Meta | undefined {
+    const bytes = this.#file.read(offset + PAGE_HEADER_BYTES, META_BYTES + 8);
     if (bytes.length < META_BYTES + 8) return undefined;
-    const view = viewOf(bytes);
-    const isSound = view.getBigUint64(META_BYTES, true) === fnv64(bytes.subarray(0, META_BYTES));
-    if (view.getUint32(0, true) !== MAGIC || view.getUint32(4, true) !== VERSION || !isSound)
+    const view = createView(bytes);
+    const isChecksumValid = view.getBigUint64(META_BYTES, true) === fnv64(bytes.subarray(0, META_BYTES));
+    if (view.getUint32(0, true) !== MAGIC || view.getUint32(4, true) !== VERSION || !isChecksumValid)
       return undefined;
     return {
       pageBytes: view.getUint32(8, true),
@@ -175,15 +176,15 @@ export class BoltReader {
 
   #read(offset: number, length: number): Uint8Array {
     const bytes = this.#file.read(offset, length);
-    if (bytes.length < length) throw this.#damaged(offset, 'the rest is missing: the file was truncated');
+    if (bytes.length < length) throw this.#createError(offset, 'the rest is missing: the file was truncated');
     return bytes;
   }
 
-  #damaged(offset: number, why: string): CorruptionError {
+  #createError(offset: number, why: string): CorruptionError {
     return new CorruptionError(`Cannot read "${this.#path}" at ${offset}: ${why}`);
   }
 }
 
-function viewOf(bytes: Uint8Array): DataView {
+function createView(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -6,7 +6,7 @@
  * `memory-store.ts` writes checkpoints to human-readable files; `lsm/lsm-store.ts` uses the tables of its tree.
  */
 import { hex32 } from './wal/record.ts';
-import type { SnapshotFields, SnapshotVerdict } from './snapshot-file.ts';
+import type { SnapshotFields, VerifyResult } from './snapshot-file.ts';
 import type { VersionEngine } from './version-engine.ts';
 
 /** A checkpoint without its versions, which are in the engine. */
@@ -77,7 +77,7 @@ export interface IncomingCheckpoint {
    *
    * @throws CorruptionError if the checksum is valid but a version is not, which another transfer would not repair
    */
-  verify(): SnapshotVerdict;
+  verify(): VerifyResult;
   /** `meta` and `state` are available only after verification has succeeded. */
   readonly meta: SnapshotFields;
   readonly state: readonly string[];
@@ -123,12 +123,12 @@ export interface CheckpointStore {
    * Removes files left over from earlier runs. Call it only after checking that there is no gap between the newest checkpoint and
    * the log. If there is a gap, those files may be all that remains of a later checkpoint.
    */
-  tidy(): void;
+  removeOrphans(): void;
   close(): void;
 }
 
 /** The common prefix of the file names of an incoming snapshot. */
-export function incomingStem({ index, term, totalBytes, crc32 }: SnapshotIdentity): string {
+export function formatIncomingPrefix({ index, term, totalBytes, crc32 }: SnapshotIdentity): string {
   return `incoming-${String(index).padStart(20, '0')}-${term}-${totalBytes}-${hex32(crc32)}`;
 }
 
@@ -136,7 +136,7 @@ export function incomingStem({ index, term, totalBytes, crc32 }: SnapshotIdentit
  * Returns the bytes of a part that have not been received yet. The result is empty if the part would leave a gap, or extends past
  * the end of the checkpoint.
  */
-export function newBytesOf(
+export function sliceNewBytes(
   { received, identity }: Pick<IncomingCheckpoint, 'received' | 'identity'>,
   offset: number,
   bytes: Uint8Array,

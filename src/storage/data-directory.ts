@@ -18,7 +18,7 @@ import {
   expectFields,
   expectText,
 } from '../lib/validate.ts';
-import { TEMPORARY_SUFFIX, parentOf } from './files.ts';
+import { TEMPORARY_SUFFIX, getParentPath } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { readSealedJson, writeSealedJson } from './sealed-json.ts';
 import type { EngineKind } from './version-engine.ts';
@@ -60,7 +60,7 @@ const IDENTITY = expectFields({
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
 /** A new directory may already contain these names, which an interrupted creation and mkfs leave behind. */
-const HARMLESS: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFFIX}`, 'lost+found']);
+const IGNORED_NAMES: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFFIX}`, 'lost+found']);
 
 export interface DataDirectory extends NodeIdentity {
   readonly path: string;
@@ -140,7 +140,7 @@ function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void
 export function checkContents(fs: FileSystem, path: string): void {
   const names = fs.list(path);
   if (names.includes(IDENTITY_NAME)) return;
-  const foreign = names.find((name) => !HARMLESS.has(name) && !name.startsWith(LOCK_PREFIX));
+  const foreign = names.find((name) => !IGNORED_NAMES.has(name) && !name.startsWith(LOCK_PREFIX));
   if (foreign === undefined) return;
   // `snapshot restore` and `serve` create such directories.
   const inner = names.toSorted().find((name) => /^node-\d+$/.test(name));
@@ -159,9 +159,9 @@ export function checkContents(fs: FileSystem, path: string): void {
  */
 function syncAncestors(fs: FileSystem, path: string): void {
   for (
-    let parent = parentOf(path), child = path;
+    let parent = getParentPath(path), child = path;
     parent !== child;
-    child = parent, parent = parentOf(child)
+    child = parent, parent = getParentPath(child)
   ) {
     try {
       fs.syncDirectory(parent);

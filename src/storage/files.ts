@@ -25,7 +25,7 @@ export function readFile(fs: FileSystem, path: string): Uint8Array {
   return withFile(fs, path, 'read', (file) => file.read(0, file.size()));
 }
 
-export function fileBytes(fs: FileSystem, path: string): number {
+export function readFileSize(fs: FileSystem, path: string): number {
   return withFile(fs, path, 'read', (file) => file.size());
 }
 
@@ -110,7 +110,7 @@ export function removeQuietly(fs: FileSystem, path: string): void {
  * Syncs a directory. A failure is permanent, unless no file descriptor was free. In that case the sync has not begun, and may be
  * retried.
  */
-export function syncNames(fs: FileSystem, directory: string): void {
+export function syncDirectoryOrFail(fs: FileSystem, directory: string): void {
   try {
     fs.syncDirectory(directory);
   } catch (error) {
@@ -120,7 +120,7 @@ export function syncNames(fs: FileSystem, directory: string): void {
 }
 
 /** Returns the free space on the disk of a directory, or Infinity if the file system does not report it. */
-export function freeBytesOf(fs: FileSystem, directory: string): number {
+export function readFreeBytes(fs: FileSystem, directory: string): number {
   try {
     return fs.freeBytes(directory);
   } catch (error) {
@@ -129,7 +129,7 @@ export function freeBytesOf(fs: FileSystem, directory: string): number {
   }
 }
 
-export function parentOf(path: string): string {
+export function getParentPath(path: string): string {
   const trimmed = path.replace(/\/+$/, '');
   const slash = trimmed.lastIndexOf('/');
   if (slash < 0) return trimmed === '' && path !== '' ? '/' : '.';
@@ -137,6 +137,6 @@ export function parentOf(path: string): string {
 }
 
 /** Formats the reason for rejecting an undamaged file that has a newer format. */
-export function laterFormat(found: number, known: number): string {
+export function describeNewerFormat(found: number, known: number): string {
   return `its format is ${found}, this program reads up to ${known}; start a later version of it`;
 }

@@ -70,18 +70,18 @@ export interface FileSystem {
  * O_NOFOLLOW rejects a symbolic link in place of a data file, which could make the node write anywhere. O_NONBLOCK keeps the open
  * of a named pipe from hanging, and has no effect on a regular file. Windows has neither flag.
  */
-const SAFELY = (constants.O_NOFOLLOW ?? 0) | (constants.O_NONBLOCK ?? 0);
+const SAFE_OPEN_FLAGS = (constants.O_NOFOLLOW ?? 0) | (constants.O_NONBLOCK ?? 0);
 const FLAGS = {
-  create: constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | SAFELY,
-  readWrite: constants.O_RDWR | SAFELY,
-  read: constants.O_RDONLY | SAFELY,
+  create: constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | SAFE_OPEN_FLAGS,
+  readWrite: constants.O_RDWR | SAFE_OPEN_FLAGS,
+  read: constants.O_RDONLY | SAFE_OPEN_FLAGS,
 } as const;
 
 /** Creates files with mode 0600 and directories with 0700, so that only the owner can read the data. */
 export class NodeFileSystem implements FileSystem {
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     const verb = mode === 'create' ? 'create' : 'open';
-    return attempt(verb, path, () => {
+    return wrapErrors(verb, path, () => {
       const descriptor = openSync(path, FLAGS[mode], 0o600);
       if (!fstatSync(descriptor).isFile()) {
         closeSync(descriptor);
@@ -92,24 +92,24 @@ export class NodeFileSystem implements FileSystem {
   }
 
   exists(path: string): boolean {
-    return attempt('look up', path, () => lstatSync(path, { throwIfNoEntry: false }) !== undefined);
+    return wrapErrors('look up', path, () => lstatSync(path, { throwIfNoEntry: false }) !== undefined);
   }
 
   list(directory: string): readonly string[] {
     // oxlint-disable-next-line no-array-sort -- the array is this call's own
-    return attempt('list', directory, () => readdirSync(directory).sort());
+    return wrapErrors('list', directory, () => readdirSync(directory).sort());
   }
 
   makeDirectory(path: string): void {
-    attempt('create directory', path, () => makeWithParents(path));
+    wrapErrors('create directory', path, () => makeWithParents(path));
   }
 
   rename(from: string, to: string): void {
-    attempt(`rename "${from}" to`, to, () => renameSync(from, to));
+    wrapErrors(`rename "${from}" to`, to, () => renameSync(from, to));
   }
 
   remove(path: string): void {
-    attempt('remove', path, () => unlinkSync(path));
+    wrapErrors('remove', path, () => unlinkSync(path));
   }
 
   syncDirectory(path: string): void {
@@ -117,7 +117,7 @@ export class NodeFileSystem implements FileSystem {
   }
 
   freeBytes(path: string): number {
-    return attempt('measure', path, () => {
+    return wrapErrors('measure', path, () => {
       const { bavail, bsize } = statfsSync(path);
       return bavail * bsize;
     });
@@ -129,7 +129,7 @@ export class NodeFileSystem implements FileSystem {
  * lose new names.
  */
 export function syncDirectory(path: string): boolean {
-  return attempt('sync directory', path, () => {
+  return wrapErrors('sync directory', path, () => {
     // Windows has no way to sync a directory handle; its file systems journal names by themselves.
     if (process.platform === 'win32' && statSync(path).isDirectory()) return true;
     const descriptor = openSync(path, constants.O_RDONLY | (constants.O_DIRECTORY ?? 0));
@@ -156,7 +156,7 @@ class NodeFile implements File {
   }
 
   write(bytes: Uint8Array, offset: number): void {
-    attempt('write', this.#path, () => {
+    wrapErrors('write', this.#path, () => {
       const descriptor = this.#open();
       let done = 0;
       while (done < bytes.length) {
@@ -168,12 +168,12 @@ class NodeFile implements File {
   }
 
   read(offset: number, length: number, into?: Uint8Array): Uint8Array {
-    return attempt('read', this.#path, () => {
+    return wrapErrors('read', this.#path, () => {
       const descriptor = this.#open();
       const bytes = into === undefined || into.length < length ? new Uint8Array(length) : into;
       let done = 0;
       while (done < length) {
-        const count = uninterrupted(() => readSync(descriptor, bytes, done, length - done, offset + done));
+        const count = retryOnInterrupt(() => readSync(descriptor, bytes, done, length - done, offset + done));
         if (count === 0) break;
         done += count;
       }
@@ -182,22 +182,22 @@ class NodeFile implements File {
   }
 
   size(): number {
-    return attempt('measure', this.#path, () => fstatSync(this.#open()).size);
+    return wrapErrors('measure', this.#path, () => fstatSync(this.#open()).size);
   }
 
   truncate(size: number): void {
-    attempt('truncate', this.#path, () => ftruncateSync(this.#open(), size));
+    wrapErrors('truncate', this.#path, () => ftruncateSync(this.#open(), size));
   }
 
   sync(): void {
-    attempt('sync', this.#path, () => fdatasyncSync(this.#open()));
+    wrapErrors('sync', this.#path, () => fdatasyncSync(this.#open()));
   }
 
   close(): void {
     const descriptor = this.#descriptor;
     if (descriptor === undefined) return;
     this.#descriptor = undefined;
-    attempt('close', this.#path, () => closeSync(descriptor));
+    wrapErrors('close', this.#path, () => closeSync(descriptor));
   }
 
   #open(): number {
@@ -207,7 +207,7 @@ class NodeFile implements File {
 }
 
 /** Turns any error of `call` into a {@link StorageError} that names the action and the path. */
-function attempt<T>(action: string, path: string, call: () => T): T {
+function wrapErrors<T>(action: string, path: string, call: () => T): T {
   try {
     return call();
   } catch (error) {
@@ -218,7 +218,7 @@ function attempt<T>(action: string, path: string, call: () => T): T {
 }
 
 /** Retries a read that a signal has interrupted. Node.js retries all other calls itself. */
-function uninterrupted<T>(call: () => T): T {
+function retryOnInterrupt<T>(call: () => T): T {
   for (;;) {
     try {
       return call();

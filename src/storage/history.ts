@@ -6,18 +6,21 @@ import { at } from '../lib/assert.ts';
 import { type History, type Version, isTombstone } from './version-engine.ts';
 
 /** Sorting or merging this many items takes about a millisecond. */
-const ITEMS_A_SLICE = 4096;
+const ITEMS_PER_STEP = 4096;
 
 /** Sorts in short steps, with a bottom-up merge sort. It overwrites `items`, which serves as one of its two buffers. */
-export function* sorted<T>(items: T[], compare: (a: T, b: T) => number): Generator<undefined, readonly T[]> {
+export function* sortInSteps<T>(
+  items: T[],
+  compare: (a: T, b: T) => number,
+): Generator<undefined, readonly T[]> {
   let from = items;
   let to = [...items];
-  for (let start = 0; start < items.length; start += ITEMS_A_SLICE) {
-    const run = from.slice(start, start + ITEMS_A_SLICE).toSorted(compare);
+  for (let start = 0; start < items.length; start += ITEMS_PER_STEP) {
+    const run = from.slice(start, start + ITEMS_PER_STEP).toSorted(compare);
     for (const [i, item] of run.entries()) from[start + i] = item;
     yield undefined;
   }
-  for (let length = ITEMS_A_SLICE; length < items.length; length *= 2) {
+  for (let length = ITEMS_PER_STEP; length < items.length; length *= 2) {
     for (let start = 0; start < items.length; start += 2 * length)
       yield* mergeRuns(from, to, { start, middle: start + length, end: start + 2 * length }, compare);
     [from, to] = [to, from];
@@ -38,7 +41,7 @@ function* mergeRuns<T>(
   for (let i = start; i < last; i++) {
     const isFromA = b >= last || (a < middle && compare(at(from, a), at(from, b)) <= 0);
     to[i] = at(from, isFromA ? a++ : b++);
-    if ((i + 1) % ITEMS_A_SLICE === 0) yield undefined;
+    if ((i + 1) % ITEMS_PER_STEP === 0) yield undefined;
   }
 }
 
@@ -47,7 +50,7 @@ export function compareRevisions(a: Version, b: Version): number {
 }
 
 /** Selects the versions that a compaction to `horizon` keeps, from versions in the order of `compareVersions`. */
-export class Keeping {
+export class CompactionFilter {
   /** The number of keys seen so far whose newest version is not a tombstone. */
   keys = 0;
   readonly #horizon: number;
@@ -60,7 +63,7 @@ export class Keeping {
   }
 
   /** Returns whether the compaction keeps this version. It must be called once for each version, in order. */
-  keeps(version: Version): boolean {
+  shouldKeep(version: Version): boolean {
     if (version.key !== this.#key) {
       this.#key = version.key;
       this.#isDone = false;
@@ -73,16 +76,16 @@ export class Keeping {
 }
 
 /** Builds the history of an engine that holds all versions in memory. `pieces` is the result of `MemoryEngine.frozen`. */
-export function* historyInMemory(
+export function* buildHistoryInMemory(
   pieces: Iterable<readonly Version[]>,
   horizon: number,
 ): Generator<undefined, History> {
-  const keeping = new Keeping(horizon);
+  const filter = new CompactionFilter(horizon);
   const kept: Version[] = [];
   for (const piece of pieces) {
-    for (const version of piece) if (keeping.keeps(version)) kept.push(version);
+    for (const version of piece) if (filter.shouldKeep(version)) kept.push(version);
     yield undefined;
   }
-  const versions = yield* sorted(kept, compareRevisions);
-  return { keys: keeping.keys, versions: () => versions.values(), close: () => undefined };
+  const versions = yield* sortInSteps(kept, compareRevisions);
+  return { keys: filter.keys, versions: () => versions.values(), close: () => undefined };
 }

@@ -8,10 +8,15 @@
  */
 import { assert, defined } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
-import { type IncomingCheckpoint, type SnapshotIdentity, incomingStem, newBytesOf } from './checkpoint.ts';
+import {
+  type IncomingCheckpoint,
+  type SnapshotIdentity,
+  formatIncomingPrefix,
+  sliceNewBytes,
+} from './checkpoint.ts';
 import type { File, FileSystem } from './fs.ts';
 import { hex32 } from './wal/record.ts';
-import { type SnapshotFields, SnapshotFile, type SnapshotVerdict } from './snapshot-file.ts';
+import { type SnapshotFields, SnapshotFile, type VerifyResult } from './snapshot-file.ts';
 import type { Version } from './version-engine.ts';
 import { readVersions } from './version-lines.ts';
 
@@ -24,12 +29,12 @@ const VERSION_OVERHEAD_BYTES = 512;
 
 const NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})\.part$/;
 
-export function incomingName(identity: SnapshotIdentity): string {
-  return `${incomingStem(identity)}.part`;
+export function formatIncomingName(identity: SnapshotIdentity): string {
+  return `${formatIncomingPrefix(identity)}.part`;
 }
 
 /** Returns the index in the file name of an incoming snapshot, or undefined for any other name. */
-export function incomingIndexOf(name: string): number | undefined {
+export function parseIncomingIndex(name: string): number | undefined {
   const digits = NAME.exec(name)?.[1];
   return digits === undefined ? undefined : Number(digits);
 }
@@ -42,7 +47,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   readonly #fs: FileSystem;
   readonly #file: File;
   #synced = 0;
-  #check: SnapshotFile | undefined;
+  #snapshot: SnapshotFile | undefined;
   #versions: Iterator<Version> | undefined;
   /** Whether the file is closed, or was handed over by {@link take}. */
   #isDone = false;
@@ -51,10 +56,10 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   constructor(fs: FileSystem, directory: string, identity: SnapshotIdentity) {
     this.#fs = fs;
     this.identity = identity;
-    this.path = `${directory}/${incomingName(identity)}`;
+    this.path = `${directory}/${formatIncomingName(identity)}`;
     const isResumed = fs.exists(this.path);
     this.#file = fs.open(this.path, isResumed ? 'readWrite' : 'create');
-    if (isResumed) this.#keepTrusted();
+    if (isResumed) this.#truncateToSynced();
   }
 
   get isComplete(): boolean {
@@ -62,7 +67,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   }
 
   write(offset: number, bytes: Uint8Array): void {
-    const added = newBytesOf(this, offset, bytes);
+    const added = sliceNewBytes(this, offset, bytes);
     if (added.length === 0) return;
     if (this.received + added.length - this.#synced > UNSYNCED_BYTES_MAX) this.#sync();
     this.#file.write(added, this.received);
@@ -71,24 +76,24 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   }
 
   /** Verifies the next 1 MiB of a complete file on disk. */
-  verify(): SnapshotVerdict {
+  verify(): VerifyResult {
     assert(this.isComplete, 'Only a complete snapshot can be verified');
     const { index, term, crc32 } = this.identity;
-    this.#check ??= new SnapshotFile(this.#file, {
+    this.#snapshot ??= new SnapshotFile(this.#file, {
       action: `Cannot install snapshot "${this.path}"`,
       expected: { index, term },
     });
-    const verdict = this.#check.verify();
+    const verdict = this.#snapshot.verify();
     if (verdict.kind !== 'whole') return verdict;
-    if (this.#check.crc32 === crc32) return this.#verifyVersions(this.#check);
+    if (this.#snapshot.crc32 === crc32) return this.#verifyVersions(this.#snapshot);
     return {
       kind: 'damaged',
-      why: `checksum of all bytes is ${hex32(this.#check.crc32)}, expected ${hex32(crc32)}`,
+      why: `checksum of all bytes is ${hex32(this.#snapshot.crc32)}, expected ${hex32(crc32)}`,
     };
   }
 
   /** Parses the next versions, so that an invalid one is found before this snapshot replaces the node's own. */
-  #verifyVersions(file: SnapshotFile): SnapshotVerdict {
+  #verifyVersions(file: SnapshotFile): VerifyResult {
     this.#versions ??= readVersions(file.lines(), file.stateLines, this.state);
     for (let bytes = 0; bytes < VERSION_BYTES_PER_STEP;) {
       const next = this.#versions.next();
@@ -99,14 +104,14 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   }
 
   get meta(): SnapshotFields {
-    return defined(this.#check, 'a verified snapshot').meta;
+    return defined(this.#snapshot, 'a verified snapshot').meta;
   }
 
   /** Hands the verified file over to the caller, who must close it. */
   take(): SnapshotFile {
     assert(!this.#isDone && this.verify().kind === 'whole', 'Only a whole snapshot is installed');
     this.#isDone = true;
-    return defined(this.#check, 'a verified snapshot');
+    return defined(this.#snapshot, 'a verified snapshot');
   }
 
   close(): void {
@@ -133,7 +138,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   }
 
   /** Truncates the file of an earlier attempt to the part that was certainly synced. */
-  #keepTrusted(): void {
+  #truncateToSynced(): void {
     try {
       const size = Math.min(this.#file.size(), this.identity.totalBytes);
       this.received = Math.max(0, size - UNSYNCED_BYTES_MAX);

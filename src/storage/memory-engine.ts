@@ -7,7 +7,7 @@
  */
 import { assert } from '../lib/assert.ts';
 import type { KeyRange } from '../lib/key-range.ts';
-import { historyInMemory } from './history.ts';
+import { buildHistoryInMemory } from './history.ts';
 import { OpenIterator } from './open-iterator.ts';
 import { SortedKeys } from './sorted-keys.ts';
 import {
@@ -21,24 +21,24 @@ import {
 /** The measured memory that a version takes besides its key and value. */
 const VERSION_OVERHEAD_BYTES = 320;
 /** Processing this many queue entries takes about two milliseconds, since they are scattered in memory. */
-const DROPS_A_SLICE = 512;
+const DROPS_PER_STEP = 512;
 /** These limits keep the work for one piece of a frozen view to about a millisecond. */
-const VERSIONS_A_PIECE = 1024;
-const BYTES_A_PIECE = 64 * 1024;
+const VERSIONS_PER_PIECE = 1024;
+const BYTES_PER_PIECE = 64 * 1024;
 /** The queue is a list of blocks, so that removing from its front moves little. */
 const BLOCK_LENGTH = 1024;
 
 /** A version with a link to its predecessor. The link is undefined if the predecessor was dropped or never existed. */
-interface Held extends Version {
-  previous: Held | undefined;
+interface LinkedVersion extends Version {
+  previous: LinkedVersion | undefined;
 }
 
 export class MemoryEngine implements VersionEngine {
   readonly pressurePercent: number = 0;
-  readonly #newest: Map<string, Held> = new Map();
+  readonly #newest: Map<string, LinkedVersion> = new Map();
   readonly #keys = new SortedKeys();
   /** The compaction queue holds tombstones and versions that supersede another, in revision order. */
-  #superseding: (Held | undefined)[][] = [];
+  #superseding: (LinkedVersion | undefined)[][] = [];
   /**
    * The position in the first block of the queue. The entries before it are processed, and are cleared so that the block does not
    * keep a thousand dropped values alive.
@@ -65,7 +65,7 @@ export class MemoryEngine implements VersionEngine {
     return this.#bytes + this.#versions * VERSION_OVERHEAD_BYTES;
   }
 
-  get(key: string, revision: number): Held | undefined {
+  get(key: string, revision: number): LinkedVersion | undefined {
     let found = this.#newest.get(key);
     while (found !== undefined && found.revision > revision) found = found.previous;
     return found;
@@ -78,35 +78,35 @@ export class MemoryEngine implements VersionEngine {
     assert(isAbove, 'Versions come in the order of their revisions');
     const previous = this.#newest.get(key);
     assert(previous === undefined || previous.revision < revision, 'A revision changes a key at most once');
-    const held = heldOf(version, previous);
-    this.#newest.set(key, held);
+    const linked = linkVersion(version, previous);
+    this.#newest.set(key, linked);
     if (previous === undefined) this.#keys.insert(key);
     this.#lastRevision = revision;
     this.#lastSub = sub;
-    this.#count(held, 1);
-    if (previous !== undefined || isTombstone(held)) this.#supersede(held);
+    this.#count(linked, 1);
+    if (previous !== undefined || isTombstone(linked)) this.#supersede(linked);
   }
 
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
-    return this.#opened(revision, this.#scan(range, revision, onSkip));
+    return this.#trackIterator(revision, this.#scan(range, revision, onSkip));
   }
 
   changes({ start, end }: KeyRange, after: number, upTo: number): IterableIterator<Version> {
-    return this.#opened(after, this.#changes(start, end, after, upTo));
+    return this.#trackIterator(after, this.#changes(start, end, after, upTo));
   }
 
   compact(revision: number): void {
     this.#horizon = Math.max(this.#horizon, revision);
   }
 
-  revisionFor(historyBytesMax: number): number {
+  findCompactionRevision(historyBytesMax: number): number {
     let bytes = 0;
     for (const block of this.#superseding.toReversed())
-      for (const held of block.toReversed()) {
-        if (held === undefined) return 0;
-        const { key, value } = held.previous ?? held;
+      for (const linked of block.toReversed()) {
+        if (linked === undefined) return 0;
+        const { key, value } = linked.previous ?? linked;
         bytes += key.length + value.length + VERSION_OVERHEAD_BYTES;
-        if (bytes > historyBytesMax) return held.revision;
+        if (bytes > historyBytesMax) return linked.revision;
       }
     return 0;
   }
@@ -114,7 +114,7 @@ export class MemoryEngine implements VersionEngine {
   work(): boolean {
     let horizon = this.#horizon;
     for (const needed of this.#open.values()) horizon = Math.min(horizon, needed);
-    for (let i = 0; i < DROPS_A_SLICE; i++) {
+    for (let i = 0; i < DROPS_PER_STEP; i++) {
       const block = this.#superseding[0];
       const next = block?.[this.#done];
       if (block === undefined || next === undefined || next.revision > horizon) return false;
@@ -134,13 +134,13 @@ export class MemoryEngine implements VersionEngine {
    * keep, in the order of {@link changes}. It is split into pieces that take about equally long to produce, and some pieces may
    * be empty.
    */
-  frozen(): IterableIterator<readonly Version[]> {
+  freeze(): IterableIterator<readonly Version[]> {
     const horizon = this.#horizon;
-    return this.#opened(horizon, this.#frozen(horizon, this.#lastRevision, this.#lastSub));
+    return this.#trackIterator(horizon, this.#iterateFrozen(horizon, this.#lastRevision, this.#lastSub));
   }
 
   history(horizon: number): Generator<undefined, History> {
-    return historyInMemory(this.frozen(), horizon);
+    return buildHistoryInMemory(this.freeze(), horizon);
   }
 
   /**
@@ -150,20 +150,20 @@ export class MemoryEngine implements VersionEngine {
    */
   replace(versions: Iterable<Version>): void {
     this.clear();
-    const superseding: Held[] = [];
+    const superseding: LinkedVersion[] = [];
     let run: Version[] = [];
     for (const version of versions) {
       const newer = run.at(-1);
       if (newer !== undefined && newer.key !== version.key) {
-        this.#hold(run, superseding);
+        this.#addKeyVersions(run, superseding);
         run = [];
       } else assert(newer === undefined || newer.revision > version.revision, 'The newest comes first');
       run.push(version);
     }
-    this.#hold(run, superseding);
+    this.#addKeyVersions(run, superseding);
     // oxlint-disable-next-line no-array-sort -- the array is this call's own
     superseding.sort((a, b) => a.revision - b.revision || a.sub - b.sub);
-    for (const held of superseding) this.#supersede(held);
+    for (const linked of superseding) this.#supersede(linked);
   }
 
   /** Removes all versions, and ends all iterators. */
@@ -181,22 +181,22 @@ export class MemoryEngine implements VersionEngine {
   }
 
   /** Adds all versions of one key, given newest first. The versions that {@link put} would queue are pushed to `superseding`. */
-  #hold(run: readonly Version[], superseding: Held[]): void {
-    let held: Held | undefined;
+  #addKeyVersions(run: readonly Version[], superseding: LinkedVersion[]): void {
+    let linked: LinkedVersion | undefined;
     for (const version of run.toReversed()) {
-      const isSuperseding = held !== undefined || isTombstone(version);
-      held = heldOf(version, held);
-      if (isSuperseding) superseding.push(held);
-      this.#count(held, 1);
-      const { revision, sub } = held;
+      const isSuperseding = linked !== undefined || isTombstone(version);
+      linked = linkVersion(version, linked);
+      if (isSuperseding) superseding.push(linked);
+      this.#count(linked, 1);
+      const { revision, sub } = linked;
       if (revision < this.#lastRevision || (revision === this.#lastRevision && sub < this.#lastSub)) continue;
       this.#lastRevision = revision;
       this.#lastSub = sub;
     }
-    if (held === undefined) return;
-    assert(!this.#newest.has(held.key), 'A key comes once');
-    this.#newest.set(held.key, held);
-    this.#keys.insert(held.key);
+    if (linked === undefined) return;
+    assert(!this.#newest.has(linked.key), 'A key comes once');
+    this.#newest.set(linked.key, linked);
+    this.#keys.insert(linked.key);
   }
 
   *#scan({ start, end }: KeyRange, revision: number, onSkip?: (version: Version) => void): Iterator<Version> {
@@ -218,7 +218,7 @@ export class MemoryEngine implements VersionEngine {
     }
   }
 
-  *#frozen(horizon: number, lastRevision: number, lastSub: number): Iterator<readonly Version[]> {
+  *#iterateFrozen(horizon: number, lastRevision: number, lastSub: number): Iterator<readonly Version[]> {
     let piece: Version[] = [];
     let visited = 0;
     let bytes = 0;
@@ -237,7 +237,7 @@ export class MemoryEngine implements VersionEngine {
             bytes += key.length + found.value.length;
           }
           visited += 1;
-          if (visited < VERSIONS_A_PIECE && bytes < BYTES_A_PIECE) continue;
+          if (visited < VERSIONS_PER_PIECE && bytes < BYTES_PER_PIECE) continue;
           yield piece;
           piece = [];
           visited = 0;
@@ -253,29 +253,29 @@ export class MemoryEngine implements VersionEngine {
   }
 
   /** @param needed the lowest revision that the iterator reads */
-  #opened<T>(needed: number, items: Iterator<T>): IterableIterator<T> {
+  #trackIterator<T>(needed: number, items: Iterator<T>): IterableIterator<T> {
     const opened = new OpenIterator(items, () => this.#open.delete(opened));
     this.#open.set(opened, needed);
     return opened;
   }
 
-  #supersede(held: Held): void {
+  #supersede(linked: LinkedVersion): void {
     const block = this.#superseding.at(-1);
-    if (block !== undefined && block.length < BLOCK_LENGTH) block.push(held);
-    else this.#superseding.push([held]);
+    if (block !== undefined && block.length < BLOCK_LENGTH) block.push(linked);
+    else this.#superseding.push([linked]);
   }
 
   /**
-   * Drops the versions before `held`. If `held` is a tombstone and the key's newest version, the key is dropped too. Any other
+   * Drops the versions before `linked`. If `linked` is a tombstone and the key's newest version, the key is dropped too. Any other
    * tombstone is dropped later, when its successor is processed.
    */
-  #dropBefore(held: Held): void {
-    for (let gone = held.previous; gone !== undefined; gone = gone.previous) this.#count(gone, -1);
-    held.previous = undefined;
-    if (!isTombstone(held) || this.#newest.get(held.key) !== held) return;
-    this.#count(held, -1);
-    this.#newest.delete(held.key);
-    this.#keys.remove(held.key);
+  #dropBefore(linked: LinkedVersion): void {
+    for (let gone = linked.previous; gone !== undefined; gone = gone.previous) this.#count(gone, -1);
+    linked.previous = undefined;
+    if (!isTombstone(linked) || this.#newest.get(linked.key) !== linked) return;
+    this.#count(linked, -1);
+    this.#newest.delete(linked.key);
+    this.#keys.remove(linked.key);
   }
 
   #count(version: Version, by: 1 | -1): void {
@@ -285,9 +285,9 @@ export class MemoryEngine implements VersionEngine {
 }
 
 /** Copies the version field by field, because objects made with a spread take twice the memory. */
-function heldOf(
+function linkVersion(
   { key, revision, sub, created, version, lease, value }: Version,
-  previous: Held | undefined,
-): Held {
+  previous: LinkedVersion | undefined,
+): LinkedVersion {
   return { key, revision, sub, created, version, lease, value, previous };
 }

@@ -19,7 +19,7 @@ import { MemoryEngine } from './memory-engine.ts';
 import type { SnapshotFields, SnapshotFile } from './snapshot-file.ts';
 import { SnapshotStore } from './snapshot-store.ts';
 import type { Version } from './version-engine.ts';
-import { readVersions, versionLine } from './version-lines.ts';
+import { readVersions, formatVersion } from './version-lines.ts';
 
 export class MemoryStore implements CheckpointStore {
   readonly engine: MemoryEngine = new MemoryEngine();
@@ -56,9 +56,9 @@ export class MemoryStore implements CheckpointStore {
 
   *#write(checkpoint: Checkpoint): Generator<undefined, void> {
     const { meta, state } = checkpoint;
-    const frozen = this.engine.frozen();
+    const frozen = this.engine.freeze();
     try {
-      yield* this.#snapshots.save(meta, state, this.#linesOf(frozen));
+      yield* this.#snapshots.save(meta, state, this.#formatLines(frozen));
     } finally {
       frozen.return?.();
       this.#writing = undefined;
@@ -94,16 +94,16 @@ export class MemoryStore implements CheckpointStore {
   }
 
   /** There is nothing to do. Opening the store removes unfinished files, and completing a snapshot removes the older ones. */
-  tidy(): void {}
+  removeOrphans(): void {}
 
   close(): void {
     this.#writing?.abort();
     this.engine.clear();
   }
 
-  *#linesOf(pieces: Iterable<readonly Version[]>): IterableIterator<readonly string[]> {
+  *#formatLines(pieces: Iterable<readonly Version[]>): IterableIterator<readonly string[]> {
     for (const versions of pieces) {
-      const lines = versions.map((version) => versionLine(version));
+      const lines = versions.map((version) => formatVersion(version));
       if (this.#writing !== undefined) for (const { length } of lines) this.#writing.writtenBytes += length;
       yield lines;
     }

@@ -3,7 +3,7 @@
  * does, with all repairs, without changing the directory.
  */
 import { StorageError } from '../lib/errors.ts';
-import { parentOf, readFile } from './files.ts';
+import { getParentPath, readFile } from './files.ts';
 import type { File, FileSystem } from './fs.ts';
 
 /** The bytes of a changed file. */
@@ -24,19 +24,20 @@ export class OverlayFileSystem implements FileSystem {
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     if (mode === 'create') {
-      if (this.exists(path)) throw refused('create', path, 'EEXIST', 'file already exists');
-      if (!this.#isDirectory(parentOf(path)))
-        throw refused('create', path, 'ENOENT', 'no such file or directory');
-      return this.#opened(path, { bytes: new Uint8Array(0) }, mode);
+      if (this.exists(path)) throw createSystemError('create', path, 'EEXIST', 'file already exists');
+      if (!this.#isDirectory(getParentPath(path)))
+        throw createSystemError('create', path, 'ENOENT', 'no such file or directory');
+      return this.#openContent(path, { bytes: new Uint8Array(0) }, mode);
     }
-    if (this.#directories.has(path)) throw refused('open', path, 'EISDIR', 'it is not a regular file');
+    if (this.#directories.has(path))
+      throw createSystemError('open', path, 'EISDIR', 'it is not a regular file');
     if (!this.#files.has(path)) {
       if (mode === 'read') return this.#base.open(path, 'read');
-      return this.#opened(path, { bytes: readFile(this.#base, path) }, mode);
+      return this.#openContent(path, { bytes: readFile(this.#base, path) }, mode);
     }
     const content = this.#files.get(path);
-    if (content === undefined) throw refused('open', path, 'ENOENT', 'no such file or directory');
-    return this.#opened(path, content, mode);
+    if (content === undefined) throw createSystemError('open', path, 'ENOENT', 'no such file or directory');
+    return this.#openContent(path, content, mode);
   }
 
   /** Memory counts as unlimited. */
@@ -51,13 +52,13 @@ export class OverlayFileSystem implements FileSystem {
 
   list(directory: string): readonly string[] {
     if (this.#files.get(directory) !== undefined)
-      throw refused('list', directory, 'ENOTDIR', 'not a directory');
+      throw createSystemError('list', directory, 'ENOTDIR', 'not a directory');
     const names = new Set(this.#directories.has(directory) ? [] : this.#base.list(directory));
     for (const path of this.#directories) {
-      if (parentOf(path) === directory) names.add(path.slice(directory.length + 1));
+      if (getParentPath(path) === directory) names.add(path.slice(directory.length + 1));
     }
     for (const [path, content] of this.#files) {
-      if (parentOf(path) !== directory) continue;
+      if (getParentPath(path) !== directory) continue;
       const name = path.slice(directory.length + 1);
       if (content === undefined) names.delete(name);
       else names.add(name);
@@ -67,8 +68,8 @@ export class OverlayFileSystem implements FileSystem {
 
   makeDirectory(path: string): void {
     if (this.#isDirectory(path)) return;
-    if (this.exists(path)) throw refused('create directory', path, 'EEXIST', 'file already exists');
-    const parent = parentOf(path);
+    if (this.exists(path)) throw createSystemError('create directory', path, 'EEXIST', 'file already exists');
+    const parent = getParentPath(path);
     if (parent !== path) this.makeDirectory(parent);
     this.#directories.add(path);
   }
@@ -80,15 +81,15 @@ export class OverlayFileSystem implements FileSystem {
   }
 
   remove(path: string): void {
-    if (this.#isDirectory(path)) throw refused('remove', path, 'EISDIR', 'it is a directory');
-    if (!this.exists(path)) throw refused('remove', path, 'ENOENT', 'no such file or directory');
+    if (this.#isDirectory(path)) throw createSystemError('remove', path, 'EISDIR', 'it is a directory');
+    if (!this.exists(path)) throw createSystemError('remove', path, 'ENOENT', 'no such file or directory');
     this.#files.set(path, undefined);
   }
 
   /** Only checks that the directory exists. */
   syncDirectory(path: string): void {
     if (!this.#isDirectory(path))
-      throw refused('sync directory', path, 'ENOENT', 'no such file or directory');
+      throw createSystemError('sync directory', path, 'ENOENT', 'no such file or directory');
   }
 
   /** `FileSystem` cannot report the type of a path, so a path counts as a directory if it can be listed. */
@@ -104,7 +105,7 @@ export class OverlayFileSystem implements FileSystem {
     }
   }
 
-  #opened(path: string, content: Content, mode: 'create' | 'readWrite' | 'read'): File {
+  #openContent(path: string, content: Content, mode: 'create' | 'readWrite' | 'read'): File {
     this.#files.set(path, content);
     return new OverlayFile(path, content, mode !== 'read');
   }
@@ -123,7 +124,7 @@ class OverlayFile implements File {
   }
 
   write(bytes: Uint8Array, offset: number): void {
-    const content = this.#writable('write');
+    const content = this.#getWritableContent('write');
     if (bytes.length === 0) return;
     const grown = new Uint8Array(Math.max(content.bytes.length, offset + bytes.length));
     grown.set(content.bytes);
@@ -140,7 +141,7 @@ class OverlayFile implements File {
   }
 
   truncate(size: number): void {
-    const content = this.#writable('truncate');
+    const content = this.#getWritableContent('truncate');
     const cut = new Uint8Array(size);
     cut.set(content.bytes.subarray(0, size));
     content.bytes = cut;
@@ -154,9 +155,9 @@ class OverlayFile implements File {
     this.#content = undefined;
   }
 
-  #writable(action: string): Content {
+  #getWritableContent(action: string): Content {
     const content = this.#open(action);
-    if (!this.#isWritable) throw refused(action, this.#path, 'EBADF', 'bad file descriptor');
+    if (!this.#isWritable) throw createSystemError(action, this.#path, 'EBADF', 'bad file descriptor');
     return content;
   }
 
@@ -168,7 +169,7 @@ class OverlayFile implements File {
 }
 
 /** Creates an error like one from the operating system, whose cause has the error code. */
-function refused(action: string, path: string, code: string, words: string): StorageError {
-  const cause = Object.assign(new Error(words), { code });
-  return new StorageError(`Cannot ${action} "${path}": ${code}: ${words}`, { cause });
+function createSystemError(action: string, path: string, code: string, message: string): StorageError {
+  const cause = Object.assign(new Error(message), { code });
+  return new StorageError(`Cannot ${action} "${path}": ${code}: ${message}`, { cause });
 }

@@ -8,7 +8,7 @@ import { latin1, decodeUtf8, utf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
 import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
-import { laterFormat, readFile, replaceFile } from './files.ts';
+import { describeNewerFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { hex32 } from './wal/record.ts';
 
@@ -40,25 +40,25 @@ export function readSealedJson<T>(fs: FileSystem, path: string, shape: Validator
   // The checksum is verified first, because the fields of a damaged file cannot be trusted.
   if (expected !== undefined) {
     const actual = hex32(crc32(bytes.subarray(0, end)));
-    if (actual !== expected) throw damaged(path, `checksum is ${actual}, expected ${expected}`);
+    if (actual !== expected) throw createCorruptionError(path, `checksum is ${actual}, expected ${expected}`);
   }
   const text = decodeUtf8(bytes);
-  if (text === undefined) throw damaged(path, 'it is not UTF-8 text');
+  if (text === undefined) throw createCorruptionError(path, 'it is not UTF-8 text');
   const found = tryValidate(expectObject, parseJson(text));
-  if (found === undefined) throw damaged(path, 'it is not a JSON object');
+  if (found === undefined) throw createCorruptionError(path, 'it is not a JSON object');
   const { format, crc32: _, ...fields } = found;
   if (typeof format === 'number' && format > SEALED_FORMAT)
-    throw new StorageError(`Cannot read "${path}": ${laterFormat(format, SEALED_FORMAT)}`);
+    throw new StorageError(`Cannot read "${path}": ${describeNewerFormat(format, SEALED_FORMAT)}`);
   if (expected === undefined || format !== SEALED_FORMAT)
-    throw damaged(path, 'it does not end with its checksum');
+    throw createCorruptionError(path, 'it does not end with its checksum');
   try {
     return shape(fields, 'it');
   } catch (error) {
     if (!(error instanceof CorruptionError)) throw error;
-    throw damaged(path, error.message);
+    throw createCorruptionError(path, error.message);
   }
 }
 
-function damaged(path: string, state: string): CorruptionError {
-  return new CorruptionError(`Cannot read "${path}": ${state}`);
+function createCorruptionError(path: string, reason: string): CorruptionError {
+  return new CorruptionError(`Cannot read "${path}": ${reason}`);
 }

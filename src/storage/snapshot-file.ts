@@ -9,7 +9,7 @@
  * Readers preserve unknown header fields. Later formats keep the shape of the first and the last line, so that an older version
  * of this program can report why it cannot read them.
  */
-import { laterFormat } from './files.ts';
+import { describeNewerFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
 import { concatBytes, decodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
@@ -35,12 +35,12 @@ export const SNAPSHOT_FORMAT = 2;
 export const SNAPSHOT_SLICE_BYTES: number = 64 * 1024;
 
 /** Verifying this many slices takes a few milliseconds. */
-const SLICES_A_STEP = 16;
+const SLICES_PER_STEP = 16;
 const END_LINE_BYTES_MAX = 256;
 const NEWLINE = 0x0a;
 
 /** The result of verifying a file so far. */
-export type SnapshotVerdict =
+export type VerifyResult =
   | { readonly kind: 'more' }
   | { readonly kind: 'whole' }
   | { readonly kind: 'damaged'; readonly why: string }
@@ -98,15 +98,15 @@ export class SnapshotFile {
   readonly #action: string;
   readonly #expected: Partial<SnapshotMeta>;
   /** Element k is the checksum of the first k slices. */
-  readonly #sums: number[] = [0];
+  readonly #checksums: number[] = [0];
   #end: EndLine | undefined;
   /** The checksum of everything before the end line. */
-  #bodySum = 0;
+  #bodyChecksum = 0;
   #lineCount = 0;
   /** Whether the end line matches the bytes before it. If it does, any problem found later was not caused by the disk. */
   #isIntact = false;
   #header: Record<string, unknown> | undefined;
-  #verdict: SnapshotVerdict = { kind: 'more' };
+  #verdict: VerifyResult = { kind: 'more' };
 
   /**
    * @param file is owned by this object from now on
@@ -121,8 +121,8 @@ export class SnapshotFile {
   }
 
   /** Verifies the next 1 MiB. Any result but `more` is final. */
-  verify(): SnapshotVerdict {
-    for (let step = 0; step < SLICES_A_STEP && this.#verdict.kind === 'more'; step++)
+  verify(): VerifyResult {
+    for (let step = 0; step < SLICES_PER_STEP && this.#verdict.kind === 'more'; step++)
       this.#verdict = this.#verifySlice();
     return this.#verdict;
   }
@@ -144,7 +144,7 @@ export class SnapshotFile {
   /** The checksum of the whole file. This getter and the members below it require a verified file. */
   get crc32(): number {
     assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
-    return at(this.#sums, this.#sums.length - 1);
+    return at(this.#checksums, this.#checksums.length - 1);
   }
 
   /** The fields of the header. Readers must validate those other than `index` and `term`. */
@@ -174,8 +174,8 @@ export class SnapshotFile {
     const slice = Math.floor(offset / SNAPSHOT_SLICE_BYTES);
     const start = slice * SNAPSHOT_SLICE_BYTES;
     const bytes = this.#file.read(start, Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start));
-    const sum = crc32(bytes, 0, bytes.length, at(this.#sums, slice));
-    if (sum !== at(this.#sums, slice + 1))
+    const sum = crc32(bytes, 0, bytes.length, at(this.#checksums, slice));
+    if (sum !== at(this.#checksums, slice + 1))
       throw new DiskDamageError(
         `${this.#action}: the bytes from ${start} on have changed since they were verified`,
       );
@@ -197,7 +197,7 @@ export class SnapshotFile {
       for (let stop = bytes.indexOf(NEWLINE); stop >= 0; stop = bytes.indexOf(NEWLINE, start)) {
         parts.push(bytes.subarray(start, stop));
         start = stop + 1;
-        if (number > 1) yield this.#textOf(parts, number);
+        if (number > 1) yield this.#decodeLine(parts, number);
         number += 1;
         parts = [];
       }
@@ -209,28 +209,28 @@ export class SnapshotFile {
     this.#file.close();
   }
 
-  #textOf(parts: readonly Uint8Array[], number: number): string {
+  #decodeLine(parts: readonly Uint8Array[], number: number): string {
     const text = decodeUtf8(parts.length === 1 ? at(parts, 0) : concatBytes(parts));
     if (text === undefined) throw new CorruptionError(`${this.#action}: line ${number} is not UTF-8`);
     return text;
   }
 
-  #verifySlice(): SnapshotVerdict {
+  #verifySlice(): VerifyResult {
     this.#end ??= this.#readEnd();
-    if (this.#end === undefined) return damaged('its end line is missing or incomplete');
-    const done = this.#sums.length - 1;
+    if (this.#end === undefined) return createDamagedResult('its end line is missing or incomplete');
+    const done = this.#checksums.length - 1;
     const start = done * SNAPSHOT_SLICE_BYTES;
-    if (start >= this.totalBytes) return this.#judge(this.#end);
+    if (start >= this.totalBytes) return this.#validate(this.#end);
     const length = Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start);
     const bytes = this.#file.read(start, length);
-    if (bytes.length < length) return damaged(`it ends at ${start + bytes.length}`);
+    if (bytes.length < length) return createDamagedResult(`it ends at ${start + bytes.length}`);
     if (done === 0) this.#header = parseObject(bytes.subarray(0, Math.max(0, bytes.indexOf(NEWLINE))));
     const bodyEnd = Math.max(0, Math.min(length, this.#end.start - start));
     for (let i = bytes.indexOf(NEWLINE); i >= 0 && i < bodyEnd; i = bytes.indexOf(NEWLINE, i + 1))
       this.#lineCount += 1;
-    const bodySum = crc32(bytes, 0, bodyEnd, at(this.#sums, done));
-    if (start <= this.#end.start) this.#bodySum = bodySum;
-    this.#sums.push(crc32(bytes, bodyEnd, length, bodySum));
+    const bodySum = crc32(bytes, 0, bodyEnd, at(this.#checksums, done));
+    if (start <= this.#end.start) this.#bodyChecksum = bodySum;
+    this.#checksums.push(crc32(bytes, bodyEnd, length, bodySum));
     return { kind: 'more' };
   }
 
@@ -245,26 +245,27 @@ export class SnapshotFile {
   }
 
   /** Validates the header and the end line. The checksum comes first, because the fields of a damaged file cannot be trusted. */
-  #judge(end: EndLine): SnapshotVerdict {
-    const sum = hex32(this.#bodySum);
+  #validate(end: EndLine): VerifyResult {
+    const sum = hex32(this.#bodyChecksum);
     if (end.fields['crc32'] !== sum)
-      return damaged(`checksum is ${sum}, expected ${String(end.fields['crc32'])}`);
+      return createDamagedResult(`checksum is ${sum}, expected ${String(end.fields['crc32'])}`);
     const { format, stateLines } = this.#header ?? {};
     if (typeof format === 'number' && format > SNAPSHOT_FORMAT) {
-      const why = laterFormat(format, SNAPSHOT_FORMAT);
+      const why = describeNewerFormat(format, SNAPSHOT_FORMAT);
       return { kind: 'newer', why };
     }
     const lineCount = this.#lineCount - 1;
     if (end.fields['lines'] !== lineCount)
-      return damaged(`it has ${lineCount} lines, expected ${String(end.fields['lines'])}`);
+      return createDamagedResult(`it has ${lineCount} lines, expected ${String(end.fields['lines'])}`);
     this.#isIntact = true;
     if (this.#header === undefined || !hasPosition(this.#header))
-      return damaged('its first line names no index and term');
+      return createDamagedResult('its first line names no index and term');
     if (format !== SNAPSHOT_FORMAT || !isNatural(stateLines) || stateLines > lineCount)
-      return damaged('its first line does not say how many lines are state');
+      return createDamagedResult('its first line does not say how many lines are state');
     const { index, term } = this.#header;
-    if (index !== (this.#expected.index ?? index)) return damaged(`its header names snapshot ${index}`);
-    if (term !== (this.#expected.term ?? term)) return damaged(`its header names term ${term}`);
+    if (index !== (this.#expected.index ?? index))
+      return createDamagedResult(`its header names snapshot ${index}`);
+    if (term !== (this.#expected.term ?? term)) return createDamagedResult(`its header names term ${term}`);
     return { kind: 'whole' };
   }
 }
@@ -278,6 +279,6 @@ function parseObject(bytes: Uint8Array): Readonly<Record<string, unknown>> | und
   return tryValidate(expectObject, parseJson(decodeUtf8(bytes)));
 }
 
-function damaged(why: string): SnapshotVerdict {
+function createDamagedResult(why: string): VerifyResult {
   return { kind: 'damaged', why };
 }

@@ -9,9 +9,9 @@
 import { assert } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
 import type { SnapshotIdentity } from './checkpoint.ts';
-import { TEMPORARY_SUFFIX, replaceInSteps, syncNames } from './files.ts';
+import { TEMPORARY_SUFFIX, replaceInSteps, syncDirectoryOrFail } from './files.ts';
 import type { FileSystem } from './fs.ts';
-import { IncomingSnapshot, incomingIndexOf, incomingName } from './incoming-snapshot.ts';
+import { IncomingSnapshot, parseIncomingIndex, formatIncomingName } from './incoming-snapshot.ts';
 import { SnapshotFile, type SnapshotFields, encodeSnapshot } from './snapshot-file.ts';
 
 export class SnapshotStore {
@@ -25,7 +25,7 @@ export class SnapshotStore {
     for (const name of this.#fs.list(this.#directory)) {
       if (name.endsWith(TEMPORARY_SUFFIX)) this.#fs.remove(`${this.#directory}/${name}`);
     }
-    this.#removeObsoleteArrivals();
+    this.#removeObsoleteIncoming();
     this.#fs.syncDirectory(this.#directory);
   }
 
@@ -34,8 +34,8 @@ export class SnapshotStore {
     const indexes: number[] = [];
     for (const name of this.#fs.list(this.#directory)) {
       if (name.startsWith('.') || name.endsWith(TEMPORARY_SUFFIX)) continue;
-      if (incomingIndexOf(name) !== undefined) continue;
-      const index = indexOf(name);
+      if (parseIncomingIndex(name) !== undefined) continue;
+      const index = parseSnapshotIndex(name);
       if (index === undefined) {
         throw new StorageError(
           `Cannot open snapshots "${this.#directory}": "${name}" does not belong there; move it away`,
@@ -62,7 +62,7 @@ export class SnapshotStore {
     yield* replaceInSteps(
       this.#fs,
       this.#directory,
-      nameOf(meta.index),
+      formatSnapshotName(meta.index),
       encodeSnapshot(meta, state, versions),
     );
     this.#removeOld();
@@ -70,7 +70,7 @@ export class SnapshotStore {
 
   /** Opens a snapshot file without verifying it, or returns undefined if it does not exist. The caller must close the file. */
   open(index: number): SnapshotFile | undefined {
-    const path = `${this.#directory}/${nameOf(index)}`;
+    const path = `${this.#directory}/${formatSnapshotName(index)}`;
     if (!this.#fs.exists(path)) return undefined;
     const file = this.#fs.open(path, 'read');
     try {
@@ -83,7 +83,7 @@ export class SnapshotStore {
 
   /** Begins to receive a snapshot from a peer, or continues an earlier attempt. Other incoming snapshots are deleted. */
   receive(identity: SnapshotIdentity): IncomingSnapshot {
-    this.#removeArrivals((_index, name) => name !== incomingName(identity));
+    this.#removeIncoming((_index, name) => name !== formatIncomingName(identity));
     return new IncomingSnapshot(this.#fs, this.#directory, identity);
   }
 
@@ -97,9 +97,9 @@ export class SnapshotStore {
     assert(incoming.verify().kind === 'whole', 'Only a whole snapshot is installed');
     // An earlier attempt may have renamed the file already.
     if (this.#fs.exists(incoming.path))
-      this.#fs.rename(incoming.path, `${this.#directory}/${nameOf(incoming.identity.index)}`);
+      this.#fs.rename(incoming.path, `${this.#directory}/${formatSnapshotName(incoming.identity.index)}`);
     // A failed sync is permanent, because a second sync might succeed without writing anything.
-    syncNames(this.#fs, this.#directory);
+    syncDirectoryOrFail(this.#fs, this.#directory);
     this.#removeOld();
     return incoming.take();
   }
@@ -107,32 +107,33 @@ export class SnapshotStore {
   /** Deletes all snapshots but the newest. If that fails, they are deleted when the next snapshot is complete. */
   #removeOld(): void {
     try {
-      for (const index of this.indexes().slice(0, -1)) this.#fs.remove(`${this.#directory}/${nameOf(index)}`);
-      this.#removeObsoleteArrivals();
+      for (const index of this.indexes().slice(0, -1))
+        this.#fs.remove(`${this.#directory}/${formatSnapshotName(index)}`);
+      this.#removeObsoleteIncoming();
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
     }
   }
 
   /** Removes incoming snapshots that are no newer than the newest one here. */
-  #removeObsoleteArrivals(): void {
+  #removeObsoleteIncoming(): void {
     const newest = this.indexes().at(-1) ?? 0;
-    this.#removeArrivals((index) => index <= newest);
+    this.#removeIncoming((index) => index <= newest);
   }
 
-  #removeArrivals(isObsolete: (index: number, name: string) => boolean): void {
+  #removeIncoming(isObsolete: (index: number, name: string) => boolean): void {
     for (const name of this.#fs.list(this.#directory)) {
-      const index = incomingIndexOf(name);
+      const index = parseIncomingIndex(name);
       if (index !== undefined && isObsolete(index, name)) this.#fs.remove(`${this.#directory}/${name}`);
     }
   }
 }
 
-function nameOf(index: number): string {
+function formatSnapshotName(index: number): string {
   return `snapshot-${String(index).padStart(20, '0')}.jsonl`;
 }
 
-function indexOf(name: string): number | undefined {
+function parseSnapshotIndex(name: string): number | undefined {
   const digits = /^snapshot-(\d{20})\.jsonl$/.exec(name)?.[1];
   const index = Number(digits);
   return digits !== undefined && Number.isSafeInteger(index) ? index : undefined;

@@ -18,7 +18,7 @@ export class SortedKeys {
   /** Adds a key, which must not be in the set. */
   insert(key: string): void {
     this.#moves += 1;
-    const c = this.#chunkOf(key);
+    const c = this.#findChunk(key);
     const chunk = this.#chunks[c];
     if (chunk === undefined) {
       this.#chunks.push([key]);
@@ -38,7 +38,7 @@ export class SortedKeys {
   /** Removes a key, which must be in the set. */
   remove(key: string): void {
     this.#moves += 1;
-    const c = this.#chunkOf(key);
+    const c = this.#findChunk(key);
     const chunk = at(this.#chunks, c);
     const i = lowerBound(chunk, key);
     assert(chunk[i] === key, 'A key to remove is listed');
@@ -64,7 +64,7 @@ export class SortedKeys {
    * present when it reaches them.
    */
   *from(start: string): IterableIterator<string> {
-    let c = this.#chunkOf(start);
+    let c = this.#findChunk(start);
     let i = lowerBound(this.#chunks[c] ?? [], start);
     let moves = this.#moves;
     for (;;) {
@@ -80,7 +80,7 @@ export class SortedKeys {
       i += 1;
       if (moves === this.#moves) continue;
       moves = this.#moves;
-      c = this.#chunkOf(key);
+      c = this.#findChunk(key);
       const moved = this.#chunks[c] ?? [];
       i = lowerBound(moved, key);
       if (moved[i] === key) i += 1;
@@ -88,7 +88,7 @@ export class SortedKeys {
   }
 
   /** Returns the index of the last chunk whose first key is not above `key`, or 0 if there is none. */
-  #chunkOf(key: string): number {
+  #findChunk(key: string): number {
     let low = 0;
     let high = this.#chunks.length;
     // The fast path for inserts in ascending order.

@@ -112,7 +112,7 @@ export interface VersionEngine {
    * Returns the lowest revision whose compaction leaves at most `historyBytesMax` of history. Only engines that keep the history
    * in memory have this method.
    */
-  revisionFor?(historyBytesMax: number): number;
+  findCompactionRevision?(historyBytesMax: number): number;
   /**
    * Does a few milliseconds of background work.
    *

@@ -13,14 +13,14 @@ import { decodeJsonBytes, encodeJsonBytes } from '../lib/codec/json-bytes.ts';
 import { isNatural, isObject, parseJson } from '../lib/validate.ts';
 import { type Version, compareVersions } from './version-engine.ts';
 
-/** Matches the lines that {@link versionLine} writes for versions with plain text and no lease, which are nearly all of them. */
+/** Matches the lines that {@link formatVersion} writes for versions with plain text and no lease, which are nearly all of them. */
 const PLAIN_LINE =
   /^\{"key":"[ !#-[\]-~]*","value":"[ !#-[\]-~]*","revision":[1-9]\d{0,14},"sub":(?:0|[1-9]\d{0,14}),"created":[1-9]\d{0,14},"version":[1-9]\d{0,14}\}$/;
 /** Matches text that JSON does not escape. */
 const PLAIN = /^[ !#-[\]-~]*$/;
 
 /** Formats a version as a line, without a trailing newline. */
-export function versionLine({ key, value, revision, sub, created, version, lease }: Version): string {
+export function formatVersion({ key, value, revision, sub, created, version, lease }: Version): string {
   if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, sub });
   // Plain text takes a fast path, because a checkpoint has a line for every key.
   const texts =
@@ -32,7 +32,7 @@ export function versionLine({ key, value, revision, sub, created, version, lease
 }
 
 /**
- * Reads the lines of a checkpoint. It pushes the first `stateLines` lines to `state`, and yields the rest as versions.
+ * Reads the lines of a checkpoint. It pushes the first `stateLines` lines to `reason`, and yields the rest as versions.
  *
  * @throws CorruptionError if a line is invalid or out of order
  */
@@ -51,7 +51,7 @@ export function* readVersions(
     }
     const version = parseVersion(line, number);
     if (previous !== undefined && compareVersions(previous, version) >= 0)
-      throw corrupt(number, 'it is out of order');
+      throw createCorruptionError(number, 'it is out of order');
     yield version;
     previous = version;
   }
@@ -60,23 +60,24 @@ export function* readVersions(
 /**
  * Parses a version. `number` is the line number for error messages, starting at 1.
  *
- * @throws CorruptionError unless the line is exactly what {@link versionLine} writes
+ * @throws CorruptionError unless the line is exactly what {@link formatVersion} writes
  */
 export function parseVersion(line: string, number: number): Version {
   const fields = parseJson(line);
-  if (!isObject(fields)) throw corrupt(number, 'it is not a JSON object');
+  if (!isObject(fields)) throw createCorruptionError(number, 'it is not a JSON object');
   const key = decodeJsonBytes(fields['key']);
   const { revision, sub, created = 0, version = 0, lease = '0' } = fields;
   const value = version === 0 ? '' : decodeJsonBytes(fields['value']);
-  const isWhole =
+  const hasValidTypes =
     isNatural(revision) && isNatural(sub) && isNatural(created) && isNatural(version) && isLease(lease);
-  if (key === undefined || value === undefined || !isWhole) throw corrupt(number, 'it is not a version');
+  if (key === undefined || value === undefined || !hasValidTypes)
+    throw createCorruptionError(number, 'it is not a version');
   const parsed = { key, revision, sub, created, version, lease: lease === '0' ? 0n : BigInt(lease), value };
-  const isSane = revision > 0 && created <= revision && created > 0 === version > 0;
+  const isConsistent = revision > 0 && created <= revision && created > 0 === version > 0;
   // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text. That
   // takes several times as long as the regular expression, which is therefore tried first.
-  if (!isSane || !(PLAIN_LINE.test(line) || versionLine(parsed) === line))
-    throw corrupt(number, 'it is not a version');
+  if (!isConsistent || !(PLAIN_LINE.test(line) || formatVersion(parsed) === line))
+    throw createCorruptionError(number, 'it is not a version');
   return parsed;
 }
 
@@ -88,6 +89,6 @@ function isLease(value: unknown): value is string {
   );
 }
 
-function corrupt(number: number, state: string): CorruptionError {
-  return new CorruptionError(`Cannot restore checkpoint: line ${number}: ${state}`);
+function createCorruptionError(number: number, reason: string): CorruptionError {
+  return new CorruptionError(`Cannot restore checkpoint: line ${number}: ${reason}`);
 }

@@ -197,7 +197,7 @@ describe('ThreadCompactor', () => {
     await new Promise((resolve) => setTimeout(resolve, 200));
     expect(tables()).toEqual(left);
     const again = new LsmStore({ fs: new NodeFileSystem(), directory: rig.directory, options: TINY });
-    again.tidy();
+    again.removeOrphans();
     expect([...again.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)]).toHaveLength(100);
     again.close();
   });

@@ -66,10 +66,10 @@ function readBackup(backup: Backup, meanwhile: () => void = () => undefined): Bo
 /** Computes the hash as etcd does. Of the versions up to the compacted revision, only the newest one of a key counts. */
 function computeHash(file: BoltReader, compacted: number): number {
   const newest = new Map(
-    Array.from(file.rows('key'), versionOfRow).map(({ key, revision }) => [key, revision]),
+    Array.from(file.readBucket('key'), versionOfRow).map(({ key, revision }) => [key, revision]),
   );
   let hash = crc32c(utf8('key'));
-  for (const row of file.rows('key')) {
+  for (const row of file.readBucket('key')) {
     const { key, revision } = versionOfRow(row);
     if (revision <= compacted && newest.get(key) !== revision) continue;
     hash = crc32c(row.value, 0, row.value.length, crc32c(row.key, 0, row.key.length, hash));
@@ -109,14 +109,16 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     write({ kind: 'compact', revision: 120 });
     network.run(10_000);
     const file = readBackup(network.host(1).running.backup());
-    const leases = Array.from(file.rows('lease'), leaseOfRow);
+    const leases = Array.from(file.readBucket('lease'), leaseOfRow);
     const ids = leases.map(({ id }) => BigInt.asUintN(64, id));
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
     expect(leases[0]).toMatchObject({ id: 7n, ttlSeconds: 600 });
     expect(leases[0]?.remainingSeconds).toBeOneOf([589, 590, 591]);
     // etcd forgets leases with negative ids, so the lease of a single key gets another id.
     expect(leases[1]).toMatchObject({ ttlSeconds: 61, remainingSeconds: 51 });
-    const meta = new Map(Array.from(file.rows('meta'), ({ key, value }) => [latin1(key), latin1(value)]));
+    const meta = new Map(
+      Array.from(file.readBucket('meta'), ({ key, value }) => [latin1(key), latin1(value)]),
+    );
     const compacted = '\0\0\0\0\0\0\0x_\0\0\0\0\0\0\0\0';
     expect(Object.fromEntries(meta)).toMatchObject({
       confState: '{"voters":[1],"learners":[],"auto_leave":false}',

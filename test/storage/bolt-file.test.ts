@@ -2,7 +2,12 @@
 import { describe, expect, test } from 'vitest';
 import { concatBytes, fromLatin1, latin1 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
-import { type BoltBucket, type BoltPart, type BoltRow, boltFile } from '../../src/storage/bolt-file.ts';
+import {
+  type BoltBucket,
+  type BoltPart,
+  type BoltKeyValue,
+  encodeBoltFile,
+} from '../../src/storage/bolt-file.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
 
 const PAGE = 4096;
@@ -15,7 +20,7 @@ function copied(parts: Iterable<BoltPart | undefined>): readonly BoltPart[] {
 }
 
 function written(buckets: readonly BoltBucket[]): Buffer {
-  const parts = copied(boltFile(buckets));
+  const parts = copied(encodeBoltFile(buckets));
   let rest = parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
   for (const { bytes, remainingBytes } of parts) expect(remainingBytes).toBe((rest -= bytes.length));
   expect(rest).toBe(0);
@@ -27,7 +32,7 @@ function readerOf(file: Uint8Array): BoltReader {
   return new BoltReader({ size: () => file.length, read }, 'x.db');
 }
 
-function shown(rows: Iterable<BoltRow>): readonly string[] {
+function shown(rows: Iterable<BoltKeyValue>): readonly string[] {
   return Array.from(rows, ({ key, value }) => `${latin1(key)}=${latin1(value)}`);
 }
 
@@ -36,7 +41,7 @@ function rowsOf(
   count: number,
   keyBytesMax: number,
   valueBytesMax: number,
-): readonly BoltRow[] {
+): readonly BoltKeyValue[] {
   const keys = new Set(
     Array.from({ length: count }, () =>
       String(random.uint32())
@@ -79,7 +84,7 @@ function check(file: Buffer, page: number, seen: Set<number>): string | undefine
   return keys[0];
 }
 
-describe('boltFile()', () => {
+describe('encodeBoltFile()', () => {
   test.each([
     ['no rows', 0, 8, 0],
     ['one row', 1, 8, 10],
@@ -98,8 +103,8 @@ describe('boltFile()', () => {
     const file = written(buckets);
     const reader = readerOf(file);
     for (const { name, rows: expected } of buckets)
-      expect(shown(reader.rows(name))).toEqual(shown(expected()));
-    expect(shown(reader.rows('another'))).toEqual([]);
+      expect(shown(reader.readBucket(name))).toEqual(shown(expected()));
+    expect(shown(reader.readBucket('another'))).toEqual([]);
     const seen = new Set([0, 1, 2]);
     check(file, Number(file.readBigUInt64LE(16 + 16)), seen);
     expect(seen.size).toBe(file.length / PAGE);
@@ -109,14 +114,14 @@ describe('boltFile()', () => {
 test('BoltReader never reads past the end of a damaged file', () => {
   const random = new Random('damage');
   const rows = rowsOf(random, 400, 300, 20);
-  const file = written([{ name: 'key', rows: () => rows }]);
+  const file = written([{ name: 'key', keyValues: () => rows }]);
   let refusals = 0;
   for (let i = 0; i < 100; i++) {
     const damaged = Buffer.from(file);
     const page = random.int(2, file.length / PAGE - 1);
     for (let byte = 0; byte < 3; byte++) damaged[page * PAGE + random.int(8, 48)] = random.int(0, 255);
     try {
-      expect(shown(readerOf(damaged).rows('key')).length).toBeLessThan(10_000);
+      expect(shown(readerOf(damaged).readBucket('key')).length).toBeLessThan(10_000);
     } catch (error) {
       expect(String(error)).toMatch(/Cannot read "x\.db" at \d+: /);
       refusals += 1;

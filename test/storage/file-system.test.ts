@@ -16,7 +16,7 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { parentOf, readTextFile, replaceFile } from '../../src/storage/files.ts';
+import { getParentPath, readTextFile, replaceFile } from '../../src/storage/files.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import type { File } from '../../src/storage/fs.ts';
 import { fileSystemConformance } from '../conformance/file-system.ts';
@@ -315,8 +315,8 @@ describe('files', () => {
     expect(() => readTextFile(fs, 'f')).toThrow(CorruptionError);
   });
 
-  test('parentOf() returns the parent directory', () => {
-    const parents = ['a', 'a/b', '/a', '/a/b/', '/', '', 'a/b//c'].map(parentOf);
+  test('getParentPath() returns the parent directory', () => {
+    const parents = ['a', 'a/b', '/a', '/a/b/', '/', '', 'a/b//c'].map(getParentPath);
     expect(parents).toEqual(['.', 'a', '/', '/a', '/', '.', 'a/b/']);
   });
 });

@@ -52,7 +52,7 @@ function reloading(random: Random): EngineSubject {
     },
     disturb: () => {
       if (openCount > 0 || random.chance(0.5)) return;
-      engine.replace([...engine.frozen()].flat());
+      engine.replace([...engine.freeze()].flat());
       engine.compact(horizon);
     },
     close: () => engine.clear(),
@@ -182,7 +182,7 @@ describe('MemoryEngine', () => {
       engine.compact(horizon);
       const writer = new VersionWriter([engine], 10_000);
       const found: string[] = [];
-      for (const versions of engine.frozen()) {
+      for (const versions of engine.freeze()) {
         found.push(...versions.map(shown));
         writer.next();
         writer.put(String(writer.revision % 150), utf8('later'));
@@ -198,7 +198,7 @@ describe('MemoryEngine', () => {
     const writer = new VersionWriter([engine]);
     writer.next();
     writer.put('b', utf8('1'));
-    const frozen = engine.frozen();
+    const frozen = engine.freeze();
     writer.put('a', utf8('2'));
     writer.put('c', utf8('3'));
     expect([...frozen].flat().map(shown)).toEqual([shown(engine.get('b', 1))]);
@@ -207,7 +207,7 @@ describe('MemoryEngine', () => {
   test('frozen() yields empty pieces while it skips many versions', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
-    const frozen = engine.frozen();
+    const frozen = engine.freeze();
     for (let i = 0; i < 5000; i++) {
       writer.next();
       writer.put(String(i), utf8(''));
@@ -256,19 +256,19 @@ describe('MemoryEngine', () => {
     expect(engine.versions).toBe(1);
   });
 
-  test('revisionFor() returns the revision whose compaction keeps the history within the limit', () => {
+  test('findCompactionRevision() returns the revision whose compaction keeps the history within the limit', () => {
     const engine = new MemoryEngine();
     const put = (revision: number, bytes: number): void => {
       const value = 'x'.repeat(bytes);
       engine.put({ key: 'k', revision, sub: 0, created: 1, version: revision, lease: 0n, value });
     };
     for (let revision = 1; revision <= 3000; revision++) put(revision, revision <= 2990 ? 10 : 100_000);
-    expect(engine.revisionFor(2_000_000)).toBe(0);
-    const revision = engine.revisionFor(450_000);
+    expect(engine.findCompactionRevision(2_000_000)).toBe(0);
+    const revision = engine.findCompactionRevision(450_000);
     engine.compact(revision);
     workOut(engine);
     // The current version and the four before it remain.
     expect([revision, engine.versions]).toEqual([2996, 5]);
-    expect(engine.revisionFor(450_000)).toBe(0);
+    expect(engine.findCompactionRevision(450_000)).toBe(0);
   });
 });

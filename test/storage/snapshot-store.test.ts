@@ -4,7 +4,7 @@ import { utf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { CheckpointSteps } from '../../src/storage/checkpoint-steps.ts';
-import { incomingName } from '../../src/storage/incoming-snapshot.ts';
+import { formatIncomingName } from '../../src/storage/incoming-snapshot.ts';
 import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../src/storage/snapshot-store.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
@@ -315,7 +315,7 @@ describe('SnapshotStore', () => {
   test('a new store keeps an incoming snapshot, unless it is older than the newest snapshot', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    const names = [3, 7].map((index) => incomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));
+    const names = [3, 7].map((index) => formatIncomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));
     for (const name of names) fs.poke(`${DIRECTORY}/${name}`, utf8('x'));
     expect(store.indexes()).toEqual([]);
     save(store, { index: 5, term: 1 }, []);

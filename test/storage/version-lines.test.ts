@@ -4,7 +4,7 @@ import { textToLatin1 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
-import { parseVersion, versionLine } from '../../src/storage/version-lines.ts';
+import { parseVersion, formatVersion } from '../../src/storage/version-lines.ts';
 import { shown } from '../support/version-model.ts';
 
 const VERSION: Version = {
@@ -18,7 +18,7 @@ const VERSION: Version = {
 };
 const TOMBSTONE: Version = { ...VERSION, created: 0, version: 0, value: '' };
 
-describe('versionLine() and parseVersion()', () => {
+describe('formatVersion() and parseVersion()', () => {
   test('round-trip every version', () => {
     const random = new Random('lines');
     const text = (max: number): string =>
@@ -35,7 +35,7 @@ describe('versionLine() and parseVersion()', () => {
         value: random.chance(0.5) ? text(6) : textToLatin1(text(6)),
       };
       for (const version of [written, { ...written, ...TOMBSTONE, key: written.key }]) {
-        const line = versionLine(version);
+        const line = formatVersion(version);
         const isSame = shown(parseVersion(line, 1)) === shown(version);
         if (!isSame || line.includes('\n')) expect.fail(line);
       }
@@ -45,15 +45,15 @@ describe('versionLine() and parseVersion()', () => {
   test('round-trip the extreme values of all fields', () => {
     for (const lease of [-(2n ** 63n), 2n ** 63n - 1n, 1n]) {
       const version = { ...VERSION, revision: 2 ** 53 - 1, created: 2 ** 53 - 1, lease };
-      expect(shown(parseVersion(versionLine(version), 1))).toBe(shown(version));
+      expect(shown(parseVersion(formatVersion(version), 1))).toBe(shown(version));
     }
   });
 
   test('accept only the canonical form', () => {
     const line = '{"key":"a","value":"x","revision":5,"sub":2,"created":3,"version":2,"lease":"7"}';
-    expect(versionLine({ ...VERSION, lease: 7n })).toBe(line);
+    expect(formatVersion({ ...VERSION, lease: 7n })).toBe(line);
     const gone = '{"key":"a","deleted":true,"revision":5,"sub":2}';
-    expect(versionLine(TOMBSTONE)).toBe(gone);
+    expect(formatVersion(TOMBSTONE)).toBe(gone);
     const wrong = [
       '',
       'null',

@@ -4,7 +4,7 @@ import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 /** Removes leftover files, as a node does once its log matches the store. Closes the store if that fails. */
 export function tidied<Store extends CheckpointStore>(store: Store): Store {
   try {
-    store.tidy();
+    store.removeOrphans();
   } catch (error) {
     store.close();
     throw error;

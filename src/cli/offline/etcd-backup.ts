@@ -8,7 +8,7 @@ import { bigEndian, leaseIdOf, leaseOfRow, revisionKey, versionOfRow } from '../
 import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
 import { equalBytes, latin1 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError, throwBadRequest } from '../../lib/errors.ts';
-import { BoltReader, type PlacedRow, isBoltFile } from '../../storage/bolt-reader.ts';
+import { BoltReader, type LocatedKeyValue, isBoltFile } from '../../storage/bolt-reader.ts';
 import type { File } from '../../storage/fs.ts';
 import type { Version } from '../../storage/version-engine.ts';
 import type { ReadProgress } from './report.ts';
@@ -81,14 +81,14 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
   if (!lacksChecksum) yield* verifyHash(file, path);
   if (!reader.hasBucket('key')) throw refused(path, 'it is a bbolt database, but not one of etcd');
   const leases = new Map<bigint, SavedLease>();
-  for (const row of reader.rows('lease')) {
+  for (const row of reader.readBucket('lease')) {
     const lease = readRow(parseLease, row, path);
     leases.set(lease.id, lease);
   }
   const keys = new Map<string, KeyPosition & { readonly lease: bigint }>();
   let revision = 1;
   let number = 0;
-  for (const row of reader.rows('key')) {
+  for (const row of reader.readBucket('key')) {
     const { key, version, lease, revision: changed } = readRow(parseVersion, row, path);
     revision = changed;
     number += 1;
@@ -101,11 +101,11 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
   for (const { lease, offset } of lacksChecksum ? keys.values() : [])
     if (lease !== 0n && !leases.has(lease)) throw refused(path, `the row at ${offset}: its lease is missing`);
   // A compaction may have removed the newest changes, if they were deletions.
-  for (const row of reader.rows('meta')) {
+  for (const row of reader.readBucket('meta')) {
     if (latin1(row.key) === 'finishedCompactRev')
       revision = Math.max(revision, readRow(parseCompacted, row, path));
   }
-  const hadUsers = Array.from(reader.rows('auth')).some(
+  const hadUsers = Array.from(reader.readBucket('auth')).some(
     ({ key, value }) => latin1(key) === 'authEnabled' && value[0] === 1,
   );
   return {
@@ -135,7 +135,7 @@ function* verifyHash(file: Readable, path: string): Generator<ReadProgress, void
 }
 
 /** Parses a row of the bucket `key`. @throws OxideError unless a store can hold the version */
-function parseVersion(row: PlacedRow): Version {
+function parseVersion(row: LocatedKeyValue): Version {
   const parsed = versionOfRow(row);
   const { revision, created, version } = parsed;
   if (revision < 1 || revision > REVISION_MAX) throwBadRequest(`its revision ${revision} is out of range`);
@@ -147,7 +147,7 @@ function parseVersion(row: PlacedRow): Version {
   return { ...parsed, lease: convertLeaseId(parsed.lease) };
 }
 
-function parseCompacted({ value }: PlacedRow): number {
+function parseCompacted({ value }: LocatedKeyValue): number {
   const revision = value.length < 8 ? Infinity : Number(Buffer.from(value).readBigUint64BE());
   return revision > REVISION_MAX ? throwBadRequest('the compacted revision is out of range') : revision;
 }
@@ -166,7 +166,7 @@ function versionAt(file: Readable, { revision, offset, bytes }: KeyPosition): Ve
 }
 
 /** Parses a row of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
-function parseLease(row: PlacedRow): SavedLease {
+function parseLease(row: LocatedKeyValue): SavedLease {
   const { id, ttlSeconds, remainingSeconds } = leaseOfRow(row);
   if (id === 0n || !equalBytes(row.key, bigEndian(id)))
     throwBadRequest(`its lease id ${id} is 0, or differs from its key`);
@@ -176,7 +176,7 @@ function parseLease(row: PlacedRow): SavedLease {
   return { id: convertLeaseId(id), ttlMs: 1000 * leftSeconds, grantedTtlSeconds };
 }
 
-function readRow<T>(read: (row: PlacedRow) => T, row: PlacedRow, path: string): T {
+function readRow<T>(read: (row: LocatedKeyValue) => T, row: LocatedKeyValue, path: string): T {
   try {
     return read(row);
   } catch (error) {

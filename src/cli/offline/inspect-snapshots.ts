@@ -5,7 +5,7 @@ import { parseSnapshotConfig } from '../../node/snapshot/checkpoints.ts';
 import type { Config } from '../../raft/membership.ts';
 import { TEMPORARY_SUFFIX } from '../../storage/files.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';
-import { incomingIndexOf } from '../../storage/incoming-snapshot.ts';
+import { parseIncomingIndex } from '../../storage/incoming-snapshot.ts';
 import { SNAPSHOT_FORMAT, SnapshotFile, type SnapshotFields } from '../../storage/snapshot-file.ts';
 import { readVersions } from '../../storage/version-lines.ts';
 import type { Findings } from './findings.ts';
@@ -39,7 +39,7 @@ export function* inspectSnapshots(
     const file = `snapshots/${name}`;
     const index = Number(/^snapshot-(\d{20})\.jsonl$/.exec(name)?.[1]);
     if (name.startsWith('.')) continue;
-    if (name.endsWith(TEMPORARY_SUFFIX) || incomingIndexOf(name) !== undefined) {
+    if (name.endsWith(TEMPORARY_SUFFIX) || parseIncomingIndex(name) !== undefined) {
       leftovers.push(file);
     } else if (!Number.isSafeInteger(index)) {
       findings.add(file, 'unreadable', 'it does not belong there; move it away');

@@ -1,7 +1,7 @@
 /** Reads the LSM tree of a data directory without changing it: manifest, tables, checkpoint, and unreferenced files. */
 import { parseSnapshotConfig } from '../../node/snapshot/checkpoints.ts';
 import type { Config } from '../../raft/membership.ts';
-import { fileBytes } from '../../storage/files.ts';
+import { readFileSize } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { BlockCache } from '../../storage/lsm/block-cache.ts';
 import { isTreeFile, manifestName, statePath } from '../../storage/lsm/file-names.ts';
@@ -80,7 +80,7 @@ function* inspectTableFile(
     yield { file: name, bytes: meta.bytes };
     return;
   }
-  const size = findings.attempt(name, () => fileBytes(fs, path));
+  const size = findings.attempt(name, () => readFileSize(fs, path));
   if (size !== undefined) checkSize(findings, name, size, meta.bytes);
 }
 

@@ -5,7 +5,7 @@
 import type { Config } from '../../raft/membership.ts';
 import { decodeConfig, describeConfig } from '../../raft/membership.ts';
 import { readIdentity } from '../../storage/data-directory.ts';
-import { fileBytes } from '../../storage/files.ts';
+import { readFileSize } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import { SEALED_FORMAT, readSealedJson } from '../../storage/sealed-json.ts';
@@ -132,7 +132,7 @@ function sizesIn(fs: FileSystem, directory: string): { readonly files: number; r
   let bytes = 0;
   if (!fs.exists(directory)) return { files, bytes };
   for (const name of ignored.attempt(directory, () => fs.list(directory)) ?? []) {
-    const size = ignored.attempt(name, () => fileBytes(fs, `${directory}/${name}`));
+    const size = ignored.attempt(name, () => readFileSize(fs, `${directory}/${name}`));
     if (size === undefined) continue;
     files += 1;
     bytes += size;

@@ -6,7 +6,7 @@
  *                                                           tables have the next numbers, in the order of the header
  */
 import { at } from '../../lib/assert.ts';
-import { type SnapshotIdentity, incomingStem } from '../checkpoint.ts';
+import { type SnapshotIdentity, formatIncomingPrefix } from '../checkpoint.ts';
 import { readFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { PREFIX_BYTES, type StreamHeader, decodeHeader } from './checkpoint-stream.ts';
@@ -30,7 +30,7 @@ export interface Arrival {
 const HEADER_NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})-(\d{6,})\.header$/;
 
 export function headerName(identity: SnapshotIdentity, firstNumber: number): string {
-  return `${incomingStem(identity)}-${String(firstNumber).padStart(6, '0')}.header`;
+  return `${formatIncomingPrefix(identity)}-${String(firstNumber).padStart(6, '0')}.header`;
 }
 
 /** Returns the paths of an incoming checkpoint's files, in the order in which they are sent. */

@@ -11,7 +11,7 @@
  *
  * The checksum of the whole stream can be computed from the header alone. The receiver gives the files its own numbers.
  */
-import { laterFormat } from '../files.ts';
+import { describeNewerFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
 import { concatBytes, equalBytes, fromLatin1, decodeUtf8, utf8 } from '../../lib/bytes.ts';
 import { crc32Combine } from '../../lib/crc32.ts';
@@ -20,7 +20,7 @@ import { crc32 } from '../checksum.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
 import { hex32 } from '../wal/record.ts';
-import type { SnapshotVerdict } from '../snapshot-file.ts';
+import type { VerifyResult } from '../snapshot-file.ts';
 import { EMPTY_LEVELS, type Levels, type PlacedTable, allTables, editLevels } from './levels.ts';
 import { TABLES, type TreeState } from './tree-state.ts';
 
@@ -55,7 +55,7 @@ const HEADER: Validator<StreamHeader> = expectFields({
   tables: TABLES,
 });
 
-export type HeaderRefusal = Extract<SnapshotVerdict, { readonly kind: 'damaged' | 'newer' }>;
+export type HeaderRefusal = Extract<VerifyResult, { readonly kind: 'damaged' | 'newer' }>;
 
 /** Builds and encodes the header for the checkpoint of a tree. */
 export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; readonly bytes: Uint8Array } {
@@ -113,7 +113,7 @@ export function decodeHeader(
   if (format > STREAM_FORMAT) {
     return {
       kind: 'newer',
-      why: laterFormat(format, STREAM_FORMAT),
+      why: describeNewerFormat(format, STREAM_FORMAT),
     };
   }
   const header = tryValidate(HEADER, parseJson(decodeUtf8(json)));

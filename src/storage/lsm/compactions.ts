@@ -9,7 +9,7 @@ import {
   StorageError,
   getExhaustedResource,
 } from '../../lib/errors.ts';
-import { freeBytesOf, removeQuietly } from '../files.ts';
+import { readFreeBytes, removeQuietly } from '../files.ts';
 import { runCompaction } from './compaction.ts';
 import { bytesOf, keysOf } from './levels.ts';
 import { type Pick, pickCompaction } from './pick.ts';
@@ -135,7 +135,7 @@ export class Compactions {
       lastNumber: firstNumber + count - 1,
       horizon: tree.state.horizon,
       isDeepest: pick.isDeepest,
-      freeBytesMin: freeBytesOf(tree.fs, directory) * FREE_RATIO_MIN,
+      freeBytesMin: readFreeBytes(tree.fs, directory) * FREE_RATIO_MIN,
       options,
     };
     if (this.#compactor === undefined) {

@@ -9,11 +9,11 @@ import {
   type Checkpoint,
   type IncomingCheckpoint,
   type SnapshotIdentity,
-  newBytesOf,
+  sliceNewBytes,
 } from '../checkpoint.ts';
 import { removeQuietly, replaceFile } from '../files.ts';
 import type { File } from '../fs.ts';
-import type { SnapshotFields, SnapshotVerdict } from '../snapshot-file.ts';
+import type { SnapshotFields, VerifyResult } from '../snapshot-file.ts';
 import { type Arrival, arrivalPaths, headerName } from './arrival-files.ts';
 import { BlockCache } from './block-cache.ts';
 import {
@@ -59,8 +59,8 @@ export class IncomingTables implements IncomingCheckpoint {
   /** The number of files that are complete and durable. */
   #wholeFiles = 0;
   #writing: Writing | undefined;
-  #steps: Generator<undefined, SnapshotVerdict> | undefined;
-  #verdict: SnapshotVerdict = { kind: 'more' };
+  #steps: Generator<undefined, VerifyResult> | undefined;
+  #verdict: VerifyResult = { kind: 'more' };
   #checkpoint: Checkpoint | undefined;
   #isDone = false;
   #isTaken = false;
@@ -78,12 +78,12 @@ export class IncomingTables implements IncomingCheckpoint {
 
   write(offset: number, bytes: Uint8Array): void {
     assert(!this.#isDone, 'A closed checkpoint receives no bytes');
-    let added = newBytesOf(this, offset, bytes);
+    let added = sliceNewBytes(this, offset, bytes);
     if (added.length > 0 && this.#arrival === undefined) added = this.#writeHeader(added);
     while (added.length > 0) added = this.#writeFile(added);
   }
 
-  verify(): SnapshotVerdict {
+  verify(): VerifyResult {
     assert(this.isComplete, 'Only a complete checkpoint can be verified');
     if (this.#verdict.kind !== 'more') return this.#verdict;
     this.#steps ??= this.#verification();
@@ -226,7 +226,7 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 
   /** Verifies every byte and every version, in slices. */
-  *#verification(): Generator<undefined, SnapshotVerdict> {
+  *#verification(): Generator<undefined, VerifyResult> {
     if (this.#refusal !== undefined) return this.#refusal;
     const arrival = this.#arrival;
     if (arrival === undefined) return { kind: 'damaged', why: 'its header is cut off' };

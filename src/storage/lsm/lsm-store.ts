@@ -9,7 +9,7 @@
  */
 import { assert } from '../../lib/assert.ts';
 import type { Checkpoint, CheckpointStore, CheckpointWriter, IncomingCheckpoint } from '../checkpoint.ts';
-import { parentOf, removeQuietly } from '../files.ts';
+import { getParentPath, removeQuietly } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { type SnapshotIdentity, isSameIdentity } from '../checkpoint.ts';
 import type { SnapshotFields } from '../snapshot-file.ts';
@@ -49,7 +49,7 @@ export class LsmStore implements CheckpointStore {
     const { fs, directory, compactor, manifestEditBytesMax } = options;
     if (!fs.exists(directory)) {
       fs.makeDirectory(directory);
-      fs.syncDirectory(parentOf(directory));
+      fs.syncDirectory(getParentPath(directory));
     }
     this.#tree = new Tree({
       fs,
@@ -117,7 +117,7 @@ export class LsmStore implements CheckpointStore {
     return checkpoint;
   }
 
-  tidy(): void {
+  removeOrphans(): void {
     this.#tree.tidy();
   }
 

@@ -13,7 +13,7 @@ import { assert, at } from '../../lib/assert.ts';
 import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
-import { laterFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
+import { describeNewerFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord, hex32 } from '../wal/record.ts';
 import { judgeTail } from '../wal/segment.ts';
@@ -270,7 +270,9 @@ function checkTorn(
 function apply(path: string, offset: number, state: TreeState, payload: Uint8Array): TreeState {
   const parsed = parseEdit(decodeUtf8(payload));
   if (parsed.kind === 'newer') {
-    throw new StorageError(`Cannot open manifest "${path}": ${laterFormat(parsed.format, LSM_FORMAT)}`);
+    throw new StorageError(
+      `Cannot open manifest "${path}": ${describeNewerFormat(parsed.format, LSM_FORMAT)}`,
+    );
   }
   const after = parsed.kind === 'bad' ? 'it has invalid fields' : editState(state, parsed.edit);
   if (typeof after === 'string') throw corrupt(path, `edit at offset ${offset}: ${after}`);

@@ -5,8 +5,8 @@
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
-import { freeBytesOf, removeQuietly } from '../files.ts';
-import { Keeping, compareRevisions, sorted } from '../history.ts';
+import { readFreeBytes, removeQuietly } from '../files.ts';
+import { CompactionFilter, compareRevisions, sortInSteps } from '../history.ts';
 import type { Version, History } from '../version-engine.ts';
 import { mergeRuns } from './merge.ts';
 import { type Run, tablePath } from './table-format.ts';
@@ -39,7 +39,7 @@ export function* spooledHistory(
   { horizon, upTo }: { readonly horizon: number; readonly upTo: number },
 ): Generator<undefined, History> {
   const runBytes = RUN_MEMTABLES * tree.options.memtableBytesMax;
-  const keeping = new Keeping(horizon);
+  const keeping = new CompactionFilter(horizon);
   const tables: Table[] = [];
   const close = (): void => {
     for (const table of tables.splice(0)) {
@@ -55,15 +55,15 @@ export function* spooledHistory(
     for (const version of run) {
       looks += 1;
       if (looks % LOOKS_A_SLICE === 0) yield undefined;
-      if (version.revision > upTo || !keeping.keeps(version)) continue;
+      if (version.revision > upTo || !keeping.shouldKeep(version)) continue;
       kept.push(version);
       bytes += sizeOf(version);
       if (bytes < runBytes) continue;
-      tables.push(yield* spool(tree, yield* sorted(kept, compareRevisions)));
+      tables.push(yield* spool(tree, yield* sortInSteps(kept, compareRevisions)));
       kept = [];
       bytes = 0;
     }
-    const last = yield* sorted(kept, compareRevisions);
+    const last = yield* sortInSteps(kept, compareRevisions);
     isDone = true;
     const versions = (): Run => unplaced(mergeRuns([...tables.map((table) => table.pass()), placed(last)]));
     return { keys: keeping.keys, versions, close };
@@ -82,7 +82,7 @@ function* spool(tree: Tree, versions: readonly Version[]): Generator<undefined, 
     tableBytesMax: Infinity,
     blockBytes: BLOCK_BYTES,
     bloomBitsPerKey: 0,
-    freeBytesMin: freeBytesOf(fs, directory) * FREE_RATIO_MIN,
+    freeBytesMin: readFreeBytes(fs, directory) * FREE_RATIO_MIN,
     isTemporary: true,
   });
   return new Table({ fs, directory, meta: defined(meta, 'table of a run'), cache: blocks });

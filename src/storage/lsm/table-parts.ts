@@ -1,5 +1,5 @@
 /** Reads and checks the parts of a table that are not data blocks. */
-import { laterFormat } from '../files.ts';
+import { describeNewerFormat } from '../files.ts';
 import { equalBytes, readUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File } from '../fs.ts';
@@ -31,7 +31,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
   }
   const format = view.getUint32(32, true);
   if (format !== TABLE_FORMAT) {
-    throw new StorageError(`Cannot open table "${path}": ${laterFormat(format, TABLE_FORMAT)}`);
+    throw new StorageError(`Cannot open table "${path}": ${describeNewerFormat(format, TABLE_FORMAT)}`);
   }
   const filterAt = readUint64(view, 0);
   const indexAt = readUint64(view, 8);

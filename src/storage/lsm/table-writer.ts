@@ -30,7 +30,7 @@
 import { assert } from '../../lib/assert.ts';
 import { fromLatin1, writeUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
-import { freeBytesOf, removeQuietly } from '../files.ts';
+import { readFreeBytes, removeQuietly } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
@@ -105,7 +105,7 @@ export function* writeTables(
       lastKey = version.key;
       count += 1;
       if (count < VERSIONS_A_SLICE && writer.bytes - sliceStart < BYTES_A_SLICE) continue;
-      if (freeBytesMin > 0 && freeBytesOf(fs, directory) < freeBytesMin) {
+      if (freeBytesMin > 0 && readFreeBytes(fs, directory) < freeBytesMin) {
         const why = `Cannot write to "${directory}": the remaining disk space is reserved for other writes`;
         throw new StorageError(why, { cause: { code: 'ENOSPC' } });
       }

@@ -5,7 +5,7 @@
  * Storage", FAST 2018).
  */
 import { StorageError } from '../../lib/errors.ts';
-import { parentOf, readFile, replaceFile } from '../files.ts';
+import { getParentPath, readFile, replaceFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { renew, segmentNumbers } from './recovery.ts';
 import {
@@ -67,7 +67,7 @@ export function setDamageAside(
   const { directory, aside, place } = log;
   fs.makeDirectory(aside);
   // The new directory is made durable first. Otherwise a power cut could lose it, along with everything moved there.
-  fs.syncDirectory(parentOf(aside));
+  fs.syncDirectory(getParentPath(aside));
   const name = segmentName(place.segment);
   const path = `${directory}/${name}`;
   if (place.offset > 0) copyIfLonger(fs, log);

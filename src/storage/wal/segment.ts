@@ -12,7 +12,7 @@
  *
  * Zeros may follow the last record, because the file is extended in advance (wal.ts). Zeros are never a valid record.
  */
-import { laterFormat } from '../files.ts';
+import { describeNewerFormat } from '../files.ts';
 import { equalBytes } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 import { RECORD_HEADER_BYTES, type RecordPlace, decodeRecord, hex32, peekRecord } from './record.ts';
@@ -88,7 +88,7 @@ export function decodeSegmentHeader(
   if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', damaged: false };
   const format = view.getUint32(8, true);
   if (format > SEGMENT_FORMAT)
-    return { reason: laterFormat(format, SEGMENT_FORMAT), damaged: false, isLater: true };
+    return { reason: describeNewerFormat(format, SEGMENT_FORMAT), damaged: false, isLater: true };
   if (format < SEGMENT_FORMAT)
     return { reason: `its format is ${format}, which does not exist`, damaged: false };
   const found = view.getUint32(12, true);

@@ -11,7 +11,7 @@
 import { assert, defined } from '../../lib/assert.ts';
 import { equalBytes } from '../../lib/bytes.ts';
 import { StorageError, getErrorMessage, runWithoutRetry } from '../../lib/errors.ts';
-import { syncNames, withFile } from '../files.ts';
+import { syncDirectoryOrFail, withFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder } from './record.ts';
 import { recoverLog } from './recovery.ts';
@@ -299,7 +299,7 @@ export class Wal {
     const path = `${this.#directory}/${segmentName(segment)}`;
     const remove = (): void => {
       if (this.#fs.exists(path)) this.#fs.remove(path);
-      syncNames(this.#fs, this.#directory);
+      syncDirectoryOrFail(this.#fs, this.#directory);
     };
     orPostpone(remove);
   }
@@ -344,7 +344,7 @@ function createSegment(fs: FileSystem, directory: string, number: number, previo
   try {
     file.write(encodeSegmentHeader(number, previousBytes), 0);
     runWithoutRetry(() => file.sync());
-    syncNames(fs, directory);
+    syncDirectoryOrFail(fs, directory);
     return file;
   } catch (error) {
     file.close();

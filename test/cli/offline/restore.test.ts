@@ -13,7 +13,7 @@ import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import type { WatchEvent } from '../../../src/net/protocol.ts';
 import { SnapshotToRestore, revisionOfRestore } from '../../../src/cli/offline/restore.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { type BoltBucket, boltFile } from '../../../src/storage/bolt-file.ts';
+import { type BoltBucket, encodeBoltFile } from '../../../src/storage/bolt-file.ts';
 import { readIdentity } from '../../../src/storage/data-directory.ts';
 import { compareRevisions } from '../../../src/storage/history.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
@@ -65,14 +65,16 @@ function etcdBackupOf(rows: readonly KeyValue[]): Uint8Array {
   ];
   const lease = { id: -7n, ttlSeconds: 60, remainingSeconds: 42 };
   return sealed([
-    { name: 'auth', rows: () => [{ key: utf8('authEnabled'), value: Uint8Array.of(1) }] },
-    { name: 'key', rows: () => versions.toSorted(compareRevisions).map(rowOfVersion) },
-    { name: 'lease', rows: () => [rowOfLease(lease)] },
+    { name: 'auth', keyValues: () => [{ key: utf8('authEnabled'), value: Uint8Array.of(1) }] },
+    { name: 'key', keyValues: () => versions.toSorted(compareRevisions).map(rowOfVersion) },
+    { name: 'lease', keyValues: () => [rowOfLease(lease)] },
   ]);
 }
 
 function sealed(buckets: readonly BoltBucket[]): Uint8Array {
-  const pages = concatBytes(Array.from(boltFile(buckets), (part) => part?.bytes.slice() ?? new Uint8Array()));
+  const pages = concatBytes(
+    Array.from(encodeBoltFile(buckets), (part) => part?.bytes.slice() ?? new Uint8Array()),
+  );
   return concatBytes([pages, createHash('sha256').update(pages).digest()]);
 }
 
@@ -196,7 +198,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
   });
 
   test('may be empty', () => {
-    const fs = diskWith(sealed([{ name: 'key', rows: () => [] }]));
+    const fs = diskWith(sealed([{ name: 'key', keyValues: () => [] }]));
     restore(fs, engine);
     expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ revision: RESTORED, rows: [] });
   });
