@@ -10,8 +10,8 @@ import { readIdentity } from '../storage/data-directory.ts';
 import { readFileSize, readFile, withFile } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../storage/snapshot-file.ts';
-import { segmentNumbers } from '../storage/wal/recovery.ts';
-import { readSegment, segmentName } from '../storage/wal/segment.ts';
+import { listSegmentNumbers } from '../storage/wal/recovery.ts';
+import { readSegment, formatSegmentName } from '../storage/wal/segment.ts';
 
 /** A configuration is JSON, and has this field only if there is a witness. */
 const WITNESSES = /"witnesses":\[(\d+)/;
@@ -58,8 +58,8 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
 
 /** Finds the last configuration in the log before any damage. Unless `isNeeded`, a log without a witness is not decoded. */
 function findNewestConfig(fs: FileSystem, wal: string, isNeeded: boolean): Entry | undefined {
-  const numbers = fs.exists(wal) ? segmentNumbers(fs, wal) : [];
-  const read = (number: number): Uint8Array => readFile(fs, `${wal}/${segmentName(number)}`);
+  const numbers = fs.exists(wal) ? listSegmentNumbers(fs, wal) : [];
+  const read = (number: number): Uint8Array => readFile(fs, `${wal}/${formatSegmentName(number)}`);
   if (!isNeeded && !numbers.some((number) => Buffer.from(read(number)).includes('"witnesses":')))
     return undefined;
   const replay = createEmptyReplay();

@@ -14,11 +14,11 @@ import { type Config, decodeConfig } from '../raft/membership.ts';
 import type { HardState, LogPosition, LostLog } from '../raft/messages.ts';
 import { RULES } from '../raft/rules.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import { segmentNumbers } from '../storage/wal/recovery.ts';
+import { listSegmentNumbers } from '../storage/wal/recovery.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
-import { type WalDamage, type WalPlace, findDamage, setDamageAside } from '../storage/wal/damage.ts';
+import { type WalDamage, type TruncationPoint, findDamage, quarantineDamage } from '../storage/wal/damage.ts';
 import type { WalRecord } from '../storage/wal/segment.ts';
-import { Wal, type WalOpening } from '../storage/wal/wal.ts';
+import { Wal, type OpenWalResult } from '../storage/wal/wal.ts';
 import {
   type LogRecord,
   type Replay,
@@ -47,10 +47,10 @@ interface LossRecord {
 
 interface LossFile extends LossRecord {
   /** The location at which the log must be truncated. It is undefined once that is done. */
-  readonly cutting: WalPlace | undefined;
+  readonly cutting: TruncationPoint | undefined;
 }
 
-export interface OpenedLog extends WalOpening {
+export interface OpenedLog extends OpenWalResult {
   /** The loss is undefined if nothing was lost, or after {@link removeLossRecord}. */
   readonly loss: LossRecord | undefined;
   /** The reason why the log was truncated at this start, or undefined if it was not. */
@@ -113,7 +113,7 @@ export function setLogAside(options: LogOptions, begin: () => void): boolean {
     getLastIndex(replay),
     findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base),
   );
-  const cutting = { segment: segmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
+  const cutting = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
   const note = { lost: { index, term: hard.term }, vote: hard.vote };
   writeLossFile(fs, directory, { ...note, cutting });
   truncateLog(fs, directory, note, cutting);
@@ -138,8 +138,8 @@ export function removeLossRecord(fs: FileSystem, directory: string): void {
   fs.syncDirectory(directory);
 }
 
-function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, place: WalPlace): LossFile {
-  setDamageAside(fs, { directory: `${directory}/wal`, aside: `${directory}/damaged`, place });
+function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, place: TruncationPoint): LossFile {
+  quarantineDamage(fs, { directory: `${directory}/wal`, aside: `${directory}/damaged`, place });
   const note = { lost: loss.lost, vote: loss.vote, cutting: undefined };
   writeLossFile(fs, directory, note);
   return note;

@@ -8,7 +8,7 @@ import type { Entry, LogIndex } from '../raft/entry.ts';
 import type { HardState, LogPosition, LostLog, Write } from '../raft/messages.ts';
 import { RULES } from '../raft/rules.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import type { WalCut } from '../storage/wal/recovery.ts';
+import type { WalTruncation } from '../storage/wal/recovery.ts';
 import type { Wal } from '../storage/wal/wal.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 import type { SafetyHooks } from './safety-hooks.ts';
@@ -27,7 +27,7 @@ export interface Recovered {
   readonly hard: HardState;
   readonly entries: readonly Entry[];
   /** The torn write at the end of the log, which recovery has removed. */
-  readonly cut: WalCut | undefined;
+  readonly cut: WalTruncation | undefined;
   /** The lost part of the log, which this node may have acknowledged. It makes the core abstain from elections. */
   readonly lost: LostLog | undefined;
   /** The reason why recovery truncated a damaged log, or undefined if it did not. */

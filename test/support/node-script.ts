@@ -49,7 +49,7 @@ import {
   statusText,
 } from './node-trace.ts';
 import { type Cast, type Commands, RUN_MS_MAX, Script, type Words } from './script.ts';
-import { scanSegment, segmentNumber } from '../../src/storage/wal/segment.ts';
+import { scanSegment, parseSegmentNumber } from '../../src/storage/wal/segment.ts';
 import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
 
 /** The kinds of events that the output omits unless a script asks for them. */
@@ -111,7 +111,7 @@ class Nodes implements Cast<InFlightMessage> {
       const { fs } = this.#host(node);
       const { path, bytes } = fileAt(fs, directory, '');
       // A log file is longer than its records.
-      const { end } = scanSegment(bytes, segmentNumber(path.replace(/.*\//, '')) ?? 0);
+      const { end } = scanSegment(bytes, parseSegmentNumber(path.replace(/.*\//, '')) ?? 0);
       fs.poke(path, bytes.subarray(0, end - Number(count)));
       this.#nodes.stopJudging();
     },

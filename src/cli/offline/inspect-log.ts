@@ -7,7 +7,12 @@ import { decodeLogRecord, createEmptyReplay, type Replay, replayRecord } from '.
 import type { Entry } from '../../raft/entry.ts';
 import { readFile } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
-import { type WalRecord, readSegment, segmentName, segmentNumber } from '../../storage/wal/segment.ts';
+import {
+  type WalRecord,
+  readSegment,
+  formatSegmentName,
+  parseSegmentNumber,
+} from '../../storage/wal/segment.ts';
 import type { Findings } from './findings.ts';
 import type { EntryRange, LogReport, ReadProgress, SegmentReport } from './report.ts';
 
@@ -37,7 +42,7 @@ export function* inspectLog(
   const numbers = segmentNumbers(fs, `${directory}/wal`, findings);
   let previous: { readonly number: number; readonly bytes: number } | undefined;
   for (const [position, number] of numbers.entries()) {
-    const name = segmentName(number);
+    const name = formatSegmentName(number);
     const bytes = findings.attempt(`wal/${name}`, () => readFile(fs, `${directory}/wal/${name}`));
     if (bytes === undefined) {
       reading.isBroken = true;
@@ -45,10 +50,10 @@ export function* inspectLog(
     }
     const found = readSegment(bytes, number, { previous, isLast: position === numbers.length - 1 });
     previous = { number, bytes: found.bytes };
-    for (const { segment, offset, why, isLater } of found.faults) {
+    for (const { segment, offset, why, isNewerFormat } of found.faults) {
       findings.add(
-        `wal/${segmentName(segment)}`,
-        isLater ? 'unreadable' : 'damaged',
+        `wal/${formatSegmentName(segment)}`,
+        isNewerFormat ? 'unreadable' : 'damaged',
         `offset ${offset}: ${why}`,
       );
     }
@@ -106,7 +111,7 @@ function segmentNumbers(fs: FileSystem, directory: string, findings: Findings): 
   const numbers: number[] = [];
   for (const name of names) {
     if (name.startsWith('.')) continue;
-    const number = segmentNumber(name);
+    const number = parseSegmentNumber(name);
     if (number === undefined)
       findings.add(`wal/${name}`, 'unreadable', 'it does not belong there; move it away');
     else numbers.push(number);
@@ -114,7 +119,7 @@ function segmentNumbers(fs: FileSystem, directory: string, findings: Findings): 
   numbers.sort((a, b) => a - b);
   for (let i = 1; i < numbers.length; i++) {
     for (let missing = at(numbers, i - 1) + 1; missing < at(numbers, i); missing++)
-      findings.add(`wal/${segmentName(missing)}`, 'damaged', 'it is missing');
+      findings.add(`wal/${formatSegmentName(missing)}`, 'damaged', 'it is missing');
   }
   return numbers;
 }

@@ -8,7 +8,7 @@ import {
   SEGMENT_HEADER_BYTES,
   decodeSegmentHeader,
   scanSegment,
-  segmentNumber,
+  parseSegmentNumber,
 } from '../../storage/wal/segment.ts';
 import type { CrashFileSystem } from './disk.ts';
 
@@ -54,9 +54,9 @@ function flipBitAt(fs: CrashFileSystem, { path, bytes }: Target, offset: number,
  * @returns a description of what was done
  */
 export function cutLog(fs: CrashFileSystem, directory: string, random: Random): string {
-  const name = fs.list(`${directory}/wal`).findLast((each) => segmentNumber(each) !== undefined) ?? '';
+  const name = fs.list(`${directory}/wal`).findLast((each) => parseSegmentNumber(each) !== undefined) ?? '';
   const path = `${directory}/wal/${name}`;
-  const number = segmentNumber(name) ?? 0;
+  const number = parseSegmentNumber(name) ?? 0;
   const bytes = fs.peek(path);
   const { records } = scanSegment(bytes, number);
   if (records.length < 2) return 'found nothing to cut';
@@ -83,11 +83,11 @@ function checkedFiles(fs: CrashFileSystem, directory: string): readonly Target[]
     const path = `${directory}/${name}`;
     return fs.exists(path) ? fs.list(path).map((each) => ({ name: each, path: `${path}/${each}` })) : [];
   };
-  const segments = filesIn('wal').filter(({ name }) => segmentNumber(name) !== undefined);
+  const segments = filesIn('wal').filter(({ name }) => parseSegmentNumber(name) !== undefined);
   const last = segments.at(-1);
   const targets = [...segments, ...filesIn('snapshots'), ...filesIn('lsm')].map((file): Target => {
     const bytes = fs.peek(file.path);
-    const end = file === last ? provenIn(bytes, segmentNumber(file.name) ?? 0) : bytes.length;
+    const end = file === last ? provenIn(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
     return { path: file.path, bytes, end };
   });
   return targets.filter(({ end }) => end > 0);

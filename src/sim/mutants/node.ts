@@ -6,7 +6,7 @@ import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
 import { SAFETY_HOOKS, type SafetyHooks } from '../../node/safety-hooks.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';
-import { scanSegment, segmentNumber } from '../../storage/wal/segment.ts';
+import { scanSegment, parseSegmentNumber } from '../../storage/wal/segment.ts';
 import { operationIn, writeOf } from '../../net/request-kinds.ts';
 
 export interface BrokenDuty {
@@ -42,7 +42,7 @@ export const BROKEN_DUTIES: readonly BrokenDuty[] = [
     fileSystem: (fs) => forgetful(fs, () => true),
   }),
   broken('log-without-sync', 'A node treats its log as durable without a sync.', {
-    fileSystem: (fs) => forgetful(fs, (path) => segmentNumber(fileName(path)) !== undefined),
+    fileSystem: (fs) => forgetful(fs, (path) => parseSegmentNumber(fileName(path)) !== undefined),
   }),
   // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed, and the log is cut.
   broken('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
@@ -105,7 +105,7 @@ function credulous(fs: FileSystem): FileSystem {
   return {
     ...passing(fs),
     open: (path, mode) => {
-      const number = segmentNumber(fileName(path));
+      const number = parseSegmentNumber(fileName(path));
       if (number !== undefined && mode === 'read') cutAtDamage(fs, path, number);
       return fs.open(path, mode);
     },

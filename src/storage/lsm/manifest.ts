@@ -16,7 +16,7 @@ import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors
 import { describeNewerFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord, hex32 } from '../wal/record.ts';
-import { judgeTail } from '../wal/segment.ts';
+import { classifyTail } from '../wal/segment.ts';
 import { manifestName } from './file-names.ts';
 import {
   EMPTY_STATE,
@@ -263,7 +263,7 @@ function checkTorn(
 ): void {
   const where = `damaged at offset ${bad.end}: ${bad.why}`;
   if (bad.end < bad.durable) throw damaged(path, where);
-  const verdict = judgeTail(bytes, bad.number, bad.end);
+  const verdict = classifyTail(bytes, bad.number, bad.end);
   if (verdict !== 'torn') throw damaged(path, `${where}; ${verdict.why}`);
 }
 

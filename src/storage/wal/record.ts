@@ -24,7 +24,7 @@ export const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
 const KEPT_BYTES_MAX = 1 << 20;
 
 /** The position of a record, which its checksum covers. */
-export interface RecordPlace {
+export interface RecordLocation {
   readonly segment: number;
   readonly offset: number;
 }
@@ -49,7 +49,7 @@ export class RecordEncoder {
    * @returns a view that the next call overwrites
    */
   encode(
-    fields: RecordPlace & { readonly type: number; readonly shard: number; readonly synced: number },
+    fields: RecordLocation & { readonly type: number; readonly shard: number; readonly synced: number },
     parts: readonly Uint8Array[],
   ): Uint8Array {
     assert(
@@ -66,7 +66,7 @@ export class RecordEncoder {
     assert(length <= RECORD_PAYLOAD_BYTES_MAX, 'Record payload over the limit');
 
     const total = RECORD_HEADER_BYTES + length;
-    const buffer = this.#room(total);
+    const buffer = this.#ensureCapacity(total);
     const view = new DataView(buffer.buffer);
     view.setUint32(0, length, true);
     buffer[8] = fields.type;
@@ -77,11 +77,11 @@ export class RecordEncoder {
       buffer.set(part, at);
       at += part.length;
     }
-    view.setUint32(4, checksum(fields, length, buffer, 0, total), true);
+    view.setUint32(4, computeChecksum(fields, length, buffer, 0, total), true);
     return buffer.subarray(0, total);
   }
 
-  #room(bytes: number): Uint8Array {
+  #ensureCapacity(bytes: number): Uint8Array {
     if (bytes <= this.#buffer.length) return this.#buffer;
     const larger = new Uint8Array(Math.max(bytes, this.#buffer.length * 2));
     if (larger.length <= KEPT_BYTES_MAX) this.#buffer = larger;
@@ -89,9 +89,9 @@ export class RecordEncoder {
   }
 }
 
-/** Decodes the record at `place.offset` of a segment, or returns the reason why there is no valid record. */
-export function decodeRecord(bytes: Uint8Array, place: RecordPlace): DecodedRecord | string {
-  const { offset } = place;
+/** Decodes the record at `location.offset` of a segment, or returns the reason why there is no valid record. */
+export function decodeRecord(bytes: Uint8Array, location: RecordLocation): DecodedRecord | string {
+  const { offset } = location;
   const left = bytes.length - offset;
   if (left < RECORD_HEADER_BYTES) return `only ${left} bytes are left`;
   const view = new DataView(bytes.buffer, bytes.byteOffset + offset, left);
@@ -101,7 +101,7 @@ export function decodeRecord(bytes: Uint8Array, place: RecordPlace): DecodedReco
   }
   const total = RECORD_HEADER_BYTES + length;
   const expected = view.getUint32(4, true);
-  const actual = checksum(place, length, bytes, offset, offset + total);
+  const actual = computeChecksum(location, length, bytes, offset, offset + total);
   if (actual !== expected) return `checksum is ${hex32(actual)}, expected ${hex32(expected)}`;
   const type = view.getUint8(8);
   const synced = view.getUint32(11, true);
@@ -126,9 +126,15 @@ export function hex32(value: number): string {
 const prefix = new Uint8Array(12);
 const prefixView = new DataView(prefix.buffer);
 
-function checksum(place: RecordPlace, length: number, bytes: Uint8Array, start: number, end: number): number {
-  prefixView.setUint32(0, place.segment, true);
-  prefixView.setUint32(4, place.offset, true);
+function computeChecksum(
+  location: RecordLocation,
+  length: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): number {
+  prefixView.setUint32(0, location.segment, true);
+  prefixView.setUint32(4, location.offset, true);
   prefixView.setUint32(8, length, true);
   return crc32(bytes, start + 8, end, crc32(prefix));
 }

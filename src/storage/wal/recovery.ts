@@ -6,10 +6,16 @@ import { at } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { readFile, withFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
-import { type LogFault, type WalRecord, readSegment, segmentName, segmentNumber } from './segment.ts';
+import {
+  type LogFault,
+  type WalRecord,
+  readSegment,
+  formatSegmentName,
+  parseSegmentNumber,
+} from './segment.ts';
 
 /** Describes a torn tail that recovery truncated. Its bytes had never become durable. */
-export interface WalCut {
+export interface WalTruncation {
   readonly segment: number;
   /** The new end of the segment. It is 0 if the segment was removed because its creation had not been completed. */
   readonly offset: number;
@@ -27,31 +33,31 @@ export interface Recovery {
   /** The segments on disk, oldest first, with consecutive numbers. The list is empty for a new log. */
   readonly segments: readonly SegmentFile[];
   readonly records: readonly WalRecord[];
-  readonly cut: WalCut | undefined;
+  readonly cut: WalTruncation | undefined;
 }
 
 /** Recovers the log in `directory`. The whole log is durable on return. */
 export function recoverLog(fs: FileSystem, directory: string): Recovery {
   // Names created or removed just before the crash may not be durable yet.
   fs.syncDirectory(directory);
-  const numbers = segmentNumbers(fs, directory);
+  const numbers = listSegmentNumbers(fs, directory);
   const segments: SegmentFile[] = [];
   const records: WalRecord[] = [];
-  let cut: WalCut | undefined;
+  let cut: WalTruncation | undefined;
   for (const number of numbers) {
-    const path = pathOf(directory, number);
+    const path = getSegmentPath(directory, number);
     const bytes = readFile(fs, path);
     const isLast = number === numbers.at(-1);
     const found = readSegment(bytes, number, { previous: segments.at(-1), isLast });
     const [fault] = found.faults;
-    if (fault !== undefined) throw refusal(directory, fault);
+    if (fault !== undefined) throw createFaultError(directory, fault);
     if (found.isTorn) cut = { segment: number, offset: found.end, bytes: found.bytes - found.end };
     if (found.end === 0) {
       fs.remove(path);
       fs.syncDirectory(directory);
       break;
     }
-    if (isLast) renew(fs, path, { from: found.proven, to: found.end });
+    if (isLast) rewriteAndTruncate(fs, path, { from: found.proven, to: found.end });
     for (const record of found.records) records.push(record);
     segments.push({ number, bytes: found.end });
   }
@@ -63,7 +69,7 @@ export function recoverLog(fs: FileSystem, directory: string): Recovery {
  * failed sync the operating system may mark unwritten pages as clean (Rebello et al., "Can Applications Recover from fsync
  * Failures?", 2020), and a sync alone would do nothing. The bytes do not change, so a power cut meanwhile does no harm.
  */
-export function renew(
+export function rewriteAndTruncate(
   fs: FileSystem,
   path: string,
   { from, to }: { readonly from: number; readonly to: number },
@@ -83,11 +89,11 @@ export function renew(
 }
 
 /** Lists the segment numbers in ascending order. Throws if a segment is missing, or if the directory has a foreign file. */
-export function segmentNumbers(fs: FileSystem, directory: string): readonly number[] {
+export function listSegmentNumbers(fs: FileSystem, directory: string): readonly number[] {
   const numbers: number[] = [];
   for (const name of fs.list(directory)) {
     if (name.startsWith('.')) continue; // Hidden files such as .DS_Store are ignored.
-    const number = segmentNumber(name);
+    const number = parseSegmentNumber(name);
     if (number === undefined) {
       throw new StorageError(`Cannot open log "${directory}": "${name}" does not belong there; move it away`);
     }
@@ -98,20 +104,20 @@ export function segmentNumbers(fs: FileSystem, directory: string): readonly numb
     const expected = at(numbers, i - 1) + 1;
     if (at(numbers, i) !== expected) {
       throw new CorruptionError(
-        `Cannot open log "${directory}": segment "${segmentName(expected)}" is missing`,
+        `Cannot open log "${directory}": segment "${formatSegmentName(expected)}" is missing`,
       );
     }
   }
   return numbers;
 }
 
-function pathOf(directory: string, number: number): string {
-  return `${directory}/${segmentName(number)}`;
+function getSegmentPath(directory: string, number: number): string {
+  return `${directory}/${formatSegmentName(number)}`;
 }
 
 /** Creates the error for a fault. A segment with a newer format is not reported as damage, since it needs no restoring. */
-function refusal(directory: string, { segment, offset, why, isLater }: LogFault): Error {
-  const what = `Cannot open segment "${pathOf(directory, segment)}"`;
-  if (isLater) return new StorageError(`${what}: ${why}`);
+function createFaultError(directory: string, { segment, offset, why, isNewerFormat }: LogFault): Error {
+  const what = `Cannot open segment "${getSegmentPath(directory, segment)}"`;
+  if (isNewerFormat) return new StorageError(`${what}: ${why}`);
   return new DiskDamageError(`${what}: damaged at offset ${offset}: ${why}`);
 }

@@ -15,7 +15,7 @@
 import { describeNewerFormat } from '../files.ts';
 import { equalBytes } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
-import { RECORD_HEADER_BYTES, type RecordPlace, decodeRecord, hex32, peekRecord } from './record.ts';
+import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, hex32, peekRecord } from './record.ts';
 
 export const SEGMENT_HEADER_BYTES = 24;
 export const SEGMENT_FORMAT = 1;
@@ -39,16 +39,16 @@ export interface WalRecord {
 }
 
 /** Returns a file name such as `000012.wal`. */
-export function segmentName(number: number): string {
+export function formatSegmentName(number: number): string {
   return `${String(number).padStart(6, '0')}.wal`;
 }
 
 /** Returns the number in a segment's file name, or undefined for any other name. */
-export function segmentNumber(name: string): number | undefined {
+export function parseSegmentNumber(name: string): number | undefined {
   const digits = /^(\d{6,9})\.wal$/.exec(name)?.[1];
   if (digits === undefined) return undefined;
   const number = Number(digits);
-  return number > 0 && segmentName(number) === name ? number : undefined;
+  return number > 0 && formatSegmentName(number) === name ? number : undefined;
 }
 
 /** Encodes the header of segment `number`. `previousBytes` is the final size of the previous segment. */
@@ -65,12 +65,12 @@ export function encodeSegmentHeader(number: number, previousBytes: number): Uint
 
 /**
  * Says why a header is invalid. If `damaged` is true, the bytes are not what was written; otherwise they belong to another format
- * or segment. If `isLater` is true, a newer version of this program wrote the header.
+ * or segment. If `isNewerFormat` is true, a newer version of this program wrote the header.
  */
 export interface BadHeader {
   readonly reason: string;
   readonly damaged: boolean;
-  readonly isLater?: boolean;
+  readonly isNewerFormat?: boolean;
 }
 
 export function decodeSegmentHeader(
@@ -88,7 +88,7 @@ export function decodeSegmentHeader(
   if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', damaged: false };
   const format = view.getUint32(8, true);
   if (format > SEGMENT_FORMAT)
-    return { reason: describeNewerFormat(format, SEGMENT_FORMAT), damaged: false, isLater: true };
+    return { reason: describeNewerFormat(format, SEGMENT_FORMAT), damaged: false, isNewerFormat: true };
   if (format < SEGMENT_FORMAT)
     return { reason: `its format is ${format}, which does not exist`, damaged: false };
   const found = view.getUint32(12, true);
@@ -133,17 +133,17 @@ export interface LogFault {
   readonly offset: number;
   readonly why: string;
   /** Whether the segment is undamaged, but was written by a newer version of this program. */
-  readonly isLater: boolean;
+  readonly isNewerFormat: boolean;
 }
 
 /** Returns the offset at which the trailing zeros of a segment begin, but no less than `start`. */
-export function endOfContent(bytes: Uint8Array, start: number): number {
+export function findContentEnd(bytes: Uint8Array, start: number): number {
   let end = bytes.length;
   while (end > start && bytes[end - 1] === 0) end -= 1;
   return end;
 }
 
-export interface SegmentReading {
+export interface ReadSegmentResult {
   readonly records: readonly WalRecord[];
   /** The offset at which the last valid record ends, or 0 if the header is invalid. */
   readonly end: number;
@@ -167,11 +167,11 @@ export function readSegment(
     readonly previous: { readonly number: number; readonly bytes: number } | undefined;
     readonly isLast: boolean;
   },
-): SegmentReading {
+): ReadSegmentResult {
   const { previous, isLast } = place;
   const faults: LogFault[] = [];
-  const blame = (segment: number, offset: number, why: string, isLater = false): void => {
-    faults.push({ segment, offset, why, isLater });
+  const addFault = (segment: number, offset: number, why: string, isNewerFormat = false): void => {
+    faults.push({ segment, offset, why, isNewerFormat });
   };
   const header = decodeSegmentHeader(bytes, number);
   if ('reason' in header) {
@@ -179,20 +179,20 @@ export function readSegment(
     // previous segment is never removed before that, so it must still exist.
     const isBare = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
     const isTorn = isLast && header.damaged && isBare;
-    if (!isTorn) blame(number, 0, header.reason, header.isLater);
+    if (!isTorn) addFault(number, 0, header.reason, header.isNewerFormat);
     return { records: [], end: 0, proven: 0, bytes: bytes.length, isTorn, faults };
   }
   const { previousBytes } = header;
   if (previous !== undefined && previous.bytes !== previousBytes) {
     const why = `its size is ${previous.bytes} bytes, expected ${previousBytes}`;
-    blame(previous.number, Math.min(previous.bytes, previousBytes), why);
+    addFault(previous.number, Math.min(previous.bytes, previousBytes), why);
   }
   const { records, end, proven, bad } = scanSegment(bytes, number);
-  const contentEnd = endOfContent(bytes, end);
+  const contentEnd = findContentEnd(bytes, end);
   if (contentEnd === end) return { records, end, proven, bytes: end, isTorn: false, faults };
-  const verdict = isLast ? judgeTail(bytes, number, end) : { why: 'more segments follow' };
+  const verdict = isLast ? classifyTail(bytes, number, end) : { why: 'more segments follow' };
   if (verdict === 'torn') return { records, end, proven, bytes: contentEnd, isTorn: true, faults };
-  blame(number, end, `${bad}; ${verdict.why}`);
+  addFault(number, end, `${bad}; ${verdict.why}`);
   return { records, end, proven, bytes: bytes.length, isTorn: false, faults };
 }
 
@@ -203,7 +203,7 @@ export function readSegment(
  *
  * @returns `torn`, or why it counts as damage. `isProven` false: the search for a proof took too long
  */
-export function judgeTail(
+export function classifyTail(
   bytes: Uint8Array,
   number: number,
   bad: number,
@@ -225,7 +225,7 @@ export function judgeTail(
  */
 export function findRecord(
   bytes: Uint8Array,
-  from: RecordPlace & { readonly syncedMin: number },
+  from: RecordLocation & { readonly syncedMin: number },
   budget: { bytesLeft: number },
 ): number | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);

@@ -15,15 +15,15 @@ import { syncDirectoryOrFail, withFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder } from './record.ts';
 import { recoverLog } from './recovery.ts';
-import type { SegmentFile, WalCut } from './recovery.ts';
-import { SEGMENT_HEADER_BYTES, encodeSegmentHeader, segmentName } from './segment.ts';
+import type { SegmentFile, WalTruncation } from './recovery.ts';
+import { SEGMENT_HEADER_BYTES, encodeSegmentHeader, formatSegmentName } from './segment.ts';
 import type { WalRecord } from './segment.ts';
 
 /** At this size the caller should roll to a new segment. */
 export const SEGMENT_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** A segment file is extended by at most this many bytes beyond its records. */
-const ROOM_BYTES_MAX = 1024 * 1024;
+const PREALLOCATE_BYTES_MAX = 1024 * 1024;
 
 /** Offsets are stored in 32 bits. */
 const OFFSET_MAX = 0xffff_ffff;
@@ -36,12 +36,12 @@ export interface WalOptions {
   readonly segmentBytesMax?: number | undefined;
 }
 
-export interface WalOpening {
+export interface OpenWalResult {
   readonly wal: Wal;
   /** All records of the log, in the order written. Each payload is a view of a buffer that holds its whole segment. */
   readonly records: readonly WalRecord[];
   /** The torn tail that was truncated, if there was one. */
-  readonly cut: WalCut | undefined;
+  readonly cut: WalTruncation | undefined;
 }
 
 /**
@@ -83,14 +83,14 @@ export class Wal {
    * Throws {@link CorruptionError}, naming file and offset, when durable records are damaged or missing. It cannot notice missing
    * segments at either end: the caller checks the beginning against its snapshot, and the end cannot be checked.
    */
-  static open(options: WalOptions): WalOpening {
+  static open(options: WalOptions): OpenWalResult {
     const { fs, directory } = options;
     const { segments, records, cut } = recoverLog(fs, directory);
     const last = segments.at(-1);
     const file =
       last === undefined
         ? createSegment(fs, directory, 1, 0)
-        : fs.open(`${directory}/${segmentName(last.number)}`, 'readWrite');
+        : fs.open(`${directory}/${formatSegmentName(last.number)}`, 'readWrite');
     const current = last ?? { number: 1, bytes: SEGMENT_HEADER_BYTES };
     const newest = records.at(-1);
     const hasRecord = newest?.segment === current.number;
@@ -145,7 +145,7 @@ export class Wal {
    */
   get isInPlace(): boolean {
     const last = (file: File): Uint8Array => file.read(this.#lastRecord, RECORD_HEADER_BYTES);
-    const path = `${this.#directory}/${segmentName(this.segment)}`;
+    const path = `${this.#directory}/${formatSegmentName(this.segment)}`;
     return equalBytes(withFile(this.#fs, path, 'read', last), last(this.#file));
   }
 
@@ -168,9 +168,9 @@ export class Wal {
       const record = this.#encoder.encode(fields, parts);
       assert(this.#size + record.length <= OFFSET_MAX, 'Segment over the size that an offset can name');
       this.#isTorn = true;
-      orPostpone(
+      runRetryable(
         () => {
-          this.#makeRoom(this.#size + record.length);
+          this.#preallocate(this.#size + record.length);
           this.#file.write(record, this.#size);
         },
         () => this.#undo(),
@@ -197,7 +197,7 @@ export class Wal {
       this.#undo();
       this.#finishFile();
       this.#hasLeftover = true;
-      const next = orPostpone(
+      const next = runRetryable(
         () => createSegment(this.#fs, this.#directory, this.segment + 1, this.#size),
         () => this.#undo(),
       );
@@ -248,7 +248,7 @@ export class Wal {
       if (this.#failure === undefined) this.#finishFile();
     } catch (error) {
       // The unused end of the file may stay, because the next opening truncates it.
-      if (!(error instanceof Postponed)) throw error;
+      if (!(error instanceof RetryableError)) throw error;
       this.#syncFile();
     } finally {
       this.#file.close();
@@ -256,10 +256,10 @@ export class Wal {
   }
 
   /** Extends the file in advance if it is shorter than `end`. */
-  #makeRoom(end: number): void {
+  #preallocate(end: number): void {
     if (end <= this.#fileBytes) return;
     // The file of a small log doubles in size.
-    this.#fileBytes = Math.min(end * 2, end + ROOM_BYTES_MAX);
+    this.#fileBytes = Math.min(end * 2, end + PREALLOCATE_BYTES_MAX);
     try {
       this.#file.truncate(this.#fileBytes);
     } catch (error) {
@@ -272,7 +272,7 @@ export class Wal {
    * Makes all records durable, and truncates the file after the last one, because the next segment's header records this size.
    */
   #finishFile(): void {
-    if (this.#fileBytes > this.#size) orPostpone(() => this.#file.truncate(this.#size));
+    if (this.#fileBytes > this.#size) runRetryable(() => this.#file.truncate(this.#size));
     this.#fileBytes = this.#size;
     // The sync is needed even without new records: the removal of a torn record may not be durable yet.
     this.#syncFile();
@@ -286,7 +286,7 @@ export class Wal {
   /** Undoes an append or a roll that resource exhaustion has interrupted. It may be retried if it fails for the same reason. */
   #undo(): void {
     if (this.#isTorn) {
-      orPostpone(() => this.#file.truncate(this.#size));
+      runRetryable(() => this.#file.truncate(this.#size));
       this.#fileBytes = this.#size;
     }
     this.#isTorn = false;
@@ -296,12 +296,12 @@ export class Wal {
 
   /** Removes a segment durably. It may be retried after resource exhaustion. */
   #remove(segment: number): void {
-    const path = `${this.#directory}/${segmentName(segment)}`;
+    const path = `${this.#directory}/${formatSegmentName(segment)}`;
     const remove = (): void => {
       if (this.#fs.exists(path)) this.#fs.remove(path);
       syncDirectoryOrFail(this.#fs, this.#directory);
     };
-    orPostpone(remove);
+    runRetryable(remove);
   }
 
   #run(action: string, call: () => void): void {
@@ -318,29 +318,29 @@ export class Wal {
     try {
       call();
     } catch (error) {
-      if (!(error instanceof Postponed)) this.#failure = defined(error, 'error');
+      if (!(error instanceof RetryableError)) this.#failure = defined(error, 'error');
       throw error;
     }
   }
 }
 
 /** Reports resource exhaustion that left the log as it was before the call. */
-class Postponed extends StorageError {}
+class RetryableError extends StorageError {}
 
-/** Runs `call`. If a resource is exhausted, it runs `undo` and throws {@link Postponed}. */
-function orPostpone<T>(call: () => T, undo?: () => void): T {
+/** Runs `call`. If a resource is exhausted, it runs `undo` and throws {@link RetryableError}. */
+function runRetryable<T>(call: () => T, undo?: () => void): T {
   try {
     return call();
   } catch (error) {
     if (!(error instanceof StorageError) || !error.isResourceExhausted) throw error;
     undo?.();
-    throw new Postponed(error.message, { cause: error });
+    throw new RetryableError(error.message, { cause: error });
   }
 }
 
 /** Creates an empty segment, which is durable on return. */
 function createSegment(fs: FileSystem, directory: string, number: number, previousBytes: number): File {
-  const file = fs.open(`${directory}/${segmentName(number)}`, 'create');
+  const file = fs.open(`${directory}/${formatSegmentName(number)}`, 'create');
   try {
     file.write(encodeSegmentHeader(number, previousBytes), 0);
     runWithoutRetry(() => file.sync());

@@ -5,8 +5,8 @@ import { Random } from '../../../src/lib/random.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
-import { findDamage, setDamageAside } from '../../../src/storage/wal/damage.ts';
-import type { WalPlace } from '../../../src/storage/wal/damage.ts';
+import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
+import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
 import { newDisk, openWal, put, recovered, texts, worst } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
@@ -44,8 +44,8 @@ function found(fs: CrashFileSystem): unknown {
 }
 
 const log = (
-  place: WalPlace,
-): { readonly directory: string; readonly aside: string; readonly place: WalPlace } => ({
+  place: TruncationPoint,
+): { readonly directory: string; readonly aside: string; readonly place: TruncationPoint } => ({
   directory: 'wal',
   aside: 'damaged',
   place,
@@ -126,7 +126,7 @@ describe('findDamage()', () => {
         }
         expect(texts(damage.newest).at(-1)).toBe('c3');
         const before = texts(damage.before);
-        setDamageAside(fs, log(damage.place));
+        quarantineDamage(fs, log(damage.place));
         expect(recovered(fs), `${name} at ${offset}`).toEqual(before);
         expect(all.slice(0, before.length)).toEqual(before);
       }
@@ -134,13 +134,13 @@ describe('findDamage()', () => {
   });
 });
 
-describe('setDamageAside()', () => {
+describe('quarantineDamage()', () => {
   test('keeps at most eight removed segments for inspection', () => {
     const { fs } = threeSegments();
     fs.makeDirectory('damaged');
     for (let number = 1; number <= 9; number++) fs.poke(`damaged/00000${number}.wal`, new Uint8Array(1));
     const whole = fs.peek('wal/000002.wal');
-    setDamageAside(fs, log({ segment: 2, offset: 40 }));
+    quarantineDamage(fs, log({ segment: 2, offset: 40 }));
     expect(fs.list('wal')).toEqual(['000001.wal', '000002.wal']);
     expect(fs.peek('wal/000002.wal')).toEqual(whole.slice(0, 40));
     expect(fs.list('damaged')).toHaveLength(8);
@@ -150,7 +150,7 @@ describe('setDamageAside()', () => {
   test('works when there is no space for the copy', () => {
     const { fs } = threeSegments();
     fs.capacityBytes = fs.usedBytes;
-    setDamageAside(fs, log({ segment: 2, offset: 41 }));
+    quarantineDamage(fs, log({ segment: 2, offset: 41 }));
     expect(fs.peek('wal/000002.wal')).toHaveLength(41);
   });
 
@@ -161,14 +161,14 @@ describe('setDamageAside()', () => {
         const { fs } = threeSegments();
         fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
         try {
-          setDamageAside(fs, log({ ...place, offset }));
+          quarantineDamage(fs, log({ ...place, offset }));
           expect(n).toBeGreaterThan(5);
           break;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
         }
         const after = fs.crash(new Random(n));
-        setDamageAside(after, log({ ...place, offset }));
+        quarantineDamage(after, log({ ...place, offset }));
         const { wal, records } = openWal(after);
         expect(texts(records)).toEqual(offset === 0 ? ['a1', 'b1', 'c1'] : ['a1', 'b1', 'c1', 'a2']);
         wal.close();

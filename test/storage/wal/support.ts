@@ -3,7 +3,7 @@ import { utf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
-import type { WalOpening } from '../../../src/storage/wal/wal.ts';
+import type { OpenWalResult } from '../../../src/storage/wal/wal.ts';
 import type { WalRecord } from '../../../src/storage/wal/segment.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 
@@ -14,7 +14,7 @@ export function newDisk(): CrashFileSystem {
   return fs;
 }
 
-export function openWal(fs: FileSystem, segmentBytesMax?: number): WalOpening {
+export function openWal(fs: FileSystem, segmentBytesMax?: number): OpenWalResult {
   return Wal.open({ fs, directory: 'wal', ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }) });
 }
 
