@@ -12,7 +12,7 @@ import { Random } from '../../src/lib/random.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { RULES } from '../../src/raft/rules.ts';
 import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
-import { manifestName } from '../../src/storage/lsm/file-names.ts';
+import { formatManifestName } from '../../src/storage/lsm/file-names.ts';
 import { findManifest } from '../../src/storage/lsm/manifest.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
@@ -277,7 +277,7 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
 /** Truncates an LSM manifest after its first record. The manifest stays valid, but no longer lists the tables. */
 function cutManifest(fs: CrashFileSystem, directory: string): void {
   const found = findManifest({ fs, directory }) ?? expect.fail('no manifest');
-  const path = `${directory}/${manifestName(found.number)}`;
+  const path = `${directory}/${formatManifestName(found.number)}`;
   expect(found.end).toBeGreaterThan(found.baseBytes);
   fs.poke(path, fs.peek(path).slice(0, found.baseBytes));
 }
@@ -335,7 +335,7 @@ describe('a manifest whose last records fail their checksums, like a torn write'
       const { fs } = network.host(rotten);
       const directory = `${findDataDirectory(fs)}/lsm`;
       const { number, baseBytes, end } = findManifest({ fs, directory }) ?? expect.fail('no manifest');
-      const path = `${directory}/${manifestName(number)}`;
+      const path = `${directory}/${formatManifestName(number)}`;
       const start = baseBytes + Math.floor((end - baseBytes) * (1 - share));
       fs.poke(path, fs.peek(path).slice().fill(0, start));
       expect(network.start(rotten)).toBe(true);

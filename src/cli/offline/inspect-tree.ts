@@ -4,11 +4,11 @@ import type { Config } from '../../raft/membership.ts';
 import { readFileSize } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { BlockCache } from '../../storage/lsm/block-cache.ts';
-import { isTreeFile, manifestName, statePath } from '../../storage/lsm/file-names.ts';
-import { type PlacedTable, allTables, bytesOf, keysOf } from '../../storage/lsm/levels.ts';
+import { isTreeFile, formatManifestName, getStatePath } from '../../storage/lsm/file-names.ts';
+import { type LevelTable, allTables, sumTableBytes, computeKeyRange } from '../../storage/lsm/levels.ts';
 import { CURRENT, findManifest } from '../../storage/lsm/manifest.ts';
 import { readStateFile } from '../../storage/lsm/state-file.ts';
-import { type TableMeta, tablePath } from '../../storage/lsm/table-format.ts';
+import { type TableMeta, getTablePath } from '../../storage/lsm/table-format.ts';
 import { Table } from '../../storage/lsm/table.ts';
 import type { TreeState } from '../../storage/lsm/tree-state.ts';
 import { OverlayFileSystem } from '../../storage/overlay.ts';
@@ -45,7 +45,7 @@ export function* inspectTree(
     yield* inspectTableFile(fs, root, meta, options);
   }
   const { checkpoint, config } = yield* inspectCheckpoint(fs, root, state, options);
-  const manifest = manifestName(found.number);
+  const manifest = formatManifestName(found.number);
   return {
     report: { manifest, horizon: state.horizon, checkpoint, levels: levelsOf(state) },
     config,
@@ -60,7 +60,7 @@ function* inspectTableFile(
   meta: TableMeta,
   { verify, findings }: Options,
 ): Generator<ReadProgress, void> {
-  const path = tablePath(root, meta.number);
+  const path = getTablePath(root, meta.number);
   const name = `lsm${path.slice(root.length)}`;
   const isThere = findings.attempt(name, () => fs.exists(path));
   if (isThere === undefined) return;
@@ -100,7 +100,7 @@ function* inspectCheckpoint(
   { readonly checkpoint: SnapshotReport | undefined; readonly config: Config | undefined }
 > {
   if (checkpoint === undefined) return { checkpoint: undefined, config: undefined };
-  const path = statePath(root, checkpoint.number);
+  const path = getStatePath(root, checkpoint.number);
   const name = `lsm${path.slice(root.length)}`;
   const found = yield* inspectSnapshot(fs, path, { name, verify: false, findings });
   if (found === undefined) return { checkpoint: undefined, config: undefined };
@@ -117,13 +117,13 @@ function levelsOf({ levels }: TreeState): readonly LevelReport[] {
   return levels.flatMap((tables, level) => (tables.length === 0 ? [] : [levelOf(level, tables)]));
 }
 
-function levelOf(level: number, tables: readonly PlacedTable[]): LevelReport {
+function levelOf(level: number, tables: readonly LevelTable[]): LevelReport {
   const metas = tables.map(({ meta }) => meta);
-  const { first, last } = keysOf(tables);
+  const { first, last } = computeKeyRange(tables);
   return {
     level,
     tables: tables.length,
-    bytes: bytesOf(tables),
+    bytes: sumTableBytes(tables),
     versions: metas.reduce((sum, { versions }) => sum + versions, 0),
     firstKey: first,
     lastKey: last,
@@ -140,8 +140,8 @@ function leftoversOf(
 ): readonly string[] {
   const { state, manifest, findings } = tree;
   const live = new Set([CURRENT, manifest]);
-  for (const { meta } of allTables(state.levels)) live.add(tablePath('', meta.number).slice(1));
-  if (state.checkpoint !== undefined) live.add(statePath('', state.checkpoint.number).slice(1));
+  for (const { meta } of allTables(state.levels)) live.add(getTablePath('', meta.number).slice(1));
+  if (state.checkpoint !== undefined) live.add(getStatePath('', state.checkpoint.number).slice(1));
   const leftovers: string[] = [];
   findings.attempt('lsm', () => {
     for (const name of fs.list(root)) {

@@ -10,13 +10,13 @@ import { type SnapshotIdentity, formatIncomingPrefix } from '../checkpoint.ts';
 import { readFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { PREFIX_BYTES, type StreamHeader, decodeHeader } from './checkpoint-stream.ts';
-import { statePath } from './file-names.ts';
+import { getStatePath } from './file-names.ts';
 import { allTables } from './levels.ts';
-import { tablePath } from './table-format.ts';
+import { getTablePath } from './table-format.ts';
 import type { TreeState } from './tree-state.ts';
 
 /** An incoming checkpoint whose header is complete. */
-export interface Arrival {
+export interface IncomingFiles {
   /** The name of the header file. */
   readonly name: string;
   readonly identity: SnapshotIdentity;
@@ -29,37 +29,44 @@ export interface Arrival {
 
 const HEADER_NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})-(\d{6,})\.header$/;
 
-export function headerName(identity: SnapshotIdentity, firstNumber: number): string {
+export function formatHeaderName(identity: SnapshotIdentity, firstNumber: number): string {
   return `${formatIncomingPrefix(identity)}-${String(firstNumber).padStart(6, '0')}.header`;
 }
 
 /** Returns the paths of an incoming checkpoint's files, in the order in which they are sent. */
-export function arrivalPaths(directory: string, { header, firstNumber }: Arrival): readonly string[] {
-  const tables = header.tables.map((_, i) => tablePath(directory, firstNumber + 1 + i));
-  return [statePath(directory, firstNumber), ...tables];
+export function listIncomingPaths(
+  directory: string,
+  { header, firstNumber }: IncomingFiles,
+): readonly string[] {
+  const tables = header.tables.map((_, i) => getTablePath(directory, firstNumber + 1 + i));
+  return [getStatePath(directory, firstNumber), ...tables];
 }
 
 /** Finds the incoming checkpoints whose transfer can be resumed. It skips those that are installed, outdated or damaged. */
-export function findArrivals(fs: FileSystem, directory: string, state: TreeState): readonly Arrival[] {
+export function findIncomingFiles(
+  fs: FileSystem,
+  directory: string,
+  state: TreeState,
+): readonly IncomingFiles[] {
   const live = new Set<number>();
   for (const { meta } of allTables(state.levels)) live.add(meta.number);
   if (state.checkpoint !== undefined) live.add(state.checkpoint.number);
-  const arrivals: Arrival[] = [];
+  const resumable: IncomingFiles[] = [];
   for (const name of fs.list(directory)) {
-    const arrival = readArrival(fs, directory, name);
-    if (arrival === undefined || arrival.identity.index <= (state.checkpoint?.index ?? -1)) continue;
+    const incoming = readIncomingHeader(fs, directory, name);
+    if (incoming === undefined || incoming.identity.index <= (state.checkpoint?.index ?? -1)) continue;
     let isFree = true;
-    for (let number = arrival.firstNumber; number < arrival.nextNumber; number++) {
+    for (let number = incoming.firstNumber; number < incoming.nextNumber; number++) {
       if (live.has(number)) isFree = false;
     }
     if (!isFree) continue;
-    for (let number = arrival.firstNumber; number < arrival.nextNumber; number++) live.add(number);
-    arrivals.push(arrival);
+    for (let number = incoming.firstNumber; number < incoming.nextNumber; number++) live.add(number);
+    resumable.push(incoming);
   }
-  return arrivals;
+  return resumable;
 }
 
-function readArrival(fs: FileSystem, directory: string, name: string): Arrival | undefined {
+function readIncomingHeader(fs: FileSystem, directory: string, name: string): IncomingFiles | undefined {
   const parts = HEADER_NAME.exec(name);
   if (parts === null) return undefined;
   const identity: SnapshotIdentity = {
@@ -69,7 +76,7 @@ function readArrival(fs: FileSystem, directory: string, name: string): Arrival |
     crc32: Number.parseInt(at(parts, 4), 16),
   };
   const firstNumber = Number(parts[5]);
-  if (headerName(identity, firstNumber) !== name) return undefined;
+  if (formatHeaderName(identity, firstNumber) !== name) return undefined;
   const bytes = readFile(fs, `${directory}/${name}`);
   if (bytes.length < PREFIX_BYTES) return undefined;
   const decoded = decodeHeader(bytes, identity);

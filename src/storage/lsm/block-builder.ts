@@ -2,10 +2,10 @@
 import { writeLatin1 } from '../../lib/bytes.ts';
 import { assert } from '../../lib/assert.ts';
 import type { Version } from '../version-engine.ts';
-import { FLAGS, RESTART_INTERVAL, type BlockKind, TRAILER_BYTES, blockChecksum } from './block.ts';
+import { FLAGS, RESTART_INTERVAL, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 
 /** An upper bound for the size of an entry besides its key and value. */
-const ENTRY_ROOM = 80;
+const ENTRY_OVERHEAD_BYTES_MAX = 80;
 
 /** Collects the entries of a block. The caller adds them in order and seals the block when it is large enough. */
 export class BlockBuilder {
@@ -18,9 +18,9 @@ export class BlockBuilder {
   #previous = '';
 
   /** @param restartInterval the number of entries between restart points, which store their whole key */
-  constructor(roomBytes: number, restartInterval: number = RESTART_INTERVAL) {
+  constructor(capacityBytes: number, restartInterval: number = RESTART_INTERVAL) {
     this.#restartInterval = restartInterval;
-    this.#bytes = new Uint8Array(roomBytes);
+    this.#bytes = new Uint8Array(capacityBytes);
     this.#view = new DataView(this.#bytes.buffer);
   }
 
@@ -39,26 +39,26 @@ export class BlockBuilder {
     const isTombstone = version.version === 0;
     const isFirst = version.version === 1 && created === revision;
     let flags = 0;
-    let tail = varintBytes(revision) + 1 + value.length;
+    let tail = measureVarint(revision) + 1 + value.length;
     if (isTombstone) flags |= FLAGS.tombstone;
     else if (isFirst) flags |= FLAGS.first;
-    else tail += varintBytes(created) + varintBytes(version.version);
+    else tail += measureVarint(created) + measureVarint(version.version);
     if (sub !== 0) {
       flags |= FLAGS.sub;
-      tail += varintBytes(sub);
+      tail += measureVarint(sub);
     }
     if (lease !== 0n) {
       flags |= FLAGS.lease;
       tail += 8;
     }
     this.#begin(version.key, tail);
-    this.#varint(revision);
+    this.#writeVarint(revision);
     this.#bytes[this.#length++] = flags;
     if (!isTombstone && !isFirst) {
-      this.#varint(created);
-      this.#varint(version.version);
+      this.#writeVarint(created);
+      this.#writeVarint(version.version);
     }
-    if (sub !== 0) this.#varint(sub);
+    if (sub !== 0) this.#writeVarint(sub);
     if (lease !== 0n) {
       this.#view.setBigInt64(this.#length, lease, true);
       this.#length += 8;
@@ -69,10 +69,10 @@ export class BlockBuilder {
 
   /** Adds an entry of an index block, which holds the last key and revision of a data block, and that block's offset and size. */
   addHandle(key: string, revision: number, offset: number, bytes: number): void {
-    this.#begin(key, varintBytes(revision) + varintBytes(offset) + varintBytes(bytes));
-    this.#varint(revision);
-    this.#varint(offset);
-    this.#varint(bytes);
+    this.#begin(key, measureVarint(revision) + measureVarint(offset) + measureVarint(bytes));
+    this.#writeVarint(revision);
+    this.#writeVarint(offset);
+    this.#writeVarint(bytes);
   }
 
   /**
@@ -83,14 +83,14 @@ export class BlockBuilder {
   seal(kind: BlockKind, offset: number): Uint8Array {
     assert(this.#length > 0, 'A block has at least one entry');
     const total = this.bytes;
-    this.#room(total);
+    this.#ensureCapacity(total);
     for (const restart of this.#restarts) {
       this.#view.setUint32(this.#length, restart, true);
       this.#length += 4;
     }
     this.#view.setUint32(this.#length, this.#restarts.length, true);
     this.#bytes[this.#length + 4] = kind;
-    this.#view.setUint32(total - 4, blockChecksum(this.#bytes, 0, total - 4, offset), true);
+    this.#view.setUint32(total - 4, computeBlockChecksum(this.#bytes, 0, total - 4, offset), true);
     this.#length = 0;
     this.#restarts = [];
     this.#entriesSinceRestart = 0;
@@ -100,7 +100,7 @@ export class BlockBuilder {
 
   /** Writes the part of an entry before its tail. The key is stored without the prefix that it shares with the previous key. */
   #begin(key: string, tailBytes: number): void {
-    this.#room(this.#length + key.length + tailBytes + ENTRY_ROOM);
+    this.#ensureCapacity(this.#length + key.length + tailBytes + ENTRY_OVERHEAD_BYTES_MAX);
     let shared = 0;
     if (this.#restarts.length === 0 || this.#entriesSinceRestart === this.#restartInterval) {
       this.#restarts.push(this.#length);
@@ -112,9 +112,9 @@ export class BlockBuilder {
     }
     this.#entriesSinceRestart++;
     this.#previous = key;
-    this.#varint(shared);
-    this.#varint(key.length - shared);
-    this.#varint(tailBytes);
+    this.#writeVarint(shared);
+    this.#writeVarint(key.length - shared);
+    this.#writeVarint(tailBytes);
     const bytes = this.#bytes;
     let at = this.#length;
     let all = 0;
@@ -127,7 +127,7 @@ export class BlockBuilder {
     this.#length = at;
   }
 
-  #varint(value: number): void {
+  #writeVarint(value: number): void {
     const bytes = this.#bytes;
     let at = this.#length;
     let rest = value;
@@ -139,7 +139,7 @@ export class BlockBuilder {
     this.#length = at;
   }
 
-  #room(bytes: number): void {
+  #ensureCapacity(bytes: number): void {
     if (bytes <= this.#bytes.length) return;
     const larger = new Uint8Array(Math.max(bytes, this.#bytes.length * 2));
     larger.set(this.#bytes.subarray(0, this.#length));
@@ -149,7 +149,7 @@ export class BlockBuilder {
 }
 
 /** Returns the size of a non-negative safe integer when it is encoded as a varint. */
-function varintBytes(value: number): number {
+function measureVarint(value: number): number {
   if (value < 0x80) return 1;
   if (value < 0x4000) return 2;
   if (value < 0x20_0000) return 3;

@@ -45,7 +45,7 @@ export class BlockCache {
    *
    * @returns a buffer for the block, to be passed to {@link CacheSlots.set}; undefined if the caller must allocate one
    */
-  memoryFor(bytes: number): Uint8Array | undefined {
+  allocate(bytes: number): Uint8Array | undefined {
     const capacity = Math.ceil(bytes / MEMORY_UNIT_BYTES) * MEMORY_UNIT_BYTES;
     if (capacity > RECYCLED_BYTES_MAX || capacity + ENTRY_BYTES > this.#bytesMax) return undefined;
     let memory: Uint8Array | undefined;
@@ -123,7 +123,7 @@ export class CacheSlots {
     return entry.block;
   }
 
-  /** Caches a block, if it fits. `memory` is the result of {@link BlockCache.memoryFor}. */
+  /** Caches a block, if it fits. `memory` is the result of {@link BlockCache.allocate}. */
   set(ordinal: number, block: Block, memory: Uint8Array | undefined): void {
     assert(this.#entries[ordinal] === undefined, 'A block is read once');
     while (this.#entries.length <= ordinal) this.#entries.push(undefined);

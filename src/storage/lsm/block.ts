@@ -23,31 +23,35 @@ export const FLAGS = { tombstone: 1, first: 2, sub: 4, lease: 8 } as const;
 const ALL_FLAGS = FLAGS.tombstone | FLAGS.first | FLAGS.sub | FLAGS.lease;
 
 /** Computes the checksum of a block. It covers the block's offset in the file, so that a misplaced block is invalid. */
-export function blockChecksum(bytes: Uint8Array, start: number, end: number, offset: number): number {
+export function computeBlockChecksum(bytes: Uint8Array, start: number, end: number, offset: number): number {
   return crc32(bytes, start, end, offset % 0x1_0000_0000);
 }
 
 /** Creates the error for a table whose bytes were damaged on disk. */
-export function damaged(path: string, offset: number, reason: string): DiskDamageError {
+export function createDamageError(path: string, offset: number, reason: string): DiskDamageError {
   return new DiskDamageError(`Cannot read table "${path}" at offset ${offset}: ${reason}`);
 }
 
 /** Creates the error for a table whose checksums are valid but whose content is not. */
-export function inconsistent(path: string, offset: number, reason: string): CorruptionError {
+export function createCorruptionError(path: string, offset: number, reason: string): CorruptionError {
   return new CorruptionError(`Cannot read table "${path}" at offset ${offset}: ${reason}`);
 }
 
 /** Verifies the trailer of a block, and returns the content as a view of `bytes`. Throws {@link CorruptionError}. */
 export function openBlock(bytes: Uint8Array, kind: BlockKind, path: string, offset: number): Uint8Array {
   const length = bytes.length;
-  if (length < TRAILER_BYTES) throw damaged(path, offset, `the block has only ${length} bytes`);
-  const expected = uint32(bytes, length - 4);
-  const actual = blockChecksum(bytes, 0, length - 4, offset);
+  if (length < TRAILER_BYTES) throw createDamageError(path, offset, `the block has only ${length} bytes`);
+  const expected = readUint32(bytes, length - 4);
+  const actual = computeBlockChecksum(bytes, 0, length - 4, offset);
   if (actual !== expected) {
-    throw damaged(path, offset, `checksum is ${actual.toString(16)}, expected ${expected.toString(16)}`);
+    throw createDamageError(
+      path,
+      offset,
+      `checksum is ${actual.toString(16)}, expected ${expected.toString(16)}`,
+    );
   }
   const found = bytes[length - TRAILER_BYTES];
-  if (found !== kind) throw inconsistent(path, offset, `block of kind ${found}, expected ${kind}`);
+  if (found !== kind) throw createCorruptionError(path, offset, `block of kind ${found}, expected ${kind}`);
   return bytes.subarray(0, length - TRAILER_BYTES);
 }
 
@@ -81,9 +85,9 @@ export class Block {
     this.#bytes = bytes;
     this.#path = path;
     this.#offset = offset;
-    this.restartCount = bytes.length < 4 ? 0 : uint32(bytes, bytes.length - 4);
+    this.restartCount = bytes.length < 4 ? 0 : readUint32(bytes, bytes.length - 4);
     this.#entriesEnd = bytes.length - 4 - 4 * this.restartCount;
-    if (this.restartCount === 0 || this.#entriesEnd <= 0) throw this.#inconsistent(0, 'it has no entries');
+    if (this.restartCount === 0 || this.#entriesEnd <= 0) throw this.#createError(0, 'it has no entries');
   }
 
   get bytes(): number {
@@ -93,23 +97,23 @@ export class Block {
   /**
    * Returns the newest version of `key` at or below `revision` in this block.
    *
-   * @param common the length of a prefix that `key` shares with all keys of this block
+   * @param prefixLength the length of a prefix that `key` shares with all keys of this block
    */
-  get(key: string, revision: number, common: number): Version | undefined {
-    const bound = this.lowerBound(key, revision, common);
+  get(key: string, revision: number, prefixLength: number): Version | undefined {
+    const bound = this.lowerBound(key, revision, prefixLength);
     if (bound > 0) {
       const found = this.#find(bound - 1, key, revision);
       if (found !== undefined) return found;
     }
     // All entries of that interval come before the wanted one, which can only be the first of the next interval.
-    return bound < this.restartCount ? this.#firstOf(bound, key) : undefined;
+    return bound < this.restartCount ? this.#readFirstVersion(bound, key) : undefined;
   }
 
   /** Returns the number of intervals that begin before (key, revision), using a binary search in [from, to). */
   lowerBound(
     key: string,
     revision: number,
-    common: number,
+    prefixLength: number,
     from = 0,
     to: number = this.restartCount,
   ): number {
@@ -117,35 +121,35 @@ export class Block {
     let high = to;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#isBefore(middle, key, revision, common)) low = middle + 1;
+      if (this.#isBefore(middle, key, revision, prefixLength)) low = middle + 1;
       else high = middle;
     }
     return low;
   }
 
   /** Returns the interval that contains the first key at or after `start`, or the interval before that one. */
-  intervalOf(start: string): number {
+  findInterval(start: string): number {
     return Math.max(0, this.lowerBound(start, Number.MAX_SAFE_INTEGER, 0) - 1);
   }
 
   /** Decodes the versions in the intervals from `first` to `last`, inclusive. */
-  versions(first = 0, last: number = this.restartCount - 1): readonly Version[] {
+  decodeVersions(first = 0, last: number = this.restartCount - 1): readonly Version[] {
     const end = this.#intervalEnd(last);
     const starts: number[] = [];
     const lengths: number[] = [];
     const tails: number[] = [];
-    let entry = this.#restart(first);
+    let entry = this.#readRestartOffset(first);
     let keyStart = 0;
     let keyLength = 0;
     let used = 0;
     while (entry < end) {
       this.#at = entry;
-      const shared = this.#varint();
-      const unshared = this.#varint();
-      const tail = this.#varint();
+      const shared = this.#readVarint();
+      const unshared = this.#readVarint();
+      const tail = this.#readVarint();
       const suffix = this.#at;
       const next = suffix + unshared + tail;
-      if (!(next <= end) || shared > keyLength) throw this.#inconsistent(entry, 'an entry is out of bounds');
+      if (!(next <= end) || shared > keyLength) throw this.#createError(entry, 'an entry is out of bounds');
       if (unshared > 0 || shared < keyLength || tails.length === 0) {
         if (used + shared + unshared > scratch.length) growScratch(used + shared + unshared);
         const keys = scratch;
@@ -163,13 +167,13 @@ export class Block {
     const text = scratch.toString('latin1', 0, used);
     return starts.map((start, i) => {
       const key = text.slice(start, start + (lengths[i] ?? 0));
-      return this.#version(key, tails[2 * i] ?? 0, tails[2 * i + 1] ?? 0);
+      return this.#decodeVersion(key, tails[2 * i] ?? 0, tails[2 * i + 1] ?? 0);
     });
   }
 
   /** Returns the first key of an interval. */
-  firstKey(restart: number): string {
-    const length = this.#keyOf(restart);
+  readFirstKey(restart: number): string {
+    const length = this.#seekFirstKey(restart);
     return latin1(this.#bytes.subarray(this.#at, this.#at + length));
   }
 
@@ -177,13 +181,13 @@ export class Block {
   handles(): readonly BlockHandle[] {
     const handles: BlockHandle[] = [];
     for (let restart = 0; restart < this.restartCount; restart++) {
-      const entry = this.#keyOf(restart);
+      const entry = this.#seekFirstKey(restart);
       this.#at += entry;
-      this.#varint();
-      const offset = this.#varint();
-      const bytes = this.#varint();
+      this.#readVarint();
+      const offset = this.#readVarint();
+      const bytes = this.#readVarint();
       if (this.#at !== this.#intervalEnd(restart))
-        throw this.#inconsistent(this.#at, 'an entry is out of bounds');
+        throw this.#createError(this.#at, 'an entry is out of bounds');
       handles.push({ offset, bytes });
     }
     return handles;
@@ -193,7 +197,7 @@ export class Block {
   #find(restart: number, key: string, revision: number): Version | undefined {
     const bytes = this.#bytes;
     const end = this.#intervalEnd(restart);
-    let entry = this.#restart(restart);
+    let entry = this.#readRestartOffset(restart);
     /*
      * `matched` is the length of the common prefix of `key` and the previous entry, which sorts before `key`. An entry that
      * shares a longer prefix with the previous entry also sorts before `key`, and one that shares a shorter prefix sorts after
@@ -202,12 +206,12 @@ export class Block {
     let matched = 0;
     while (entry < end) {
       this.#at = entry;
-      const shared = this.#varint();
-      const unshared = this.#varint();
-      const tail = this.#varint();
+      const shared = this.#readVarint();
+      const unshared = this.#readVarint();
+      const tail = this.#readVarint();
       const suffix = this.#at;
       const next = suffix + unshared + tail;
-      if (!(next <= end)) throw this.#inconsistent(entry, 'an entry is out of bounds');
+      if (!(next <= end)) throw this.#createError(entry, 'an entry is out of bounds');
       if (shared < matched) return undefined;
       if (shared === matched) {
         const most = Math.min(unshared, key.length - matched);
@@ -218,7 +222,7 @@ export class Block {
           if (matched === key.length || (bytes[suffix + i] ?? 0) > key.charCodeAt(matched)) return undefined;
         } else if (matched === key.length) {
           this.#at = suffix + unshared;
-          if (this.#varint() <= revision) return this.#version(key, suffix + unshared, next);
+          if (this.#readVarint() <= revision) return this.#decodeVersion(key, suffix + unshared, next);
         }
       }
       entry = next;
@@ -227,30 +231,30 @@ export class Block {
   }
 
   /** Returns the first version of an interval, if it belongs to `key`. */
-  #firstOf(restart: number, key: string): Version | undefined {
-    const length = this.#keyOf(restart);
+  #readFirstVersion(restart: number, key: string): Version | undefined {
+    const length = this.#seekFirstKey(restart);
     if (length !== key.length || this.#compare(this.#at, length, key, 0) !== 0) return undefined;
     const tail = this.#at + length;
-    this.#at = this.#restart(restart);
-    this.#varint();
-    this.#varint();
-    return this.#version(key, tail, tail + this.#varint());
+    this.#at = this.#readRestartOffset(restart);
+    this.#readVarint();
+    this.#readVarint();
+    return this.#decodeVersion(key, tail, tail + this.#readVarint());
   }
 
-  #isBefore(restart: number, key: string, revision: number, common: number): boolean {
-    const length = this.#keyOf(restart);
+  #isBefore(restart: number, key: string, revision: number, prefixLength: number): boolean {
+    const length = this.#seekFirstKey(restart);
     const start = this.#at;
-    const order = this.#compare(start, length, key, common);
+    const order = this.#compare(start, length, key, prefixLength);
     if (order !== 0) return order < 0;
     this.#at = start + length;
-    return this.#varint() > revision;
+    return this.#readVarint() > revision;
   }
 
-  /** Compares the key at `start` with `key`, from character `common` on. */
-  #compare(start: number, length: number, key: string, common: number): number {
+  /** Compares the key at `start` with `key`, from character `prefixLength` on. */
+  #compare(start: number, length: number, key: string, prefixLength: number): number {
     const bytes = this.#bytes;
     const most = Math.min(length, key.length);
-    for (let i = common; i < most; i++) {
+    for (let i = prefixLength; i < most; i++) {
       const difference = (bytes[start + i] ?? 0) - key.charCodeAt(i);
       if (difference !== 0) return difference;
     }
@@ -258,23 +262,23 @@ export class Block {
   }
 
   /** Moves `#at` to the first key of an interval, and returns the length of that key. */
-  #keyOf(restart: number): number {
-    const entry = this.#restart(restart);
+  #seekFirstKey(restart: number): number {
+    const entry = this.#readRestartOffset(restart);
     this.#at = entry;
-    const shared = this.#varint();
-    const length = this.#varint();
-    const tail = this.#varint();
+    const shared = this.#readVarint();
+    const length = this.#readVarint();
+    const tail = this.#readVarint();
     if (shared !== 0 || !(this.#at + length + tail <= this.#entriesEnd)) {
-      throw this.#inconsistent(entry, 'an entry is out of bounds');
+      throw this.#createError(entry, 'an entry is out of bounds');
     }
     return length;
   }
 
   /** Decodes the version whose tail is at `start`. */
-  #version(key: string, start: number, end: number): Version {
+  #decodeVersion(key: string, start: number, end: number): Version {
     const bytes = this.#bytes;
     this.#at = start;
-    const revision = this.#varint();
+    const revision = this.#readVarint();
     const flags = bytes[this.#at++] ?? 0;
     let created = 0;
     let version = 0;
@@ -282,33 +286,33 @@ export class Block {
       created = revision;
       version = 1;
     } else if ((flags & FLAGS.tombstone) === 0) {
-      created = this.#varint();
-      version = this.#varint();
+      created = this.#readVarint();
+      version = this.#readVarint();
     }
-    const sub = (flags & FLAGS.sub) === 0 ? 0 : this.#varint();
+    const sub = (flags & FLAGS.sub) === 0 ? 0 : this.#readVarint();
     let lease = 0n;
     if ((flags & FLAGS.lease) !== 0) {
-      lease = int64(bytes, this.#at);
+      lease = readInt64(bytes, this.#at);
       this.#at += 8;
     }
     const length = end - this.#at;
-    if (!(length >= 0) || flags > ALL_FLAGS) throw this.#inconsistent(start, 'a version is out of bounds');
+    if (!(length >= 0) || flags > ALL_FLAGS) throw this.#createError(start, 'a version is out of bounds');
     return { key, revision, sub, created, version, lease, value: readLatin1(bytes, this.#at, end) };
   }
 
-  #restart(index: number): number {
-    const start = uint32(this.#bytes, this.#entriesEnd + 4 * index);
+  #readRestartOffset(index: number): number {
+    const start = readUint32(this.#bytes, this.#entriesEnd + 4 * index);
     if (start >= this.#entriesEnd)
-      throw this.#inconsistent(this.#entriesEnd, 'a restart point is out of bounds');
+      throw this.#createError(this.#entriesEnd, 'a restart point is out of bounds');
     return start;
   }
 
   #intervalEnd(restart: number): number {
-    return restart + 1 < this.restartCount ? this.#restart(restart + 1) : this.#entriesEnd;
+    return restart + 1 < this.restartCount ? this.#readRestartOffset(restart + 1) : this.#entriesEnd;
   }
 
   /** Reads a varint. After the end of the block it reads zeros; callers check the position. */
-  #varint(): number {
+  #readVarint(): number {
     const bytes = this.#bytes;
     let byte = bytes[this.#at++] ?? 0;
     if (byte < 0x80) return byte;
@@ -322,8 +326,8 @@ export class Block {
     return value;
   }
 
-  #inconsistent(at: number, reason: string): CorruptionError {
-    return inconsistent(this.#path, this.#offset + at, reason);
+  #createError(at: number, reason: string): CorruptionError {
+    return createCorruptionError(this.#path, this.#offset + at, reason);
   }
 }
 
@@ -333,7 +337,7 @@ function growScratch(bytes: number): void {
   scratch = larger;
 }
 
-function uint32(bytes: Uint8Array, at: number): number {
+function readUint32(bytes: Uint8Array, at: number): number {
   return (
     ((bytes[at] ?? 0) |
       ((bytes[at + 1] ?? 0) << 8) |
@@ -343,7 +347,7 @@ function uint32(bytes: Uint8Array, at: number): number {
   );
 }
 
-function int64(bytes: Uint8Array, at: number): bigint {
+function readInt64(bytes: Uint8Array, at: number): bigint {
   return at + 8 <= bytes.length
     ? new DataView(bytes.buffer, bytes.byteOffset + at, 8).getBigInt64(0, true)
     : 0n;

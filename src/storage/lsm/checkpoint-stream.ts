@@ -21,7 +21,7 @@ import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
 import { hex32 } from '../wal/record.ts';
 import type { VerifyResult } from '../snapshot-file.ts';
-import { EMPTY_LEVELS, type Levels, type PlacedTable, allTables, editLevels } from './levels.ts';
+import { EMPTY_LEVELS, type Levels, type LevelTable, allTables, editLevels } from './levels.ts';
 import { TABLES, type TreeState } from './tree-state.ts';
 
 /** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
@@ -45,7 +45,7 @@ export interface StreamHeader {
   readonly term: number;
   readonly state: StreamFile;
   /** The tables still have the sender's file numbers, which are unique. */
-  readonly tables: readonly PlacedTable[];
+  readonly tables: readonly LevelTable[];
 }
 
 const HEADER: Validator<StreamHeader> = expectFields({
@@ -55,7 +55,7 @@ const HEADER: Validator<StreamHeader> = expectFields({
   tables: TABLES,
 });
 
-export type HeaderRefusal = Extract<VerifyResult, { readonly kind: 'damaged' | 'newer' }>;
+export type HeaderRejection = Extract<VerifyResult, { readonly kind: 'damaged' | 'newer' }>;
 
 /** Builds and encodes the header for the checkpoint of a tree. */
 export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; readonly bytes: Uint8Array } {
@@ -72,24 +72,24 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   prefix.set(MAGIC);
   view.setUint32(8, STREAM_FORMAT, true);
   view.setUint32(12, json.length, true);
-  view.setUint32(16, headerChecksum(prefix, json), true);
+  view.setUint32(16, computeHeaderChecksum(prefix, json), true);
   return { header, bytes: concatBytes([prefix, json]) };
 }
 
 /** Lists the files of a stream in the order in which they are sent. */
-export function filesOf(header: StreamHeader): readonly StreamFile[] {
+export function listStreamFiles(header: StreamHeader): readonly StreamFile[] {
   return [header.state, ...header.tables.map(({ meta }) => meta)];
 }
 
 /** Computes the CRC-32 of a whole stream from the checksums of its files, without reading them. */
-export function streamChecksum(headerBytes: Uint8Array, files: readonly StreamFile[]): number {
+export function computeStreamChecksum(headerBytes: Uint8Array, files: readonly StreamFile[]): number {
   let sum = crc32(headerBytes);
   for (const file of files) sum = crc32Combine(sum, file.crc32, file.bytes);
   return sum;
 }
 
 /** Reads the length of the JSON from the fixed part of the header. Returns 0 if the length is out of range. */
-export function headerJsonBytes(prefix: Uint8Array, totalBytes: number): number {
+export function readJsonLength(prefix: Uint8Array, totalBytes: number): number {
   assert(prefix.length === PREFIX_BYTES, 'The fixed part has arrived');
   const bytes = new DataView(prefix.buffer, prefix.byteOffset, PREFIX_BYTES).getUint32(12, true);
   return bytes <= Math.min(STREAM_HEADER_BYTES_MAX, totalBytes - PREFIX_BYTES) ? bytes : 0;
@@ -99,16 +99,17 @@ export function headerJsonBytes(prefix: Uint8Array, totalBytes: number): number 
 export function decodeHeader(
   bytes: Uint8Array,
   identity: SnapshotIdentity,
-): { readonly kind: 'header'; readonly header: StreamHeader } | HeaderRefusal {
+): { readonly kind: 'header'; readonly header: StreamHeader } | HeaderRejection {
   // The checksum is verified first, because the fields of a damaged header cannot be trusted.
   const prefix = bytes.subarray(0, PREFIX_BYTES);
   if (!equalBytes(prefix.subarray(0, MAGIC.length), MAGIC))
-    return damaged('it does not begin with the magic bytes of a checkpoint');
+    return rejectAsDamaged('it does not begin with the magic bytes of a checkpoint');
   const json = bytes.subarray(PREFIX_BYTES);
   const view = new DataView(bytes.buffer, bytes.byteOffset, PREFIX_BYTES);
   const expected = view.getUint32(16, true);
-  const actual = headerChecksum(prefix, json);
-  if (actual !== expected) return damaged(`header checksum is ${hex32(actual)}, expected ${hex32(expected)}`);
+  const actual = computeHeaderChecksum(prefix, json);
+  if (actual !== expected)
+    return rejectAsDamaged(`header checksum is ${hex32(actual)}, expected ${hex32(expected)}`);
   const format = view.getUint32(8, true);
   if (format > STREAM_FORMAT) {
     return {
@@ -117,32 +118,32 @@ export function decodeHeader(
     };
   }
   const header = tryValidate(HEADER, parseJson(decodeUtf8(json)));
-  if (header === undefined) return damaged('its header has invalid fields');
+  if (header === undefined) return rejectAsDamaged('its header has invalid fields');
   const { index, term } = header;
   if (index !== identity.index || term !== identity.term)
-    return damaged(`its header names another checkpoint: index ${index}, term ${term}`);
-  const levels = levelsOf(header);
-  if (typeof levels === 'string') return damaged(`its list of tables is invalid: ${levels}`);
-  const files = filesOf(header);
+    return rejectAsDamaged(`its header names another checkpoint: index ${index}, term ${term}`);
+  const levels = buildLevels(header);
+  if (typeof levels === 'string') return rejectAsDamaged(`its list of tables is invalid: ${levels}`);
+  const files = listStreamFiles(header);
   let totalBytes = bytes.length;
   for (const file of files) totalBytes += file.bytes;
   if (totalBytes !== identity.totalBytes)
-    return damaged(`its files have ${totalBytes} bytes, expected ${identity.totalBytes}`);
-  const sum = streamChecksum(bytes, files);
+    return rejectAsDamaged(`its files have ${totalBytes} bytes, expected ${identity.totalBytes}`);
+  const sum = computeStreamChecksum(bytes, files);
   if (sum !== identity.crc32)
-    return damaged(`checksum of all files is ${hex32(sum)}, expected ${hex32(identity.crc32)}`);
+    return rejectAsDamaged(`checksum of all files is ${hex32(sum)}, expected ${hex32(identity.crc32)}`);
   return { kind: 'header', header };
 }
 
 /** Arranges the tables of a header in levels, or returns the reason why they are invalid. */
-export function levelsOf(header: StreamHeader): Levels | string {
+export function buildLevels(header: StreamHeader): Levels | string {
   return editLevels(EMPTY_LEVELS, { added: header.tables, removed: [] });
 }
 
-function headerChecksum(prefix: Uint8Array, json: Uint8Array): number {
+function computeHeaderChecksum(prefix: Uint8Array, json: Uint8Array): number {
   return crc32(json, 0, json.length, crc32(prefix, 0, 16));
 }
 
-function damaged(why: string): HeaderRefusal {
+function rejectAsDamaged(why: string): HeaderRejection {
   return { kind: 'damaged', why };
 }

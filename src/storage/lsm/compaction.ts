@@ -12,7 +12,7 @@ import {
 } from '../../lib/errors.ts';
 import type { FileSystem } from '../fs.ts';
 import { BlockCache } from './block-cache.ts';
-import { mergeRuns, withinHorizon } from './merge.ts';
+import { mergeRuns, dropCompacted } from './merge.ts';
 import type { CompactionJob, CompactionResult, Run } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
 import { Table } from './table.ts';
@@ -21,12 +21,12 @@ import { Table } from './table.ts';
 export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<undefined, CompactionResult> {
   const { directory, inputs, horizon, isDeepest } = job;
   /** The number of the table whose read threw an error. */
-  let culprit = at(inputs, 0).number;
-  function* watched(table: Table): Run {
+  let failedTable = at(inputs, 0).number;
+  function* readTable(table: Table): Run {
     try {
-      yield* table.pass();
+      yield* table.scanUncached();
     } catch (error) {
-      culprit = table.meta.number;
+      failedTable = table.meta.number;
       throw error;
     }
   }
@@ -34,13 +34,15 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
   const cache = new BlockCache(0);
   const tables = inputs.map((meta) => new Table({ fs, directory, meta, cache }));
   try {
-    const kept = withinHorizon(mergeRuns(tables.map(watched)), horizon, isDeepest);
+    const kept = dropCompacted(mergeRuns(tables.map(readTable)), horizon, isDeepest);
     const outputs = yield* writeTables(fs, kept, { ...job.options, ...job });
     if (outputs.length > 0) fs.syncDirectory(directory);
     return { kind: 'done', outputs };
   } catch (error) {
-    if (error instanceof DiskDamageError) return { kind: 'damaged', table: culprit, message: error.message };
-    if (error instanceof CorruptionError) return { kind: 'corrupt', table: culprit, message: error.message };
+    if (error instanceof DiskDamageError)
+      return { kind: 'damaged', table: failedTable, message: error.message };
+    if (error instanceof CorruptionError)
+      return { kind: 'corrupt', table: failedTable, message: error.message };
     if (error instanceof StorageError)
       return { kind: 'failed', shortage: getExhaustedResource(error), message: getErrorMessage(error) };
     throw error;

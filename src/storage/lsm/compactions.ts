@@ -11,22 +11,22 @@ import {
 } from '../../lib/errors.ts';
 import { readFreeBytes, removeQuietly } from '../files.ts';
 import { runCompaction } from './compaction.ts';
-import { bytesOf, keysOf } from './levels.ts';
-import { type Pick, pickCompaction } from './pick.ts';
+import { sumTableBytes, computeKeyRange } from './levels.ts';
+import { type CompactionPlan, pickCompaction } from './pick.ts';
 import {
   type CompactionJob,
   type CompactionResult,
   type Compactor,
   LEVELS_MAX,
-  tablePath,
+  getTablePath,
 } from './table-format.ts';
 import type { Tree } from './tree.ts';
 
-/** The shortest and the longest back-off after resource exhaustion, counted in calls of {@link Compactions.work}. */
+/** The shortest and the longest back-off after resource exhaustion, counted in calls of {@link CompactionScheduler.work}. */
 const BACKOFF_MIN = 64;
 const BACKOFF_MAX = 4096;
 
-const SHORTAGE_NAMES: Readonly<Record<ExhaustedResource, string>> = {
+const RESOURCE_NAMES: Readonly<Record<ExhaustedResource, string>> = {
   space: 'space on the disk',
   descriptors: 'file descriptors',
   memory: 'memory',
@@ -38,8 +38,8 @@ const FREE_RATIO_MIN = 1 / 8;
 /** An upper bound for the size of a table besides its versions. */
 const TABLE_FRAME_BYTES = 1024;
 
-interface Running {
-  readonly pick: Pick;
+interface RunningCompaction {
+  readonly pick: CompactionPlan;
   readonly job: CompactionJob;
   /** The steps of the compaction. They are undefined if another thread runs it. */
   readonly slices: Generator<undefined, CompactionResult> | undefined;
@@ -47,16 +47,16 @@ interface Running {
   result: CompactionResult | undefined;
 }
 
-export class Compactions {
+export class CompactionScheduler {
   doneCount: number = 0;
   readonly #tree: Tree;
   readonly #compactor: Compactor | undefined;
   readonly #cursors: (string | undefined)[] = Array.from({ length: LEVELS_MAX }, () => undefined);
-  #running: Running | undefined;
+  #running: RunningCompaction | undefined;
   /** `#wait` counts the calls left before the next attempt, and `#backoff` is the length of the next wait. */
   #wait = 0;
   #backoff = BACKOFF_MIN;
-  #shortage: ExhaustedResource = 'space';
+  #exhaustedResource: ExhaustedResource = 'space';
 
   /** @param compactor runs the jobs on another thread; without one they run here, in slices */
   constructor(tree: Tree, compactor: Compactor | undefined) {
@@ -67,7 +67,7 @@ export class Compactions {
   /** Describes the running compaction, or the exhausted resource that delays the next one. It is undefined when idle. */
   get text(): string | undefined {
     if (this.#running !== undefined) return describe(this.#running.pick);
-    return this.#wait > 0 ? `waiting for ${SHORTAGE_NAMES[this.#shortage]}` : undefined;
+    return this.#wait > 0 ? `waiting for ${RESOURCE_NAMES[this.#exhaustedResource]}` : undefined;
   }
 
   /**
@@ -112,21 +112,21 @@ export class Compactions {
     const pick = pickCompaction({ levels, options, horizon, cursors: this.#cursors });
     if (pick === undefined) return false;
     const taken = pick.inputs.filter((table) => table.level === pick.fromLevel);
-    if (pick.fromLevel > 0) this.#cursors[pick.fromLevel] = keysOf(taken).last;
-    return this.#unlessShort(() => (pick.isMove ? this.#move(pick) : this.#start(pick)));
+    if (pick.fromLevel > 0) this.#cursors[pick.fromLevel] = computeKeyRange(taken).last;
+    return this.#runOrBackOff(() => (pick.isMove ? this.#move(pick) : this.#start(pick)));
   }
 
-  #move({ inputs, toLevel }: Pick): boolean {
+  #move({ inputs, toLevel }: CompactionPlan): boolean {
     const table = at(inputs, 0);
     const { number } = table.meta;
     this.#tree.commit({ added: [{ ...table, level: toLevel }], removed: [number] });
     return true;
   }
 
-  #start(pick: Pick): boolean {
+  #start(pick: CompactionPlan): boolean {
     const tree = this.#tree;
     const { directory, options } = tree;
-    const count = outputsMax(pick, options.tableBytesMax);
+    const count = computeMaxOutputs(pick, options.tableBytesMax);
     const firstNumber = tree.reserve(count);
     const job: CompactionJob = {
       directory,
@@ -145,7 +145,7 @@ export class Compactions {
     // The other thread may outlive this node. This empty edit makes the reserved file numbers durable, so that a restart does not
     // reuse them.
     tree.commit({ added: [], removed: [] });
-    const running: Running = { pick, job, slices: undefined, result: undefined };
+    const running: RunningCompaction = { pick, job, slices: undefined, result: undefined };
     this.#running = running;
     this.#compactor.run(job, (result) => {
       if (this.#running === running) running.result = result;
@@ -154,13 +154,13 @@ export class Compactions {
     return false;
   }
 
-  #end(running: Running, result: CompactionResult): void {
+  #end(running: RunningCompaction, result: CompactionResult): void {
     const { pick, job } = running;
     this.#running = undefined;
     if (result.kind !== 'done') this.#discard(job);
     switch (result.kind) {
       case 'done':
-        this.#unlessShort(() => this.#accept(pick, job, result));
+        this.#runOrBackOff(() => this.#accept(pick, job, result));
         return;
       case 'damaged':
         throw new DiskDamageError(`Cannot compact table ${result.table}: ${result.message}`);
@@ -168,14 +168,18 @@ export class Compactions {
         throw new CorruptionError(`Cannot compact table ${result.table}: ${result.message}`);
       case 'failed':
         if (result.shortage === undefined) throw new StorageError(`Cannot compact: ${result.message}`);
-        this.#waitFor(result.shortage);
+        this.#backOff(result.shortage);
         return;
       default:
         unreachable(result);
     }
   }
 
-  #accept(pick: Pick, job: CompactionJob, result: CompactionResult & { readonly kind: 'done' }): boolean {
+  #accept(
+    pick: CompactionPlan,
+    job: CompactionJob,
+    result: CompactionResult & { readonly kind: 'done' },
+  ): boolean {
     const horizon = job.isDeepest ? job.horizon : 0;
     this.#tree.commit({
       added: result.outputs.map((meta) => ({ level: pick.toLevel, meta, horizon })),
@@ -189,37 +193,37 @@ export class Compactions {
   /** Removes the output files of a job whose result is not used. */
   #discard(job: CompactionJob): void {
     for (let number = job.firstNumber; number <= job.lastNumber; number++)
-      removeQuietly(this.#tree.fs, tablePath(job.directory, number));
+      removeQuietly(this.#tree.fs, getTablePath(job.directory, number));
   }
 
-  #unlessShort(run: () => boolean): boolean {
+  #runOrBackOff(run: () => boolean): boolean {
     try {
       return run();
     } catch (error) {
       const shortage = error instanceof StorageError ? getExhaustedResource(error) : undefined;
       if (shortage === undefined) throw error;
-      this.#waitFor(shortage);
+      this.#backOff(shortage);
       return false;
     }
   }
 
-  #waitFor(shortage: ExhaustedResource): void {
-    this.#shortage = shortage;
+  #backOff(shortage: ExhaustedResource): void {
+    this.#exhaustedResource = shortage;
     this.#wait = this.#backoff;
     this.#backoff = Math.min(2 * this.#backoff, BACKOFF_MAX);
   }
 }
 
 /** Returns an upper bound for the number of new tables. Each table has at least one version, and all but the last are full. */
-function outputsMax({ inputs }: Pick, tableBytesMax: number): number {
+function computeMaxOutputs({ inputs }: CompactionPlan, tableBytesMax: number): number {
   let versions = 0;
   for (const { meta } of inputs) versions += meta.versions;
   const contentBytes = Math.max(1, tableBytesMax - TABLE_FRAME_BYTES);
-  return Math.min(versions, 2 * Math.ceil(bytesOf(inputs) / contentBytes) + 2);
+  return Math.min(versions, 2 * Math.ceil(sumTableBytes(inputs) / contentBytes) + 2);
 }
 
 /** Describes a compaction by its levels and their numbers of input tables, such as "L0 4 + L1 6 → L1". */
-function describe({ fromLevel, toLevel, inputs }: Pick): string {
+function describe({ fromLevel, toLevel, inputs }: CompactionPlan): string {
   const count = inputs.filter((table) => table.level === fromLevel).length;
   const upper = `L${fromLevel} ${count}`;
   const lower = inputs.length > count ? ` + L${toLevel} ${inputs.length - count}` : '';

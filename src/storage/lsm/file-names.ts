@@ -1,13 +1,13 @@
 /** The names of the files of a tree, which are all in one directory. */
 import { TEMPORARY_SUFFIX } from '../files.ts';
 
-export function manifestName(number: number): string {
-  return `MANIFEST-${padded(number)}`;
+export function formatManifestName(number: number): string {
+  return `MANIFEST-${padNumber(number)}`;
 }
 
 /** Returns the path of a state file, which holds a checkpoint without its versions. */
-export function statePath(directory: string, number: number): string {
-  return `${directory}/${padded(number)}.state`;
+export function getStatePath(directory: string, number: number): string {
+  return `${directory}/${padNumber(number)}.state`;
 }
 
 /** Matches tables, state files, manifests, and the headers of incoming checkpoints. */
@@ -18,6 +18,6 @@ export function isTreeFile(name: string): boolean {
   return TREE_FILE.test(name) || name.endsWith(TEMPORARY_SUFFIX);
 }
 
-function padded(number: number): string {
+function padNumber(number: number): string {
   return String(number).padStart(6, '0');
 }

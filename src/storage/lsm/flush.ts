@@ -6,10 +6,10 @@ import { ALL_KEYS } from '../../lib/key-range.ts';
 import type { Checkpoint } from '../checkpoint.ts';
 import { removeQuietly } from '../files.ts';
 import type { MemoryEngine } from '../memory-engine.ts';
-import { statePath } from './file-names.ts';
-import { mergeRuns, withinHorizon } from './merge.ts';
+import { getStatePath } from './file-names.ts';
+import { mergeRuns, dropCompacted } from './merge.ts';
 import { writeStateFile } from './state-file.ts';
-import { tablePath } from './table-format.ts';
+import { getTablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
 import type { Tree } from './tree.ts';
 
@@ -34,7 +34,7 @@ export function* flush(options: FlushOptions): Generator<undefined, void> {
   try {
     const runs = memtables.map((memtable) => memtable.changes(ALL_KEYS, 0, Number.MAX_SAFE_INTEGER));
     // Tombstones are kept, because they hide older versions in the tables.
-    const metas = yield* writeTables(fs, withinHorizon(mergeRuns(runs), horizon, false), {
+    const metas = yield* writeTables(fs, dropCompacted(mergeRuns(runs), horizon, false), {
       directory,
       firstNumber: tableNumber,
       lastNumber: tableNumber,
@@ -56,8 +56,8 @@ export function* flush(options: FlushOptions): Generator<undefined, void> {
   } finally {
     // After a failed commit the manifest may refer to the files, so the tree decides when to remove them.
     if (!isCommitting) {
-      removeQuietly(fs, tablePath(directory, tableNumber));
-      removeQuietly(fs, statePath(directory, stateNumber));
+      removeQuietly(fs, getTablePath(directory, tableNumber));
+      removeQuietly(fs, getStatePath(directory, stateNumber));
     }
   }
 }

@@ -14,17 +14,17 @@ import {
 import { removeQuietly, replaceFile } from '../files.ts';
 import type { File } from '../fs.ts';
 import type { SnapshotFields, VerifyResult } from '../snapshot-file.ts';
-import { type Arrival, arrivalPaths, headerName } from './arrival-files.ts';
+import { type IncomingFiles, listIncomingPaths, formatHeaderName } from './arrival-files.ts';
 import { BlockCache } from './block-cache.ts';
 import {
-  type HeaderRefusal,
+  type HeaderRejection,
   PREFIX_BYTES,
   type StreamHeader,
   decodeHeader,
-  filesOf,
-  headerJsonBytes,
+  listStreamFiles,
+  readJsonLength,
 } from './checkpoint-stream.ts';
-import type { PlacedTable } from './levels.ts';
+import type { LevelTable } from './levels.ts';
 import { readStateFile } from './state-file.ts';
 import type { TableMeta } from './table-format.ts';
 import { Table } from './table.ts';
@@ -33,15 +33,15 @@ import type { StateFile } from './tree-state.ts';
 
 const NOTHING = new Uint8Array(0);
 
-interface Writing {
+interface OutputFile {
   readonly file: File;
   readonly bytesMax: number;
   bytes: number;
 }
 
 /** The parts of a verified checkpoint that a tree needs to install it. */
-export interface TakenTables {
-  readonly tables: readonly PlacedTable[];
+export interface VerifiedTables {
+  readonly tables: readonly LevelTable[];
   readonly stateFile: StateFile;
   readonly checkpoint: Checkpoint;
   /** The header file must be removed after the installation. */
@@ -54,22 +54,22 @@ export class IncomingTables implements IncomingCheckpoint {
   readonly #tree: Tree;
   /** The bytes received so far, while the header is incomplete. */
   #headerSoFar: Uint8Array = NOTHING;
-  #arrival: Arrival | undefined;
-  #refusal: HeaderRefusal | undefined;
+  #files: IncomingFiles | undefined;
+  #rejection: HeaderRejection | undefined;
   /** The number of files that are complete and durable. */
-  #wholeFiles = 0;
-  #writing: Writing | undefined;
+  #completeFiles = 0;
+  #writing: OutputFile | undefined;
   #steps: Generator<undefined, VerifyResult> | undefined;
   #verdict: VerifyResult = { kind: 'more' };
   #checkpoint: Checkpoint | undefined;
   #isDone = false;
   #isTaken = false;
 
-  /** @param arrival an earlier attempt to resume, if there is one */
-  constructor(tree: Tree, identity: SnapshotIdentity, arrival: Arrival | undefined) {
+  /** @param files an earlier attempt to resume, if there is one */
+  constructor(tree: Tree, identity: SnapshotIdentity, files: IncomingFiles | undefined) {
     this.#tree = tree;
     this.identity = identity;
-    if (arrival !== undefined) this.#resume(arrival);
+    if (files !== undefined) this.#resume(files);
   }
 
   get isComplete(): boolean {
@@ -79,14 +79,14 @@ export class IncomingTables implements IncomingCheckpoint {
   write(offset: number, bytes: Uint8Array): void {
     assert(!this.#isDone, 'A closed checkpoint receives no bytes');
     let added = sliceNewBytes(this, offset, bytes);
-    if (added.length > 0 && this.#arrival === undefined) added = this.#writeHeader(added);
+    if (added.length > 0 && this.#files === undefined) added = this.#writeHeader(added);
     while (added.length > 0) added = this.#writeFile(added);
   }
 
   verify(): VerifyResult {
     assert(this.isComplete, 'Only a complete checkpoint can be verified');
     if (this.#verdict.kind !== 'more') return this.#verdict;
-    this.#steps ??= this.#verification();
+    this.#steps ??= this.#verifyInSteps();
     try {
       const step = this.#steps.next();
       if (step.done === true) this.#verdict = step.value;
@@ -108,18 +108,18 @@ export class IncomingTables implements IncomingCheckpoint {
   /**
    * Hands the files over to the tree, and returns what it needs to install them. It may be called again to retry an installation.
    */
-  take(): TakenTables {
+  take(): VerifiedTables {
     const isReady = this.#isTaken || !this.#isDone;
     assert(isReady && this.#verdict.kind === 'whole', 'Only a whole checkpoint is installed');
     this.#isTaken = true;
-    const arrival = defined(this.#arrival, 'the header of a whole checkpoint');
+    const files = defined(this.#files, 'the header of a whole checkpoint');
     this.close();
-    const metas = tablesOf(arrival);
+    const metas = listTableMetas(files);
     return {
-      tables: arrival.header.tables.map((table, i) => ({ ...table, meta: at(metas, i) })),
-      stateFile: stateFileOf(arrival),
+      tables: files.header.tables.map((table, i) => ({ ...table, meta: at(metas, i) })),
+      stateFile: getStateFile(files),
       checkpoint: defined(this.#checkpoint, 'a verified checkpoint'),
-      headerPath: `${this.#tree.directory}/${arrival.name}`,
+      headerPath: `${this.#tree.directory}/${files.name}`,
     };
   }
 
@@ -134,21 +134,22 @@ export class IncomingTables implements IncomingCheckpoint {
   discard(): void {
     if (this.#isDone) return;
     this.close();
-    if (this.#arrival !== undefined) discardArrival(this.#tree, this.#arrival);
+    if (this.#files !== undefined) discardIncomingFiles(this.#tree, this.#files);
   }
 
   /**
    * Resumes an earlier attempt. That attempt created each file only after the previous ones were durable, so only the last
    * existing file must be received again.
    */
-  #resume(arrival: Arrival): void {
+  #resume(files: IncomingFiles): void {
     const { fs, directory } = this.#tree;
-    const paths = arrivalPaths(directory, arrival);
+    const paths = listIncomingPaths(directory, files);
     const missing = paths.findIndex((path) => !fs.exists(path));
-    this.#wholeFiles = Math.max(0, (missing === -1 ? paths.length : missing) - 1);
-    this.#arrival = arrival;
-    this.received = arrival.headerBytes;
-    for (const { bytes } of filesOf(arrival.header).slice(0, this.#wholeFiles)) this.received += bytes;
+    this.#completeFiles = Math.max(0, (missing === -1 ? paths.length : missing) - 1);
+    this.#files = files;
+    this.received = files.headerBytes;
+    for (const { bytes } of listStreamFiles(files.header).slice(0, this.#completeFiles))
+      this.received += bytes;
   }
 
   /** Adds bytes to an incomplete header, and returns the bytes that follow the header. */
@@ -156,7 +157,7 @@ export class IncomingTables implements IncomingCheckpoint {
     const { totalBytes } = this.identity;
     const known = concatBytes([this.#headerSoFar, bytes]);
     const isLengthKnown = known.length >= PREFIX_BYTES;
-    const jsonBytes = isLengthKnown ? headerJsonBytes(known.subarray(0, PREFIX_BYTES), totalBytes) : 0;
+    const jsonBytes = isLengthKnown ? readJsonLength(known.subarray(0, PREFIX_BYTES), totalBytes) : 0;
     const headerBytes = PREFIX_BYTES + jsonBytes;
     if (known.length < headerBytes) {
       this.#headerSoFar = known;
@@ -168,11 +169,11 @@ export class IncomingTables implements IncomingCheckpoint {
     const decoded = decodeHeader(whole, this.identity);
     if (decoded.kind !== 'header') {
       // No more bytes are needed. The transfer counts as complete, and its verification will fail.
-      this.#refusal = decoded;
+      this.#rejection = decoded;
       this.received = totalBytes;
       return NOTHING;
     }
-    this.#arrival = this.#keepHeader(decoded.header, whole);
+    this.#files = this.#saveHeader(decoded.header, whole);
     this.received = headerBytes;
     return known.subarray(headerBytes);
   }
@@ -192,28 +193,28 @@ export class IncomingTables implements IncomingCheckpoint {
       writing.file.sync();
       writing.file.close();
       this.#writing = undefined;
-      this.#wholeFiles += 1;
+      this.#completeFiles += 1;
       if (this.isComplete) fs.syncDirectory(directory);
     }
     return bytes.subarray(taken.length);
   }
 
-  #beginFile(): Writing {
+  #beginFile(): OutputFile {
     const { fs, directory } = this.#tree;
-    const arrival = defined(this.#arrival, 'the header of what is written');
-    const path = at(arrivalPaths(directory, arrival), this.#wholeFiles);
+    const files = defined(this.#files, 'the header of what is written');
+    const path = at(listIncomingPaths(directory, files), this.#completeFiles);
     removeQuietly(fs, path);
-    const bytesMax = at(filesOf(arrival.header), this.#wholeFiles).bytes;
+    const bytesMax = at(listStreamFiles(files.header), this.#completeFiles).bytes;
     return { file: fs.open(path, 'create'), bytesMax, bytes: 0 };
   }
 
   /** Makes the header durable. The name of the header file determines the names of the other files. */
-  #keepHeader(header: StreamHeader, bytes: Uint8Array): Arrival {
+  #saveHeader(header: StreamHeader, bytes: Uint8Array): IncomingFiles {
     const { fs, directory } = this.#tree;
     const { identity } = this;
     const count = 1 + header.tables.length;
     const firstNumber = this.#tree.reserve(count);
-    const name = headerName(identity, firstNumber);
+    const name = formatHeaderName(identity, firstNumber);
     replaceFile(fs, directory, name, [bytes]);
     return {
       name,
@@ -226,16 +227,16 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 
   /** Verifies every byte and every version, in slices. */
-  *#verification(): Generator<undefined, VerifyResult> {
-    if (this.#refusal !== undefined) return this.#refusal;
-    const arrival = this.#arrival;
-    if (arrival === undefined) return { kind: 'damaged', why: 'its header is cut off' };
+  *#verifyInSteps(): Generator<undefined, VerifyResult> {
+    if (this.#rejection !== undefined) return this.#rejection;
+    const files = this.#files;
+    if (files === undefined) return { kind: 'damaged', why: 'its header is cut off' };
     const { fs, directory } = this.#tree;
-    this.#checkpoint = readStateFile(fs, directory, stateFileOf(arrival));
+    this.#checkpoint = readStateFile(fs, directory, getStateFile(files));
     yield undefined;
-    for (const meta of tablesOf(arrival)) {
+    for (const meta of listTableMetas(files)) {
       const table = new Table({ fs, directory, meta, cache: new BlockCache(0) });
-      yield* table.verification();
+      yield* table.verifyInSteps();
       yield undefined;
     }
     return { kind: 'whole' };
@@ -243,19 +244,19 @@ export class IncomingTables implements IncomingCheckpoint {
 }
 
 /** Deletes the files of an incoming checkpoint that will not be resumed. */
-export function discardArrival(tree: Tree, arrival: Arrival): void {
+export function discardIncomingFiles(tree: Tree, files: IncomingFiles): void {
   const { fs, directory } = tree;
   // The header is removed last, since it is needed to find the other files.
-  for (const path of arrivalPaths(directory, arrival)) removeQuietly(fs, path);
-  removeQuietly(fs, `${directory}/${arrival.name}`);
+  for (const path of listIncomingPaths(directory, files)) removeQuietly(fs, path);
+  removeQuietly(fs, `${directory}/${files.name}`);
 }
 
-function stateFileOf({ identity, header, firstNumber }: Arrival): StateFile {
+function getStateFile({ identity, header, firstNumber }: IncomingFiles): StateFile {
   const { index, term } = identity;
   return { index, term, number: firstNumber, ...header.state };
 }
 
 /** Lists the tables with the file numbers that they have in this tree. */
-function tablesOf({ header, firstNumber }: Arrival): readonly TableMeta[] {
+function listTableMetas({ header, firstNumber }: IncomingFiles): readonly TableMeta[] {
   return header.tables.map(({ meta }, i) => ({ ...meta, number: firstNumber + 1 + i }));
 }

@@ -7,7 +7,7 @@ import { assert, at } from '../../lib/assert.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LEVELS_MAX, type LsmOptions, type TableMeta } from './table-format.ts';
 
-export interface PlacedTable {
+export interface LevelTable {
   readonly level: number;
   readonly meta: TableMeta;
   /** History before this revision has already been dropped from this table, including tombstones. It is 0 if unknown. */
@@ -15,10 +15,10 @@ export interface PlacedTable {
 }
 
 /** Element k holds the tables of level k. Level 0 is sorted from newest to oldest, and all other levels are in key order. */
-export type Levels = readonly (readonly PlacedTable[])[];
+export type Levels = readonly (readonly LevelTable[])[];
 
 export interface LevelsEdit {
-  readonly added: readonly PlacedTable[];
+  readonly added: readonly LevelTable[];
   /** The file numbers of the removed tables. */
   readonly removed: readonly number[];
 }
@@ -39,13 +39,13 @@ export function editLevels(levels: Levels, edit: LevelsEdit): Levels | string {
     if (present.has(meta.number)) return `it adds table ${meta.number} twice`;
     present.add(meta.number);
   }
-  const after: (readonly PlacedTable[])[] = [];
+  const after: (readonly LevelTable[])[] = [];
   for (const [level, tables] of levels.entries()) {
     const kept = tables.filter((table) => !removed.has(table.meta.number));
     const added = edit.added.filter((table) => table.level === level);
     const changed = added.length === 0 && kept.length === tables.length ? tables : [...kept, ...added];
-    const sorted = changed === tables ? tables : changed.toSorted(level === 0 ? byAge : byKey);
-    const overlap = sorted === tables ? undefined : firstOverlap(level, sorted);
+    const sorted = changed === tables ? tables : changed.toSorted(level === 0 ? compareByAge : compareByKey);
+    const overlap = sorted === tables ? undefined : describeOverlap(level, sorted);
     if (overlap !== undefined) return overlap;
     after.push(sorted);
   }
@@ -53,41 +53,41 @@ export function editLevels(levels: Levels, edit: LevelsEdit): Levels | string {
 }
 
 /** Yields all tables, starting with level 0. */
-export function* allTables(levels: Levels): IterableIterator<PlacedTable> {
+export function* allTables(levels: Levels): IterableIterator<LevelTable> {
   for (const tables of levels) yield* tables;
 }
 
 /** Finds the only table of a sorted level that may contain `key`. */
-export function tableWith(tables: readonly PlacedTable[], key: string): PlacedTable | undefined {
-  const table = tables[firstReaching(tables, key)];
+export function findTable(tables: readonly LevelTable[], key: string): LevelTable | undefined {
+  const table = tables[findLowerBound(tables, key)];
   return table !== undefined && table.meta.first <= key ? table : undefined;
 }
 
 /** Returns the tables that overlap `first <= key <= last`, in their original order. It works for any level. */
-export function overlapping(
-  tables: readonly PlacedTable[],
+export function findOverlapping(
+  tables: readonly LevelTable[],
   keys: { readonly first: string; readonly last: string },
-): readonly PlacedTable[] {
+): readonly LevelTable[] {
   return tables.filter(({ meta }) => meta.first <= keys.last && meta.last >= keys.first);
 }
 
 /** Returns the tables of a level that may contain keys of a range. */
-export function withinBounds(
+export function findTablesInRange(
   level: number,
-  tables: readonly PlacedTable[],
+  tables: readonly LevelTable[],
   { start, end }: KeyRange,
-): readonly PlacedTable[] {
+): readonly LevelTable[] {
   if (level === 0)
     return tables.filter(({ meta }) => meta.last >= start && (end === undefined || meta.first < end));
-  const from = firstReaching(tables, start);
-  let to = end === undefined ? tables.length : firstReaching(tables, end);
+  const from = findLowerBound(tables, start);
+  let to = end === undefined ? tables.length : findLowerBound(tables, end);
   // The table that contains `end` may also contain keys before it.
   if (end !== undefined && to < tables.length && at(tables, to).meta.first < end) to += 1;
   return tables.slice(from, to);
 }
 
 /** Returns the index of the first table of a sorted level whose last key is at or after `key`, or `tables.length` if none is. */
-function firstReaching(tables: readonly PlacedTable[], key: string): number {
+function findLowerBound(tables: readonly LevelTable[], key: string): number {
   let low = 0;
   let high = tables.length;
   while (low < high) {
@@ -99,7 +99,10 @@ function firstReaching(tables: readonly PlacedTable[], key: string): number {
 }
 
 /** Returns the first and the last key of `tables`, which must not be empty. */
-export function keysOf(tables: readonly PlacedTable[]): { readonly first: string; readonly last: string } {
+export function computeKeyRange(tables: readonly LevelTable[]): {
+  readonly first: string;
+  readonly last: string;
+} {
   let { first, last } = at(tables, 0).meta;
   for (const { meta } of tables) {
     if (meta.first < first) first = meta.first;
@@ -109,19 +112,19 @@ export function keysOf(tables: readonly PlacedTable[]): { readonly first: string
 }
 
 /** Whether a deeper level than `level` has a table that overlaps the keys of `tables`. */
-export function isAboveOthers(levels: Levels, level: number, tables: readonly PlacedTable[]): boolean {
-  const keys = keysOf(tables);
-  return levels.slice(level + 1).some((deeper) => overlapping(deeper, keys).length > 0);
+export function hasOverlapBelow(levels: Levels, level: number, tables: readonly LevelTable[]): boolean {
+  const keys = computeKeyRange(tables);
+  return levels.slice(level + 1).some((deeper) => findOverlapping(deeper, keys).length > 0);
 }
 
-export function bytesOf(tables: readonly PlacedTable[]): number {
+export function sumTableBytes(tables: readonly LevelTable[]): number {
   let bytes = 0;
   for (const { meta } of tables) bytes += meta.bytes;
   return bytes;
 }
 
 /** Returns the size limit of a level. The deepest level has no limit. */
-export function levelBytesMax(level: number, options: LsmOptions): number {
+export function computeLevelLimit(level: number, options: LsmOptions): number {
   assert(level >= 1 && level < LEVELS_MAX, 'Only the sorted levels have a size');
   return level === LEVELS_MAX - 1 ? Infinity : options.level1Bytes * options.levelFactor ** (level - 1);
 }
@@ -130,11 +133,11 @@ export function levelBytesMax(level: number, options: LsmOptions): number {
  * Sorts the newest table first. Tables flushed later have higher revisions. Two tables may share one revision, but then they hold
  * different keys of that revision.
  */
-function byAge(a: PlacedTable, b: PlacedTable): number {
+function compareByAge(a: LevelTable, b: LevelTable): number {
   return b.meta.revisionMax - a.meta.revisionMax || b.meta.revisionMin - a.meta.revisionMin;
 }
 
-function byKey(a: PlacedTable, b: PlacedTable): number {
+function compareByKey(a: LevelTable, b: LevelTable): number {
   return a.meta.first < b.meta.first ? -1 : a.meta.first > b.meta.first ? 1 : 0;
 }
 
@@ -142,7 +145,7 @@ function byKey(a: PlacedTable, b: PlacedTable): number {
  * Describes the first overlap between tables of a level, if there is one. Readers rely on there being none, because they read
  * only one table of a sorted level, and stop at the newest table of level 0 that has the key.
  */
-function firstOverlap(level: number, tables: readonly PlacedTable[]): string | undefined {
+function describeOverlap(level: number, tables: readonly LevelTable[]): string | undefined {
   for (let i = 1; i < tables.length; i++) {
     const [a, b] = [at(tables, i - 1).meta, at(tables, i).meta];
     const isOverlap = level === 0 ? b.revisionMax > a.revisionMin : b.first <= a.last;

@@ -13,12 +13,12 @@ import type { Checkpoint } from '../checkpoint.ts';
 import { MemoryEngine } from '../memory-engine.ts';
 import { OpenIterator } from '../open-iterator.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../version-engine.ts';
-import { Compactions } from './compactions.ts';
+import { CompactionScheduler } from './compactions.ts';
 import { flush } from './flush.ts';
-import { type PlacedTable, allTables, bytesOf, tableWith, withinBounds } from './levels.ts';
-import { changedBetween, levelRun, mergeRuns, visibleAt } from './merge.ts';
-import { urgentTables } from './pick.ts';
-import { spooledHistory } from './spooled-history.ts';
+import { type LevelTable, allTables, sumTableBytes, findTable, findTablesInRange } from './levels.ts';
+import { filterByRevision, concatTables, mergeRuns, filterVisible } from './merge.ts';
+import { computeUrgentThreshold } from './pick.ts';
+import { buildSpooledHistory } from './spooled-history.ts';
 import type { Compactor, Run } from './table-format.ts';
 import type { Tree } from './tree.ts';
 import type { TreeState } from './tree-state.ts';
@@ -29,7 +29,7 @@ const MEMTABLE_FACTOR_MAX = 2;
 
 export class LsmEngine implements VersionEngine {
   readonly #tree: Tree;
-  readonly #compactions: Compactions;
+  readonly #compactions: CompactionScheduler;
   #memtable = new MemoryEngine();
   /** These read-only memtables are being flushed, or wait for the next flush after a failed one. The newest comes first. */
   #frozen: readonly MemoryEngine[] = [];
@@ -46,9 +46,9 @@ export class LsmEngine implements VersionEngine {
   /** @param tree is used only by this engine, but the caller closes it */
   constructor(tree: Tree, compactor: Compactor | undefined) {
     this.#tree = tree;
-    this.#compactions = new Compactions(tree, compactor);
+    this.#compactions = new CompactionScheduler(tree, compactor);
     this.#horizon = tree.state.horizon;
-    this.#lastRevision = highestRevision(tree.state);
+    this.#lastRevision = findHighestRevision(tree.state);
   }
 
   get pressurePercent(): number {
@@ -56,8 +56,8 @@ export class LsmEngine implements VersionEngine {
     const tables = this.#tree.state.levels[0]?.length ?? 0;
     const factor = this.#memtable.approximateBytes / memtableBytesMax;
     return Math.max(
-      percentBetween(tables, urgentTables(level0TablesMax) - 1, level0TablesMax),
-      percentBetween(factor, MEMTABLE_FACTOR_SLOW, MEMTABLE_FACTOR_MAX),
+      computePressure(tables, computeUrgentThreshold(level0TablesMax) - 1, level0TablesMax),
+      computePressure(factor, MEMTABLE_FACTOR_SLOW, MEMTABLE_FACTOR_MAX),
     );
   }
 
@@ -68,7 +68,7 @@ export class LsmEngine implements VersionEngine {
       memtableBytes: this.#memtable.approximateBytes,
       memtableBytesMax: options.memtableBytesMax,
       flushingBytes: this.#frozenBytes(),
-      levels: state.levels.map((tables) => ({ tables: tables.length, bytes: bytesOf(tables) })),
+      levels: state.levels.map((tables) => ({ tables: tables.length, bytes: sumTableBytes(tables) })),
       compacting: this.#compactions.text,
       compactionsDone: this.#compactions.doneCount,
       flushesDone: this.#flushesDone,
@@ -96,7 +96,7 @@ export class LsmEngine implements VersionEngine {
       if (version !== undefined) return version;
     }
     for (let level = 1; level < levels.length; level++) {
-      const table = tableWith(at(levels, level), key);
+      const table = findTable(at(levels, level), key);
       const version = table === undefined ? undefined : this.#lookUp(table, key, revision);
       if (version !== undefined) return version;
     }
@@ -118,18 +118,18 @@ export class LsmEngine implements VersionEngine {
   }
 
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
-    const runs = this.#runs(range, ({ meta }) => meta.revisionMin <= revision);
-    return this.#opened(visibleAt(mergeRuns(runs), revision, onSkip));
+    const runs = this.#openRuns(range, ({ meta }) => meta.revisionMin <= revision);
+    return this.#trackRun(filterVisible(mergeRuns(runs), revision, onSkip));
   }
 
   changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version> {
-    const runs = this.#runs(range, ({ meta }) => meta.revisionMax > after && meta.revisionMin <= upTo);
-    return this.#opened(changedBetween(mergeRuns(runs), after, upTo));
+    const runs = this.#openRuns(range, ({ meta }) => meta.revisionMax > after && meta.revisionMin <= upTo);
+    return this.#trackRun(filterByRevision(mergeRuns(runs), after, upTo));
   }
 
   history(horizon: number): Generator<undefined, History> {
-    const run = this.#opened(mergeRuns(this.#runs(ALL_KEYS, () => true)));
-    return spooledHistory(this.#tree, run, { horizon, upTo: this.#lastRevision });
+    const run = this.#trackRun(mergeRuns(this.#openRuns(ALL_KEYS, () => true)));
+    return buildSpooledHistory(this.#tree, run, { horizon, upTo: this.#lastRevision });
   }
 
   /**
@@ -187,7 +187,7 @@ export class LsmEngine implements VersionEngine {
     this.#memtable = new MemoryEngine();
     this.#frozen = [];
     this.#horizon = this.#tree.state.horizon;
-    this.#lastRevision = highestRevision(this.#tree.state);
+    this.#lastRevision = findHighestRevision(this.#tree.state);
     this.#lastSub = -1;
   }
 
@@ -200,27 +200,27 @@ export class LsmEngine implements VersionEngine {
     this.#endRuns();
   }
 
-  #lookUp(table: PlacedTable, key: string, revision: number): Version | undefined {
+  #lookUp(table: LevelTable, key: string, revision: number): Version | undefined {
     const { meta } = table;
     if (meta.revisionMin > revision || key < meta.first || key > meta.last) return undefined;
     return this.#tree.table(meta).get(key, revision);
   }
 
   /** Opens a run for each memtable and table that may have wanted versions, newest first. */
-  #runs(range: KeyRange, isWanted: (table: PlacedTable) => boolean): Run[] {
+  #openRuns(range: KeyRange, isWanted: (table: LevelTable) => boolean): Run[] {
     // An empty memtable is skipped, because any version that it gets later is too new for this reader.
     const memtables = [this.#memtable, ...this.#frozen].filter(({ versions }) => versions > 0);
     const runs = memtables.map((memtable): Run => memtable.changes(range, 0, Number.MAX_SAFE_INTEGER));
-    const runOf = (table: PlacedTable): Run => this.#tree.table(table.meta).forward(range);
+    const openRun = (table: LevelTable): Run => this.#tree.table(table.meta).scan(range);
     for (const [level, tables] of this.#tree.state.levels.entries()) {
-      const wanted = withinBounds(level, tables, range).filter(isWanted);
-      if (level === 0) for (const table of wanted) runs.push(runOf(table));
-      else if (wanted.length > 0) runs.push(levelRun(wanted, runOf));
+      const wanted = findTablesInRange(level, tables, range).filter(isWanted);
+      if (level === 0) for (const table of wanted) runs.push(openRun(table));
+      else if (wanted.length > 0) runs.push(concatTables(wanted, openRun));
     }
     return runs;
   }
 
-  #opened(run: Run): Run {
+  #trackRun(run: Run): Run {
     assert(!this.#isClosed, 'The engine is closed');
     const epoch = this.#tree.hold();
     const opened = new OpenIterator(run, (ended) => {
@@ -246,12 +246,12 @@ export class LsmEngine implements VersionEngine {
  * Maps `value` to a back-pressure from 0 at `none` to 100 at `all`, and returns 100 only from `all` on. The curve is quadratic,
  * so it rises slowly at first and steeply at the end.
  */
-function percentBetween(value: number, none: number, all: number): number {
+function computePressure(value: number, none: number, all: number): number {
   const part = Math.min(1, Math.max(0, (value - none) / (all - none)));
   return Math.floor(100 * part * part);
 }
 
-function highestRevision({ levels }: TreeState): number {
+function findHighestRevision({ levels }: TreeState): number {
   let highest = 0;
   for (const { meta } of allTables(levels)) highest = Math.max(highest, meta.revisionMax);
   return highest;

@@ -13,8 +13,8 @@ import { getParentPath, removeQuietly } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { type SnapshotIdentity, isSameIdentity } from '../checkpoint.ts';
 import type { SnapshotFields } from '../snapshot-file.ts';
-import { findArrivals } from './arrival-files.ts';
-import { IncomingTables, discardArrival } from './incoming-tables.ts';
+import { findIncomingFiles } from './arrival-files.ts';
+import { IncomingTables, discardIncomingFiles } from './incoming-tables.ts';
 import { EMPTY_LEVELS, editLevels } from './levels.ts';
 import { LsmEngine } from './lsm-engine.ts';
 import { readStateFile } from './state-file.ts';
@@ -93,9 +93,9 @@ export class LsmStore implements CheckpointStore {
     const tree = this.#tree;
     this.#incoming?.close();
     let resumed;
-    for (const arrival of findArrivals(tree.fs, tree.directory, tree.state)) {
-      if (isSameIdentity(identity, arrival.identity)) resumed = arrival;
-      else discardArrival(tree, arrival);
+    for (const files of findIncomingFiles(tree.fs, tree.directory, tree.state)) {
+      if (isSameIdentity(identity, files.identity)) resumed = files;
+      else discardIncomingFiles(tree, files);
     }
     this.#incoming = new IncomingTables(tree, identity, resumed);
     return this.#incoming;
@@ -118,7 +118,7 @@ export class LsmStore implements CheckpointStore {
   }
 
   removeOrphans(): void {
-    this.#tree.tidy();
+    this.#tree.removeOrphans();
   }
 
   close(): void {

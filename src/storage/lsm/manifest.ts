@@ -17,13 +17,13 @@ import { describeNewerFormat, readFile, removeQuietly, replaceFile } from '../fi
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord, hex32 } from '../wal/record.ts';
 import { classifyTail } from '../wal/segment.ts';
-import { manifestName } from './file-names.ts';
+import { formatManifestName } from './file-names.ts';
 import {
   EMPTY_STATE,
   LSM_FORMAT,
   type TreeEdit,
   type TreeState,
-  editOf,
+  createFullEdit,
   editState,
   formatEdit,
   parseEdit,
@@ -44,11 +44,11 @@ export interface ManifestOptions {
   /** Defaults to {@link MANIFEST_EDIT_BYTES_MAX}. */
   readonly editBytesMax?: number;
   /** This function is called with an existing manifest before that is changed. It throws to reject the manifest. */
-  readonly verify?: (found: Found) => void;
+  readonly verify?: (found: StoredManifest) => void;
 }
 
 /** The result of reading a manifest from disk. */
-export interface Found {
+export interface StoredManifest {
   readonly number: number;
   readonly state: TreeState;
   /** The offset at which the valid records end. */
@@ -78,7 +78,7 @@ export class Manifest {
   #durable = 0;
   #baseBytes = 0;
   /** Whether a write has failed, so that it is unknown which manifest on disk is current, or where it ends. */
-  #isDoubtful = false;
+  #isUncertain = false;
   /** The numbers of older manifests, which are removed once a newer one is current. */
   #superseded: number[] = [];
 
@@ -112,7 +112,7 @@ export class Manifest {
   }
 
   get name(): string {
-    return manifestName(this.#number);
+    return formatManifestName(this.#number);
   }
 
   /**
@@ -123,11 +123,11 @@ export class Manifest {
     const after = editState(this.#state, edit);
     if (typeof after === 'string') assert(false, `Bad edit of the tree: ${after}`);
     const isLarge = this.#end - this.#baseBytes > Math.max(this.#editBytesMax, this.#baseBytes);
-    if (this.#isDoubtful || isLarge) {
+    if (this.#isUncertain || isLarge) {
       this.replace(after);
       return;
     }
-    this.#isDoubtful = true;
+    this.#isUncertain = true;
     const file = this.#file;
     assert(file !== undefined, 'The manifest is open');
     const end = this.#end + this.#write(file, { type: EDIT, offset: this.#end, synced: this.#durable }, edit);
@@ -136,12 +136,12 @@ export class Manifest {
     // The mark only becomes durable together with the next edit, so that edit must not claim that the mark is durable.
     this.#end = end + this.#write(file, { type: MARK, offset: end, synced: end });
     this.#state = after;
-    this.#isDoubtful = false;
+    this.#isUncertain = false;
   }
 
   /** Starts a new manifest that holds only `state`. It is durable on return, and fails like {@link append}. */
   replace(state: TreeState): void {
-    this.#isDoubtful = true;
+    this.#isUncertain = true;
     this.#file?.close();
     this.#file = undefined;
     if (this.#number > 0) this.#superseded.push(this.#number);
@@ -150,17 +150,17 @@ export class Manifest {
     if (this.#fs.exists(this.#path(number))) this.#fs.remove(this.#path(number));
     const file = this.#fs.open(this.#path(number), 'create');
     this.#file = file;
-    const baseBytes = this.#write(file, { type: EDIT, offset: 0, synced: 0 }, editOf(state));
+    const baseBytes = this.#write(file, { type: EDIT, offset: 0, synced: 0 }, createFullEdit(state));
     file.sync();
     this.#fs.syncDirectory(this.#directory);
-    const text = `${manifestName(number)} ${baseBytes}`;
+    const text = `${formatManifestName(number)} ${baseBytes}`;
     const line = `${text} ${hex32(crc32(utf8(text)))}\n`;
     replaceFile(this.#fs, this.#directory, CURRENT, [utf8(line)]);
     this.#state = state;
     this.#end = baseBytes;
     this.#durable = baseBytes;
     this.#baseBytes = baseBytes;
-    this.#isDoubtful = false;
+    this.#isUncertain = false;
     for (const old of this.#superseded) removeQuietly(this.#fs, this.#path(old));
     this.#superseded = [];
   }
@@ -192,7 +192,7 @@ export class Manifest {
   }
 
   #path(number: number): string {
-    return `${this.#directory}/${manifestName(number)}`;
+    return `${this.#directory}/${formatManifestName(number)}`;
   }
 }
 
@@ -201,13 +201,13 @@ export class Manifest {
  *
  * @throws CorruptionError when it is damaged, StorageError when it is of a later format
  */
-export function findManifest({ fs, directory }: ManifestOptions): Found | undefined {
+export function findManifest({ fs, directory }: ManifestOptions): StoredManifest | undefined {
   // Names created or removed just before the crash may not be durable yet.
   fs.syncDirectory(directory);
   const current = readCurrent(fs, directory);
   if (current === undefined) return undefined;
-  const path = `${directory}/${manifestName(current.number)}`;
-  if (!fs.exists(path)) throw corrupt(path, 'it is missing');
+  const path = `${directory}/${formatManifestName(current.number)}`;
+  if (!fs.exists(path)) throw createCorruptionError(path, 'it is missing');
   const bytes = readFile(fs, path);
   let state = EMPTY_STATE;
   let end = 0;
@@ -218,12 +218,13 @@ export function findManifest({ fs, directory }: ManifestOptions): Found | undefi
       checkTorn(path, bytes, { number: current.number, end, durable, why: record });
       break;
     }
-    if (record.type === EDIT) state = apply(path, end, state, record.payload);
-    else if (record.type !== MARK) throw corrupt(path, `record at offset ${end} has type ${record.type}`);
+    if (record.type === EDIT) state = applyEditRecord(path, end, state, record.payload);
+    else if (record.type !== MARK)
+      throw createCorruptionError(path, `record at offset ${end} has type ${record.type}`);
     durable = Math.max(durable, record.synced);
     end += record.bytes;
   }
-  if (end < durable) throw damaged(path, `it ends at ${end}, expected ${durable} bytes at least`);
+  if (end < durable) throw createDamageError(path, `it ends at ${end}, expected ${durable} bytes at least`);
   // Only a mark may follow the durable part.
   const isTorn = end < bytes.length;
   const isClean = !isTorn && end - durable <= RECORD_HEADER_BYTES;
@@ -240,9 +241,9 @@ function readCurrent(
     // An interrupted first start leaves its first manifest and nothing else.
     const isNew = fs
       .list(directory)
-      .every((name) => name.startsWith('.') || name === `${CURRENT}.tmp` || name === manifestName(1));
-    if (!isNew) throw corrupt(path, 'it is missing');
-    const left = `${directory}/${manifestName(1)}`;
+      .every((name) => name.startsWith('.') || name === `${CURRENT}.tmp` || name === formatManifestName(1));
+    if (!isNew) throw createCorruptionError(path, 'it is missing');
+    const left = `${directory}/${formatManifestName(1)}`;
     if (fs.exists(left)) fs.remove(left);
     return undefined;
   }
@@ -250,8 +251,8 @@ function readCurrent(
   const parts = /^((MANIFEST-\d{6,}) (\d+)) ([0-9a-f]{8})\n$/.exec(line);
   const text = parts?.[1] ?? '';
   const sum = hex32(crc32(utf8(text)));
-  if (parts === null) throw damaged(path, 'it does not name a manifest');
-  if (sum !== parts[4]) throw damaged(path, `checksum is ${sum}, expected ${at(parts, 4)}`);
+  if (parts === null) throw createDamageError(path, 'it does not name a manifest');
+  if (sum !== parts[4]) throw createDamageError(path, `checksum is ${sum}, expected ${at(parts, 4)}`);
   return { number: Number(at(parts, 2).slice('MANIFEST-'.length)), durable: Number(parts[3]) };
 }
 
@@ -262,12 +263,12 @@ function checkTorn(
   bad: { readonly number: number; readonly end: number; readonly durable: number; readonly why: string },
 ): void {
   const where = `damaged at offset ${bad.end}: ${bad.why}`;
-  if (bad.end < bad.durable) throw damaged(path, where);
+  if (bad.end < bad.durable) throw createDamageError(path, where);
   const verdict = classifyTail(bytes, bad.number, bad.end);
-  if (verdict !== 'torn') throw damaged(path, `${where}; ${verdict.why}`);
+  if (verdict !== 'torn') throw createDamageError(path, `${where}; ${verdict.why}`);
 }
 
-function apply(path: string, offset: number, state: TreeState, payload: Uint8Array): TreeState {
+function applyEditRecord(path: string, offset: number, state: TreeState, payload: Uint8Array): TreeState {
   const parsed = parseEdit(decodeUtf8(payload));
   if (parsed.kind === 'newer') {
     throw new StorageError(
@@ -275,14 +276,14 @@ function apply(path: string, offset: number, state: TreeState, payload: Uint8Arr
     );
   }
   const after = parsed.kind === 'bad' ? 'it has invalid fields' : editState(state, parsed.edit);
-  if (typeof after === 'string') throw corrupt(path, `edit at offset ${offset}: ${after}`);
+  if (typeof after === 'string') throw createCorruptionError(path, `edit at offset ${offset}: ${after}`);
   return after;
 }
 
-function corrupt(path: string, why: string): CorruptionError {
+function createCorruptionError(path: string, why: string): CorruptionError {
   return new CorruptionError(`Cannot open manifest "${path}": ${why}`);
 }
 
-function damaged(path: string, why: string): DiskDamageError {
+function createDamageError(path: string, why: string): DiskDamageError {
   return new DiskDamageError(`Cannot open manifest "${path}": ${why}`);
 }

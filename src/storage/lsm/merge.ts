@@ -3,16 +3,16 @@
  */
 import { at } from '../../lib/assert.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';
-import type { PlacedTable } from './levels.ts';
+import type { LevelTable } from './levels.ts';
 import type { Run } from './table-format.ts';
 
 /** Merges runs. A version in several of them is returned once, from the first that has it. */
 export function mergeRuns(runs: readonly Run[]): Run {
   const [only, ...others] = runs;
-  return only !== undefined && others.length === 0 ? only : merged(runs);
+  return only !== undefined && others.length === 0 ? only : mergeMany(runs);
 }
 
-function* merged(runs: readonly Run[]): Run {
+function* mergeMany(runs: readonly Run[]): Run {
   // The sources are sorted by their current versions. A source rarely moves far, since versions that are adjacent in a run are
   // often adjacent in the result.
   const sources: Source[] = [];
@@ -36,25 +36,25 @@ function* merged(runs: readonly Run[]): Run {
 }
 
 /** Concatenates the versions of tables that do not overlap. Each table is opened when it is reached. */
-export function* levelRun(tables: readonly PlacedTable[], open: (table: PlacedTable) => Run): Run {
+export function* concatTables(tables: readonly LevelTable[], open: (table: LevelTable) => Run): Run {
   for (const table of tables) yield* open(table);
 }
 
-export function* changedBetween(run: Run, after: number, upTo: number): Run {
+export function* filterByRevision(run: Run, after: number, upTo: number): Run {
   for (const version of run) if (version.revision > after && version.revision <= upTo) yield version;
 }
 
 /** Yields the newest version at or below `revision` of each key that exists at that revision. */
-export function visibleAt(run: Run, revision: number, onSkip?: (version: Version) => void): Run {
-  return newestOfKeys(run, revision, { areLaterKept: false, areTombstonesKept: false }, onSkip);
+export function filterVisible(run: Run, revision: number, onSkip?: (version: Version) => void): Run {
+  return selectNewest(run, revision, { areLaterKept: false, areTombstonesKept: false }, onSkip);
 }
 
 /**
  * Yields the versions that a compaction keeps, which are all versions above `horizon` and each key's newest version at or below
  * it. If `isDeepest` is true, the tree has no older versions, so a tombstone at or below `horizon` is dropped too.
  */
-export function withinHorizon(run: Run, horizon: number, isDeepest: boolean): Run {
-  return newestOfKeys(run, horizon, { areLaterKept: true, areTombstonesKept: !isDeepest });
+export function dropCompacted(run: Run, horizon: number, isDeepest: boolean): Run {
+  return selectNewest(run, horizon, { areLaterKept: true, areTombstonesKept: !isDeepest });
 }
 
 /** A run and its current version. */
@@ -94,7 +94,7 @@ function compareSources(a: Source, b: Source): number {
 }
 
 /** Yields each key's newest version at or below `revision`, as modified by `keep`. */
-function* newestOfKeys(
+function* selectNewest(
   run: Run,
   revision: number,
   keep: {

@@ -4,12 +4,12 @@
 import { at } from '../../lib/assert.ts';
 import {
   type Levels,
-  type PlacedTable,
-  bytesOf,
-  isAboveOthers,
-  keysOf,
-  levelBytesMax,
-  overlapping,
+  type LevelTable,
+  sumTableBytes,
+  hasOverlapBelow,
+  computeKeyRange,
+  computeLevelLimit,
+  findOverlapping,
 } from './levels.ts';
 import { LEVELS_MAX, type LsmOptions } from './table-format.ts';
 
@@ -31,12 +31,12 @@ export interface PickInput {
   readonly cursors: readonly (string | undefined)[];
 }
 
-export interface Pick {
+export interface CompactionPlan {
   readonly reason: 'level 0' | 'size' | 'history';
   readonly fromLevel: number;
   readonly toLevel: number;
   /** Where inputs overlap, the newest comes first. */
-  readonly inputs: readonly PlacedTable[];
+  readonly inputs: readonly LevelTable[];
   /** Whether no deeper level has any of these keys. */
   readonly isDeepest: boolean;
   /** Whether there is nothing to merge, so that the table moves down unchanged. */
@@ -44,7 +44,7 @@ export interface Pick {
 }
 
 /** The number of tables in level 0 at which it gets priority, and writes begin to be throttled. */
-export function urgentTables(level0TablesMax: number): number {
+export function computeUrgentThreshold(level0TablesMax: number): number {
   return Math.ceil(level0TablesMax * URGENT_RATIO);
 }
 
@@ -52,37 +52,39 @@ export function urgentTables(level0TablesMax: number): number {
  * Returns the most urgent compaction, or undefined if none is due. The level that exceeds its limit most comes first, except that
  * level 0 has priority when writes would soon have to wait for it. History is compacted when no level is over its limit.
  */
-export function pickCompaction(input: PickInput): Pick | undefined {
+export function pickCompaction(input: PickInput): CompactionPlan | undefined {
   const { levels, options } = input;
   const level0 = at(levels, 0);
-  const isUrgent = level0.length >= urgentTables(options.level0TablesMax);
-  if (isUrgent) return downwards(levels, 0, level0, 'level 0');
+  const isUrgent = level0.length >= computeUrgentThreshold(options.level0TablesMax);
+  if (isUrgent) return planMergeDown(levels, 0, level0, 'level 0');
   let due: number | undefined;
   let scoreMax = 0;
   for (let level = 0; level < LEVELS_MAX - 1; level++) {
     const tables = at(levels, level);
     const score =
-      level === 0 ? tables.length / options.level0Tables : bytesOf(tables) / levelBytesMax(level, options);
+      level === 0
+        ? tables.length / options.level0Tables
+        : sumTableBytes(tables) / computeLevelLimit(level, options);
     const isDue = level === 0 ? score >= 1 : score > 1;
     if (!isDue || score <= scoreMax) continue;
     due = level;
     scoreMax = score;
   }
-  if (due === 0) return downwards(levels, 0, level0, 'level 0');
-  if (due !== undefined) return downwards(levels, due, nextInTurn(input, due), 'size');
+  if (due === 0) return planMergeDown(levels, 0, level0, 'level 0');
+  if (due !== undefined) return planMergeDown(levels, due, pickNextTables(input, due), 'size');
   return pickHistory(input);
 }
 
 /** Merges `tables` of a level with the tables of the next level that they overlap. */
-function downwards(
+function planMergeDown(
   levels: Levels,
   fromLevel: number,
-  tables: readonly PlacedTable[],
-  reason: Pick['reason'],
-): Pick {
+  tables: readonly LevelTable[],
+  reason: CompactionPlan['reason'],
+): CompactionPlan {
   const toLevel = fromLevel + 1;
-  const inputs = [...tables, ...overlapping(at(levels, toLevel), keysOf(tables))];
-  const isDeepest = !isAboveOthers(levels, toLevel, inputs);
+  const inputs = [...tables, ...findOverlapping(at(levels, toLevel), computeKeyRange(tables))];
+  const isDeepest = !hasOverlapBelow(levels, toLevel, inputs);
   return { reason, fromLevel, toLevel, inputs, isDeepest, isMove: inputs.length === 1 };
 }
 
@@ -90,19 +92,19 @@ function downwards(
  * Picks the table after the level's cursor, and enough of the following tables to bring the level within its limit. Fewer, larger
  * merges wait less often for the node's event loop, and adjacent tables often overlap the same table of the next level.
  */
-function nextInTurn({ levels, options, cursors }: PickInput, level: number): readonly PlacedTable[] {
+function pickNextTables({ levels, options, cursors }: PickInput, level: number): readonly LevelTable[] {
   const tables = at(levels, level);
   const below = at(levels, level + 1);
   const cursor = cursors[level];
   const next = cursor === undefined ? 0 : tables.findIndex((table) => table.meta.first > cursor);
   const start = Math.max(0, next);
-  let excessBytes = bytesOf(tables) - levelBytesMax(level, options);
+  let excessBytes = sumTableBytes(tables) - computeLevelLimit(level, options);
   let end = start;
   for (const table of tables.slice(start)) {
     const taken = tables.slice(start, end + 1);
     // A table without an overlap is moved alone, and not rewritten.
-    const isAlone = overlapping(below, table.meta).length === 0;
-    const mergedBytes = bytesOf(taken) + bytesOf(overlapping(below, keysOf(taken)));
+    const isAlone = findOverlapping(below, table.meta).length === 0;
+    const mergedBytes = sumTableBytes(taken) + sumTableBytes(findOverlapping(below, computeKeyRange(taken)));
     if (end > start && (isAlone || mergedBytes > MERGED_TABLES_MAX * options.tableBytesMax)) break;
     end += 1;
     excessBytes -= table.meta.bytes;
@@ -115,12 +117,12 @@ function nextInTurn({ levels, options, cursors }: PickInput, level: number): rea
  * Picks the table with the largest fraction of history to drop. While deeper levels have its keys, the table moves down with its
  * tombstones. Once no deeper level has them, it is rewritten without the history.
  */
-function pickHistory({ levels, horizon }: PickInput): Pick | undefined {
-  let best: PlacedTable | undefined;
+function pickHistory({ levels, horizon }: PickInput): CompactionPlan | undefined {
+  let best: LevelTable | undefined;
   let ratioMax = 0;
   for (const tables of levels) {
     for (const table of tables) {
-      const ratio = droppable(table, horizon) / table.meta.versions;
+      const ratio = estimateDroppable(table, horizon) / table.meta.versions;
       if (ratio <= ratioMax) continue;
       best = table;
       ratioMax = ratio;
@@ -129,8 +131,8 @@ function pickHistory({ levels, horizon }: PickInput): Pick | undefined {
   if (best === undefined) return undefined;
   const { level } = best;
   // The tables of level 0 overlap, so they can only move down together.
-  if (level === 0) return downwards(levels, 0, at(levels, 0), 'history');
-  if (isAboveOthers(levels, level, [best])) return downwards(levels, level, [best], 'history');
+  if (level === 0) return planMergeDown(levels, 0, at(levels, 0), 'history');
+  if (hasOverlapBelow(levels, level, [best])) return planMergeDown(levels, level, [best], 'history');
   return {
     reason: 'history',
     fromLevel: level,
@@ -145,7 +147,7 @@ function pickHistory({ levels, horizon }: PickInput): Pick | undefined {
  * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The candidates lie between the
  * horizon at which the table was written and the current horizon. Revisions are assumed to be spread evenly.
  */
-function droppable({ meta, horizon: written }: PlacedTable, horizon: number): number {
+function estimateDroppable({ meta, horizon: written }: LevelTable, horizon: number): number {
   const from = Math.max(written, meta.revisionMin - 1);
   const to = Math.min(horizon, meta.revisionMax);
   if (meta.obsolete === 0 || to <= from) return 0;

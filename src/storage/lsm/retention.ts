@@ -5,13 +5,13 @@
 import { assert } from '../../lib/assert.ts';
 
 /** A file that the tree no longer uses. */
-export interface Unused {
+export interface UnusedFile {
   /** The epoch in which the file became part of the tree. Readers from earlier epochs do not use it. */
   readonly since: number;
   readonly remove: () => void;
 }
 
-interface Retired extends Unused {
+interface RetiredFile extends UnusedFile {
   /** The epoch in which the file left the tree. Readers from this epoch on do not use it. */
   readonly until: number;
 }
@@ -20,7 +20,7 @@ export class Retention {
   epoch: number = 0;
   /** The number of readers in each epoch. */
   readonly #held = new Map<number, number>();
-  #retired: Retired[] = [];
+  #retired: RetiredFile[] = [];
 
   /** Registers a reader, and returns the epoch that it must pass to {@link release}. */
   hold(): number {
@@ -37,7 +37,7 @@ export class Retention {
   }
 
   /** Begins a new epoch, in which these files are no longer part of the tree. */
-  retire(files: readonly Unused[]): void {
+  retire(files: readonly UnusedFile[]): void {
     this.epoch += 1;
     for (const file of files) this.#retired.push({ ...file, until: this.epoch });
   }
@@ -46,7 +46,7 @@ export class Retention {
   sweep(): void {
     if (this.#retired.length === 0) return;
     const held = [...this.#held.keys()];
-    const isHeld = ({ since, until }: Retired): boolean =>
+    const isHeld = ({ since, until }: RetiredFile): boolean =>
       held.some((epoch) => epoch >= since && epoch < until);
     const unused = this.#retired.filter((file) => !isHeld(file));
     if (unused.length === 0) return;

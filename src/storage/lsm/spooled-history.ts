@@ -9,7 +9,7 @@ import { readFreeBytes, removeQuietly } from '../files.ts';
 import { CompactionFilter, compareRevisions, sortInSteps } from '../history.ts';
 import type { Version, History } from '../version-engine.ts';
 import { mergeRuns } from './merge.ts';
-import { type Run, tablePath } from './table-format.ts';
+import { type Run, getTablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
 import { Table } from './table.ts';
 import type { Tree } from './tree.ts';
@@ -19,13 +19,13 @@ const RUN_MEMTABLES = 1 / 4;
 /** The approximate memory that a version takes besides its key and value. */
 const VERSION_BYTES = 256;
 /** Examining this many versions takes about a millisecond. */
-const LOOKS_A_SLICE = 1024;
+const VERSIONS_PER_STEP = 1024;
 /** Runs are read sequentially, so their blocks can be large, which keeps the index small. */
 const BLOCK_BYTES = 64 * 1024;
 /** The fraction of the free disk space that a history leaves for other writes. */
 const FREE_RATIO_MIN = 1 / 8;
 /** The length of the key prefix, which consists of the revision (eight bytes) and `sub` (four bytes). */
-const PLACE_LENGTH = 12;
+const PREFIX_LENGTH = 12;
 
 /**
  * Sorts a history by revision.
@@ -33,31 +33,31 @@ const PLACE_LENGTH = 12;
  * @param run all versions of the tree; this function closes it
  * @param upTo the last revision to include
  */
-export function* spooledHistory(
+export function* buildSpooledHistory(
   tree: Tree,
   run: Run,
   { horizon, upTo }: { readonly horizon: number; readonly upTo: number },
 ): Generator<undefined, History> {
   const runBytes = RUN_MEMTABLES * tree.options.memtableBytesMax;
-  const keeping = new CompactionFilter(horizon);
+  const filter = new CompactionFilter(horizon);
   const tables: Table[] = [];
   const close = (): void => {
     for (const table of tables.splice(0)) {
       table.close();
-      removeQuietly(tree.fs, tablePath(tree.directory, table.meta.number));
+      removeQuietly(tree.fs, getTablePath(tree.directory, table.meta.number));
     }
   };
   let isDone = false;
   try {
     let kept: Version[] = [];
     let bytes = 0;
-    let looks = 0;
+    let visited = 0;
     for (const version of run) {
-      looks += 1;
-      if (looks % LOOKS_A_SLICE === 0) yield undefined;
-      if (version.revision > upTo || !keeping.shouldKeep(version)) continue;
+      visited += 1;
+      if (visited % VERSIONS_PER_STEP === 0) yield undefined;
+      if (version.revision > upTo || !filter.shouldKeep(version)) continue;
       kept.push(version);
-      bytes += sizeOf(version);
+      bytes += estimateBytes(version);
       if (bytes < runBytes) continue;
       tables.push(yield* spool(tree, yield* sortInSteps(kept, compareRevisions)));
       kept = [];
@@ -65,8 +65,11 @@ export function* spooledHistory(
     }
     const last = yield* sortInSteps(kept, compareRevisions);
     isDone = true;
-    const versions = (): Run => unplaced(mergeRuns([...tables.map((table) => table.pass()), placed(last)]));
-    return { keys: keeping.keys, versions, close };
+    const versions = (): Run =>
+      stripRevisionPrefix(
+        mergeRuns([...tables.map((table) => table.scanUncached()), addRevisionPrefix(last)]),
+      );
+    return { keys: filter.keys, versions, close };
   } finally {
     if (!isDone) close();
   }
@@ -75,7 +78,7 @@ export function* spooledHistory(
 function* spool(tree: Tree, versions: readonly Version[]): Generator<undefined, Table> {
   const { fs, directory, blocks } = tree;
   const number = tree.reserve(1);
-  const [meta] = yield* writeTables(fs, placed(versions), {
+  const [meta] = yield* writeTables(fs, addRevisionPrefix(versions), {
     directory,
     firstNumber: number,
     lastNumber: number,
@@ -88,35 +91,35 @@ function* spool(tree: Tree, versions: readonly Version[]): Generator<undefined, 
   return new Table({ fs, directory, meta: defined(meta, 'table of a run'), cache: blocks });
 }
 
-function sizeOf({ key, value }: Version): number {
+function estimateBytes({ key, value }: Version): number {
   return VERSION_BYTES + key.length + value.length;
 }
 
-function* placed(versions: Iterable<Version>): Run {
-  for (const version of versions) yield { ...version, key: placeOf(version) + version.key };
+function* addRevisionPrefix(versions: Iterable<Version>): Run {
+  for (const version of versions) yield { ...version, key: encodeRevisionPrefix(version) + version.key };
 }
 
 /**
- * Reverses {@link placed}. Damage to these temporary tables does not affect the store, so it fails the reader but not the node.
+ * Reverses {@link addRevisionPrefix}. Damage to these temporary tables does not affect the store, so it fails the reader but not the node.
  */
-function* unplaced(run: Run): Run {
+function* stripRevisionPrefix(run: Run): Run {
   try {
-    for (const version of run) yield { ...version, key: version.key.slice(PLACE_LENGTH) };
+    for (const version of run) yield { ...version, key: version.key.slice(PREFIX_LENGTH) };
   } catch (error) {
     if (!(error instanceof CorruptionError || error instanceof StorageError)) throw error;
     throw new OxideError('unavailable', `Cannot read the sorted history: ${error.message}`);
   }
 }
 
-function placeOf({ revision, sub }: Version): string {
+function encodeRevisionPrefix({ revision, sub }: Version): string {
   const high = Math.floor(revision / 2 ** 32);
-  let place = '';
+  let prefix = '';
   for (const half of [high, revision, sub])
-    place += String.fromCharCode(
+    prefix += String.fromCharCode(
       (half >>> 24) & 0xff,
       (half >>> 16) & 0xff,
       (half >>> 8) & 0xff,
       half & 0xff,
     );
-  return place;
+  return prefix;
 }

@@ -7,7 +7,7 @@ import type { Checkpoint } from '../checkpoint.ts';
 import { withFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { SnapshotFile, encodeSnapshot } from '../snapshot-file.ts';
-import { statePath } from './file-names.ts';
+import { getStatePath } from './file-names.ts';
 import type { StateFile } from './tree-state.ts';
 
 /**
@@ -22,7 +22,7 @@ export function* writeStateFile(
   number: number,
   { meta, state }: Checkpoint,
 ): Generator<undefined, StateFile> {
-  const file = fs.open(statePath(directory, number), 'create');
+  const file = fs.open(getStatePath(directory, number), 'create');
   let bytes = 0;
   let sum = 0;
   try {
@@ -42,7 +42,7 @@ export function* writeStateFile(
 
 /** Reads and verifies a state file. Throws {@link CorruptionError} unless it is the one that `expected` describes. */
 export function readStateFile(fs: FileSystem, directory: string, expected: StateFile): Checkpoint {
-  const path = statePath(directory, expected.number);
+  const path = getStatePath(directory, expected.number);
   const { index, term } = expected;
   return withFile(fs, path, 'read', (file) => {
     const snapshot = new SnapshotFile(file, {

@@ -5,7 +5,7 @@ import { assert, defined } from '../../lib/assert.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File, FileSystem } from '../fs.ts';
 import type { BlockCache } from './block-cache.ts';
-import { type TableMeta, tablePath } from './table-format.ts';
+import { type TableMeta, getTablePath } from './table-format.ts';
 import { Table } from './table.ts';
 
 export interface TableCacheOptions {
@@ -44,10 +44,10 @@ export class TableCache {
       meta,
       cache: blocks,
       onOpen: () => {
-        this.#makeRoom();
+        this.#evictToLimit();
         this.#open.add(table);
       },
-      spare: () => this.#spare(table),
+      freeDescriptor: () => this.#freeDescriptor(table),
     });
     this.#tables.set(meta.number, table);
   }
@@ -67,7 +67,7 @@ export class TableCache {
     this.#open.delete(table);
     table.close();
     this.#keepReserve();
-    this.#options.fs.remove(tablePath(this.#options.directory, number));
+    this.#options.fs.remove(getTablePath(this.#options.directory, number));
   }
 
   /** Closes all files. No table can be used afterwards. */
@@ -90,11 +90,11 @@ export class TableCache {
   }
 
   /** Frees a descriptor by closing the file of another table, or else the reserved file. */
-  #spare(wanted: Table): boolean {
+  #freeDescriptor(wanted: Table): boolean {
     for (const table of this.#open) {
       if (table === wanted) continue;
       this.#open.delete(table);
-      if (table.rest()) return true;
+      if (table.unload()) return true;
     }
     const reserve = this.#reserve;
     this.#reserve = undefined;
@@ -103,13 +103,13 @@ export class TableCache {
   }
 
   /** Closes files until one more may be opened. */
-  #makeRoom(): void {
+  #evictToLimit(): void {
     // A recently used table is moved to the end at most once, so the second pass always finds a table to close.
     for (const table of this.#open) {
       if (this.#open.size < this.#options.openTablesMax) return;
       this.#open.delete(table);
-      if (table.takeUse()) this.#open.add(table);
-      else table.rest();
+      if (table.takeUsedFlag()) this.#open.add(table);
+      else table.unload();
     }
   }
 }

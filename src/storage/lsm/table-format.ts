@@ -56,7 +56,7 @@ export const PROPERTIES: Codec<Properties> = createCodec(
 );
 
 /** Computes the properties of a table from its versions, for writing and for verifying it. */
-export class TableTally {
+export class PropertiesCollector {
   #first: Version | undefined;
   #last: Version | undefined;
   #versions = 0;
@@ -93,7 +93,7 @@ export class TableTally {
   }
 }
 
-export function tablePath(directory: string, number: number): string {
+export function getTablePath(directory: string, number: number): string {
   return `${directory}/${String(number).padStart(6, '0')}.sst`;
 }
 

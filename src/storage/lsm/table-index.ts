@@ -13,7 +13,7 @@ export class TableIndex {
   readonly #first: string;
   readonly #last: string;
   /** The length of the prefix that all keys in the table share. */
-  readonly common: number;
+  readonly prefixLength: number;
   readonly #digests: Float64Array;
 
   /** `range` has the first and the last key of the table. Throws {@link CorruptionError} if a handle or key cannot be read. */
@@ -21,10 +21,11 @@ export class TableIndex {
     this.#block = block;
     this.#first = range.first;
     this.#last = range.last;
-    this.common = commonPrefix(range.first, range.last);
+    this.prefixLength = measureCommonPrefix(range.first, range.last);
     this.handles = block.handles();
     this.#digests = new Float64Array(this.handles.length);
-    for (let i = 0; i < this.handles.length; i++) this.#digests[i] = digest(block.firstKey(i), this.common);
+    for (let i = 0; i < this.handles.length; i++)
+      this.#digests[i] = packKeyBytes(block.readFirstKey(i), this.prefixLength);
   }
 
   /**
@@ -35,7 +36,7 @@ export class TableIndex {
     if (key > this.#last) return this.handles.length;
     // `key` lies between the first and the last key, so it has their common prefix too.
     const digests = this.#digests;
-    const sought = digest(key, this.common);
+    const sought = packKeyBytes(key, this.prefixLength);
     let low = 0;
     let high = digests.length;
     while (low < high) {
@@ -46,19 +47,19 @@ export class TableIndex {
     if (low === digests.length || digests[low] !== sought) return low;
     let end = low + 1;
     for (let reach = 1; end < digests.length && digests[end] === sought; reach *= 2) end += reach;
-    return this.#block.lowerBound(key, revision, this.common, low, Math.min(end, digests.length));
+    return this.#block.lowerBound(key, revision, this.prefixLength, low, Math.min(end, digests.length));
   }
 }
 
 /** Packs the bytes of `key` that follow the first `skip` into a number that sorts like the key. */
-function digest(key: string, skip: number): number {
+function packKeyBytes(key: string, skip: number): number {
   let value = 0;
   for (let i = skip; i < skip + DIGEST_BYTES; i++)
     value = value * 0x100 + (i < key.length ? key.charCodeAt(i) : 0);
   return value;
 }
 
-function commonPrefix(a: string, b: string): number {
+function measureCommonPrefix(a: string, b: string): number {
   const most = Math.min(a.length, b.length);
   let i = 0;
   while (i < most && a.charCodeAt(i) === b.charCodeAt(i)) i++;

@@ -4,7 +4,7 @@ import { equalBytes, readUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File } from '../fs.ts';
 import { hex32 } from '../wal/record.ts';
-import { type BlockHandle, blockChecksum, damaged, inconsistent } from './block.ts';
+import { type BlockHandle, computeBlockChecksum, createDamageError, createCorruptionError } from './block.ts';
 import type { Properties } from './table-format.ts';
 import { FOOTER_BYTES, TABLE_FORMAT, TABLE_MAGIC } from './table-writer.ts';
 
@@ -18,16 +18,20 @@ export interface Footer {
 /** Reads the footer. Throws {@link CorruptionError} for damage, {@link StorageError} for an unknown format. */
 export function readFooter(file: File, path: string, size: number): Footer {
   const footerAt = size - FOOTER_BYTES;
-  if (footerAt <= 0) throw damaged(path, 0, `it has only ${size} bytes`);
+  if (footerAt <= 0) throw createDamageError(path, 0, `it has only ${size} bytes`);
   const bytes = file.read(footerAt, FOOTER_BYTES);
-  if (bytes.length !== FOOTER_BYTES) throw damaged(path, footerAt, 'its footer is cut off');
+  if (bytes.length !== FOOTER_BYTES) throw createDamageError(path, footerAt, 'its footer is cut off');
   if (!equalBytes(bytes.subarray(40), TABLE_MAGIC))
-    throw damaged(path, footerAt + 40, 'it does not end with the magic bytes of a table');
+    throw createDamageError(path, footerAt + 40, 'it does not end with the magic bytes of a table');
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const expected = view.getUint32(36, true);
-  const actual = blockChecksum(bytes, 0, 36, footerAt);
+  const actual = computeBlockChecksum(bytes, 0, 36, footerAt);
   if (actual !== expected) {
-    throw damaged(path, footerAt, `checksum of the footer is ${hex32(actual)}, expected ${hex32(expected)}`);
+    throw createDamageError(
+      path,
+      footerAt,
+      `checksum of the footer is ${hex32(actual)}, expected ${hex32(expected)}`,
+    );
   }
   const format = view.getUint32(32, true);
   if (format !== TABLE_FORMAT) {
@@ -38,7 +42,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
   const propertiesAt = readUint64(view, 16);
   const isOrdered = filterAt < indexAt && indexAt < propertiesAt && propertiesAt < footerAt;
   if (!isOrdered || readUint64(view, 24) !== size)
-    throw inconsistent(path, footerAt, 'its parts are out of bounds');
+    throw createCorruptionError(path, footerAt, 'its parts are out of bounds');
   return { filterAt, indexAt, propertiesAt, footerAt };
 }
 
@@ -51,10 +55,11 @@ export function checkHandles(
 ): void {
   let expected = 0;
   for (const { offset, bytes } of handles) {
-    if (offset !== expected) throw inconsistent(path, indexAt, 'its blocks do not follow each other');
+    if (offset !== expected)
+      throw createCorruptionError(path, indexAt, 'its blocks do not follow each other');
     expected += bytes;
   }
-  if (expected !== end) throw inconsistent(path, indexAt, 'its blocks do not reach the filter');
+  if (expected !== end) throw createCorruptionError(path, indexAt, 'its blocks do not reach the filter');
 }
 
 /** Throws {@link CorruptionError} for a valid file that is not the one in the manifest. */
@@ -75,6 +80,6 @@ export function compareProperties(
   ] as const) {
     if (found[name] === expected[name]) continue;
     const reason = `${name} is ${JSON.stringify(found[name])}, expected ${JSON.stringify(expected[name])}`;
-    throw inconsistent(path, offset, reason);
+    throw createCorruptionError(path, offset, reason);
   }
 }

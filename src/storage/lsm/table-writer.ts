@@ -35,9 +35,9 @@ import type { File, FileSystem } from '../fs.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 import { BlockBuilder } from './block-builder.ts';
-import { BLOCK_KINDS, type BlockKind, TRAILER_BYTES, blockChecksum } from './block.ts';
+import { BLOCK_KINDS, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 import { BloomBuilder } from './bloom.ts';
-import { PROPERTIES, type Run, type TableMeta, TableTally, tablePath } from './table-format.ts';
+import { PROPERTIES, type Run, type TableMeta, PropertiesCollector, getTablePath } from './table-format.ts';
 
 export const TABLE_FORMAT = 1;
 
@@ -56,8 +56,8 @@ const CHUNK_BYTES = 256 * 1024;
 const SYNC_EVERY_BYTES = 2 * 1024 * 1024;
 
 /** These limits keep one step to about a millisecond. */
-const VERSIONS_A_SLICE = 512;
-const BYTES_A_SLICE = 256 * 1024;
+const VERSIONS_PER_STEP = 512;
+const BYTES_PER_STEP = 256 * 1024;
 
 /**
  * Writes a run to tables, in slices. A table may slightly exceed `tableBytesMax`. If it fails or is aborted, the generator
@@ -104,7 +104,7 @@ export function* writeTables(
       writer.add(version);
       lastKey = version.key;
       count += 1;
-      if (count < VERSIONS_A_SLICE && writer.bytes - sliceStart < BYTES_A_SLICE) continue;
+      if (count < VERSIONS_PER_STEP && writer.bytes - sliceStart < BYTES_PER_STEP) continue;
       if (freeBytesMin > 0 && readFreeBytes(fs, directory) < freeBytesMin) {
         const why = `Cannot write to "${directory}": the remaining disk space is reserved for other writes`;
         throw new StorageError(why, { cause: { code: 'ENOSPC' } });
@@ -119,7 +119,7 @@ export function* writeTables(
   } finally {
     if (!isDone) {
       writer?.abort();
-      for (const { number } of metas) removeQuietly(fs, tablePath(directory, number));
+      for (const { number } of metas) removeQuietly(fs, getTablePath(directory, number));
     }
   }
 }
@@ -143,7 +143,7 @@ export class TableFileWriter {
   readonly #block: BlockBuilder;
   readonly #index = new BlockBuilder(4096, 1);
   readonly #bloom: BloomBuilder;
-  readonly #tally = new TableTally();
+  readonly #collector = new PropertiesCollector();
   #blocks = 0;
   #isOpen = true;
 
@@ -151,7 +151,7 @@ export class TableFileWriter {
   constructor(options: TableWriterOptions) {
     assert(options.blockBytes >= 64, 'A block holds more than its trailer');
     this.#options = options;
-    this.#path = tablePath(options.directory, options.number);
+    this.#path = getTablePath(options.directory, options.number);
     this.#block = new BlockBuilder(options.blockBytes + 4096);
     this.#bloom = new BloomBuilder(options.bloomBitsPerKey);
     this.#output = new Output(options.fs.open(this.#path, 'create'), options.isTemporary !== true);
@@ -167,36 +167,36 @@ export class TableFileWriter {
   add(version: Version): void {
     assert(this.#isOpen, 'The table is finished');
     const { key, revision } = version;
-    const { last } = this.#tally;
+    const { last } = this.#collector;
     const isTombstone = version.version === 0;
     assert(revision >= 1 && version.created <= revision, 'A version is created at or before its revision');
     assert(!isTombstone || (version.value.length === 0 && version.created === 0), 'A tombstone is empty');
-    assert(this.#tally.add(version), 'Versions come in the order of a run');
+    assert(this.#collector.add(version), 'Versions come in the order of a run');
     if (last?.key !== key) this.#bloom.add(key);
     // The block is ended before it would exceed its size, so that the cache can reuse its buffer for other blocks.
     if (last !== undefined && !this.#block.isEmpty) {
-      const room = this.#options.blockBytes - this.#block.bytes - ENTRY_OVERHEAD;
-      if (key.length + version.value.length > room) this.#endBlock(last);
+      const freeBytes = this.#options.blockBytes - this.#block.bytes - ENTRY_OVERHEAD;
+      if (key.length + version.value.length > freeBytes) this.#endBlock(last);
     }
     this.#block.add(version);
   }
 
   /** Writes the rest and makes the file durable; the caller syncs the directory. There must be at least one version. */
   finish(): TableMeta {
-    const { last } = this.#tally;
+    const { last } = this.#collector;
     assert(this.#isOpen, 'The table is finished');
     assert(last !== undefined, 'A table has at least one version');
     if (!this.#block.isEmpty) this.#endBlock(last);
     const output = this.#output;
     const filterAt = output.length;
-    output.append(sealed(this.#bloom.finish(), BLOCK_KINDS.filter, filterAt));
+    output.append(sealBlock(this.#bloom.finish(), BLOCK_KINDS.filter, filterAt));
     const indexAt = output.length;
     output.append(this.#index.seal(BLOCK_KINDS.index, indexAt));
     const propertiesAt = output.length;
-    const properties = this.#tally.properties();
+    const properties = this.#collector.properties();
     const content = PROPERTIES.encode({ blocks: this.#blocks, ...properties });
-    output.append(sealed(content, BLOCK_KINDS.properties, propertiesAt));
-    output.append(footer(filterAt, indexAt, propertiesAt, output.length));
+    output.append(sealBlock(content, BLOCK_KINDS.properties, propertiesAt));
+    output.append(encodeFooter(filterAt, indexAt, propertiesAt, output.length));
     const crc = output.finish();
     this.#isOpen = false;
     return { number: this.#options.number, bytes: output.length, crc32: crc, ...properties };
@@ -280,16 +280,16 @@ class Output {
 }
 
 /** Returns a block that consists of `content` and its trailer. */
-function sealed(content: Uint8Array, kind: BlockKind, offset: number): Uint8Array {
+function sealBlock(content: Uint8Array, kind: BlockKind, offset: number): Uint8Array {
   const block = new Uint8Array(content.length + TRAILER_BYTES);
   block.set(content);
   block[content.length] = kind;
-  const checksum = blockChecksum(block, 0, content.length + 1, offset);
+  const checksum = computeBlockChecksum(block, 0, content.length + 1, offset);
   new DataView(block.buffer).setUint32(content.length + 1, checksum, true);
   return block;
 }
 
-function footer(filterAt: number, indexAt: number, propertiesAt: number, footerAt: number): Uint8Array {
+function encodeFooter(filterAt: number, indexAt: number, propertiesAt: number, footerAt: number): Uint8Array {
   const bytes = new Uint8Array(FOOTER_BYTES);
   const view = new DataView(bytes.buffer);
   writeUint64(view, 0, filterAt);
@@ -297,7 +297,7 @@ function footer(filterAt: number, indexAt: number, propertiesAt: number, footerA
   writeUint64(view, 16, propertiesAt);
   writeUint64(view, 24, footerAt + FOOTER_BYTES);
   view.setUint32(32, TABLE_FORMAT, true);
-  view.setUint32(36, blockChecksum(bytes, 0, 36, footerAt), true);
+  view.setUint32(36, computeBlockChecksum(bytes, 0, 36, footerAt), true);
   bytes.set(TABLE_MAGIC, 40);
   return bytes;
 }

@@ -15,13 +15,13 @@ import {
   Block,
   type BlockHandle,
   type BlockKind,
-  damaged,
-  inconsistent,
+  createDamageError,
+  createCorruptionError,
   openBlock,
 } from './block.ts';
 import { isFilter, mayContain } from './bloom.ts';
 import type { Run, TableMeta } from './table-format.ts';
-import { PROPERTIES, TableTally, tablePath } from './table-format.ts';
+import { PROPERTIES, PropertiesCollector, getTablePath } from './table-format.ts';
 import { checkHandles, compareProperties, readFooter } from './table-parts.ts';
 import { TableIndex } from './table-index.ts';
 
@@ -30,7 +30,7 @@ const CACHED_READS_MAX = 3;
 /** The number of bytes verified in one step. */
 const STEP_BYTES = 1024 * 1024;
 /** The read-ahead is small because a merge reads many tables at once. */
-const PIECE_BYTES = 64 * 1024;
+const READ_AHEAD_BYTES = 64 * 1024;
 
 export interface TableOptions {
   readonly fs: FileSystem;
@@ -40,11 +40,11 @@ export interface TableOptions {
   /** This function is called before each opening of the file. */
   readonly onOpen?: () => void;
   /** Closes another file when no descriptor is free. Returns false if there is no file to close. */
-  readonly spare?: () => boolean;
+  readonly freeDescriptor?: () => boolean;
 }
 
 /** The parts of an open table in memory. */
-interface Opened {
+interface OpenTable {
   readonly file: File;
   readonly index: TableIndex;
   readonly filter: Uint8Array;
@@ -59,19 +59,19 @@ export class Table {
   readonly #path: string;
   readonly #fs: FileSystem;
   readonly #onOpen: (() => void) | undefined;
-  readonly #spare: () => boolean;
+  readonly #freeDescriptor: () => boolean;
   readonly #cache: BlockCache;
   readonly #slots: CacheSlots;
-  #opened: Opened | undefined;
+  #opened: OpenTable | undefined;
   #isClosed = false;
   #isUsed = false;
 
   constructor(options: TableOptions) {
     this.meta = options.meta;
-    this.#path = tablePath(options.directory, options.meta.number);
+    this.#path = getTablePath(options.directory, options.meta.number);
     this.#fs = options.fs;
     this.#onOpen = options.onOpen;
-    this.#spare = options.spare ?? ((): boolean => false);
+    this.#freeDescriptor = options.freeDescriptor ?? ((): boolean => false);
     this.#cache = options.cache;
     this.#slots = new CacheSlots(options.cache);
   }
@@ -84,28 +84,28 @@ export class Table {
     if (!mayContain(filter, key)) return undefined;
     const ordinal = index.find(key, revision);
     if (ordinal === index.handles.length) return undefined;
-    return this.#block(ordinal).get(key, revision, index.common);
+    return this.#loadBlock(ordinal).get(key, revision, index.prefixLength);
   }
 
   /** Iterates over all versions in a key range. */
-  forward(range: KeyRange = ALL_KEYS): Run {
-    return new BatchRun(this.#forward(range));
+  scan(range: KeyRange = ALL_KEYS): Run {
+    return new BatchRun(this.#scanBatches(range));
   }
 
   /** Iterates over all versions of the table, with read-ahead and without the cache. */
-  pass(): Run {
-    return new BatchRun(this.#pass());
+  scanUncached(): Run {
+    return new BatchRun(this.#scanUncachedBatches());
   }
 
-  *#forward({ start, end }: KeyRange): Iterator<readonly Version[]> {
+  *#scanBatches({ start, end }: KeyRange): Iterator<readonly Version[]> {
     let ordinal = this.#open().index.find(start, Number.MAX_SAFE_INTEGER);
     let interval: number | undefined;
     for (let reads = 1; ordinal < this.#open().index.handles.length; reads++) {
-      const block = reads > CACHED_READS_MAX ? this.#blockOnce(ordinal) : this.#block(ordinal);
+      const block = reads > CACHED_READS_MAX ? this.#loadBlockUncached(ordinal) : this.#loadBlock(ordinal);
       const isFirst = interval === undefined;
-      interval ??= block.intervalOf(start);
+      interval ??= block.findInterval(start);
       // Most scans are short, so only the first interval is decoded at first.
-      const versions = block.versions(interval, isFirst ? interval : undefined);
+      const versions = block.decodeVersions(interval, isFirst ? interval : undefined);
       const isLast = end !== undefined && at(versions, versions.length - 1).key >= end;
       yield isFirst || isLast
         ? versions.filter(({ key }) => key >= start && (end === undefined || key < end))
@@ -116,93 +116,94 @@ export class Table {
     }
   }
 
-  *#pass(): Iterator<readonly Version[]> {
+  *#scanUncachedBatches(): Iterator<readonly Version[]> {
     const { file, index } = this.#open();
-    for (const { block } of this.#blocks(file, index)) yield block.versions();
+    for (const { block } of this.#readBlocks(file, index)) yield block.decodeVersions();
   }
 
-  #block(ordinal: number): Block {
+  #loadBlock(ordinal: number): Block {
     const cached = this.#slots.get(ordinal);
     if (cached !== undefined) return cached;
     const { file, index } = this.#open();
     const handle = at(index.handles, ordinal);
-    const memory = this.#cache.memoryFor(handle.bytes);
+    const memory = this.#cache.allocate(handle.bytes);
     const block = this.#readBlock(file, handle, memory);
     this.#slots.set(ordinal, block, memory);
     return block;
   }
 
-  /** Works like `#block`, but does not add the block to the cache. */
-  #blockOnce(ordinal: number): Block {
+  /** Works like `#loadBlock`, but does not add the block to the cache. */
+  #loadBlockUncached(ordinal: number): Block {
     const { file, index } = this.#open();
     return this.#slots.get(ordinal) ?? this.#readBlock(file, at(index.handles, ordinal));
   }
 
   /** Verifies every byte. */
   verify(): void {
-    const steps = this.verification();
+    const steps = this.verifyInSteps();
     while (steps.next().done !== true);
   }
 
   /** Works like {@link verify}, but verifies about 1 MiB per step. */
-  *verification(): Generator<undefined, void> {
+  *verifyInSteps(): Generator<undefined, void> {
     // The file is opened again and the parts in memory are ignored, since the bytes on disk are what must be verified.
     const file = this.#openForReading();
     try {
-      yield* this.#verification(file);
+      yield* this.#verifyFile(file);
     } finally {
       file.close();
     }
   }
 
-  *#verification(file: File): Generator<undefined, void> {
+  *#verifyFile(file: File): Generator<undefined, void> {
     const { index, filter } = this.#load(file);
     const { handles } = index;
-    const tally = new TableTally();
-    const end = endOf(handles);
+    const collector = new PropertiesCollector();
+    const end = getDataEnd(handles);
     let checksum = 0;
     let stepEnd = STEP_BYTES;
-    for (const { raw, block, offset } of this.#blocks(file, index)) {
+    for (const { raw, block, offset } of this.#readBlocks(file, index)) {
       checksum = crc32(raw, 0, raw.length, checksum);
-      for (const version of block.versions()) {
-        if (!tally.add(version)) throw inconsistent(this.#path, offset, 'its versions are out of order');
+      for (const version of block.decodeVersions()) {
+        if (!collector.add(version))
+          throw createCorruptionError(this.#path, offset, 'its versions are out of order');
         if (!mayContain(filter, version.key))
-          throw inconsistent(this.#path, offset, 'one of its keys is not in its Bloom filter');
+          throw createCorruptionError(this.#path, offset, 'one of its keys is not in its Bloom filter');
       }
       if (offset < stepEnd) continue;
       stepEnd = offset + STEP_BYTES;
       yield undefined;
     }
-    const rest = this.#read(file, end, this.meta.bytes - end);
-    checksum = crc32(rest, 0, rest.length, checksum);
+    const trailing = this.#read(file, end, this.meta.bytes - end);
+    checksum = crc32(trailing, 0, trailing.length, checksum);
     if (checksum !== this.meta.crc32) {
       const reason = `checksum of the file is ${hex32(checksum)}, expected ${hex32(this.meta.crc32)}`;
-      throw damaged(this.#path, 0, reason);
+      throw createDamageError(this.#path, 0, reason);
     }
     const blocks = handles.length;
-    compareProperties({ blocks, ...this.meta }, { blocks, ...tally.properties() }, this.#path, 0);
+    compareProperties({ blocks, ...this.meta }, { blocks, ...collector.properties() }, this.#path, 0);
   }
 
   /** Yields all data blocks. Each block is valid only until the next one is read. */
-  *#blocks(
+  *#readBlocks(
     file: File,
     { handles }: TableIndex,
   ): Generator<{ readonly raw: Uint8Array; readonly block: Block; readonly offset: number }> {
-    const ahead = new ReadAhead(file, endOf(handles));
+    const ahead = new ReadAhead(file, getDataEnd(handles));
     for (const { offset, bytes } of handles) {
-      const raw = this.#whole(ahead.read(offset, bytes), offset, bytes);
-      yield { raw, block: this.#blockOf(raw, offset), offset };
+      const raw = this.#checkLength(ahead.read(offset, bytes), offset, bytes);
+      yield { raw, block: this.#decodeBlock(raw, offset), offset };
     }
   }
 
   close(): void {
-    this.rest();
+    this.unload();
     this.#slots.clear();
     this.#isClosed = true;
   }
 
   /** Closes the file and releases all memory except cached blocks, until the next use. Returns whether the file was open. */
-  rest(): boolean {
+  unload(): boolean {
     const opened = this.#opened;
     this.#opened = undefined;
     opened?.file.close();
@@ -210,18 +211,18 @@ export class Table {
   }
 
   /** Returns whether the table was used since the last call. */
-  takeUse(): boolean {
+  takeUsedFlag(): boolean {
     const isUsed = this.#isUsed;
     this.#isUsed = false;
     return isUsed;
   }
 
-  #open(): Opened {
+  #open(): OpenTable {
     this.#isUsed = true;
     return this.#opened ?? this.#openFile();
   }
 
-  #openFile(): Opened {
+  #openFile(): OpenTable {
     assert(!this.#isClosed, 'The table is closed');
     this.#onOpen?.();
     const file = this.#openForReading();
@@ -240,27 +241,28 @@ export class Table {
       try {
         return this.#fs.open(this.#path, 'read');
       } catch (error) {
-        if (getExhaustedResource(error) !== 'descriptors' || !this.#spare()) throw error;
+        if (getExhaustedResource(error) !== 'descriptors' || !this.#freeDescriptor()) throw error;
       }
     }
   }
 
-  #load(file: File): Opened {
+  #load(file: File): OpenTable {
     const path = this.#path;
     const size = file.size();
     if (size !== this.meta.bytes)
-      throw damaged(path, size, `it has ${size} bytes, expected ${this.meta.bytes}`);
-    const ends = readFooter(file, path, size);
-    const { filterAt, indexAt, propertiesAt, footerAt } = ends;
+      throw createDamageError(path, size, `it has ${size} bytes, expected ${this.meta.bytes}`);
+    const footer = readFooter(file, path, size);
+    const { filterAt, indexAt, propertiesAt, footerAt } = footer;
     const raw = this.#read(file, filterAt, footerAt - filterAt);
-    function part(kind: BlockKind, start: number, end: number): Uint8Array {
+    function openPart(kind: BlockKind, start: number, end: number): Uint8Array {
       return openBlock(raw.subarray(start - filterAt, end - filterAt), kind, path, start);
     }
-    const filter = part(BLOCK_KINDS.filter, filterAt, indexAt);
-    if (!isFilter(filter)) throw inconsistent(path, filterAt, 'it is not a filter');
-    const properties = PROPERTIES.decodeIfValid(part(BLOCK_KINDS.properties, propertiesAt, footerAt));
-    if (properties === undefined) throw inconsistent(path, propertiesAt, 'its properties are out of bounds');
-    const block = new Block(part(BLOCK_KINDS.index, indexAt, propertiesAt), path, indexAt);
+    const filter = openPart(BLOCK_KINDS.filter, filterAt, indexAt);
+    if (!isFilter(filter)) throw createCorruptionError(path, filterAt, 'it is not a filter');
+    const properties = PROPERTIES.decodeIfValid(openPart(BLOCK_KINDS.properties, propertiesAt, footerAt));
+    if (properties === undefined)
+      throw createCorruptionError(path, propertiesAt, 'its properties are out of bounds');
+    const block = new Block(openPart(BLOCK_KINDS.index, indexAt, propertiesAt), path, indexAt);
     const index = new TableIndex(block, properties);
     checkHandles(index.handles, filterAt, path, indexAt);
     compareProperties({ blocks: index.handles.length, ...this.meta }, properties, path, propertiesAt);
@@ -268,20 +270,20 @@ export class Table {
   }
 
   #readBlock(file: File, { offset, bytes }: BlockHandle, memory?: Uint8Array): Block {
-    return this.#blockOf(this.#read(file, offset, bytes, memory), offset);
+    return this.#decodeBlock(this.#read(file, offset, bytes, memory), offset);
   }
 
-  #blockOf(raw: Uint8Array, offset: number): Block {
+  #decodeBlock(raw: Uint8Array, offset: number): Block {
     return new Block(openBlock(raw, BLOCK_KINDS.data, this.#path, offset), this.#path, offset);
   }
 
   #read(file: File, offset: number, length: number, into?: Uint8Array): Uint8Array {
-    return this.#whole(file.read(offset, length, into?.subarray(0, length)), offset, length);
+    return this.#checkLength(file.read(offset, length, into?.subarray(0, length)), offset, length);
   }
 
-  #whole(bytes: Uint8Array, offset: number, length: number): Uint8Array {
+  #checkLength(bytes: Uint8Array, offset: number, length: number): Uint8Array {
     if (bytes.length === length) return bytes;
-    throw damaged(this.#path, offset, `only ${bytes.length} of ${length} bytes could be read`);
+    throw createDamageError(this.#path, offset, `only ${bytes.length} of ${length} bytes could be read`);
   }
 }
 
@@ -321,7 +323,7 @@ class BatchRun implements Run {
 }
 
 /** Returns the offset at which the last block ends. */
-function endOf(handles: readonly BlockHandle[]): number {
+function getDataEnd(handles: readonly BlockHandle[]): number {
   const last = handles.at(-1);
   return last === undefined ? 0 : last.offset + last.bytes;
 }
@@ -349,8 +351,8 @@ class ReadAhead {
   }
 
   #next(offset: number, length: number): void {
-    const wanted = Math.max(length, Math.min(PIECE_BYTES, this.#end - offset));
-    if (this.#memory.length < wanted) this.#memory = new Uint8Array(Math.max(wanted, PIECE_BYTES));
+    const wanted = Math.max(length, Math.min(READ_AHEAD_BYTES, this.#end - offset));
+    if (this.#memory.length < wanted) this.#memory = new Uint8Array(Math.max(wanted, READ_AHEAD_BYTES));
     this.#piece = this.#file.read(offset, wanted, this.#memory.subarray(0, wanted));
     this.#offset = offset;
   }

@@ -10,9 +10,14 @@ import type { File } from '../fs.ts';
 import { hex32 } from '../wal/record.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../snapshot-file.ts';
 import { crc32 } from '../checksum.ts';
-import { type StreamFile, encodeHeader, filesOf, streamChecksum } from './checkpoint-stream.ts';
-import { statePath } from './file-names.ts';
-import { tablePath } from './table-format.ts';
+import {
+  type StreamFile,
+  encodeHeader,
+  listStreamFiles,
+  computeStreamChecksum,
+} from './checkpoint-stream.ts';
+import { getStatePath } from './file-names.ts';
+import { getTablePath } from './table-format.ts';
 import type { Tree } from './tree.ts';
 
 /**
@@ -27,7 +32,7 @@ interface StreamedFile {
   /** The offset of the file in the whole stream. */
   readonly start: number;
   /** Element k is the checksum of the first k slices. The list is complete once the file is verified. */
-  readonly sums: number[];
+  readonly checksums: number[];
 }
 
 export class TablesSource implements SnapshotSource {
@@ -47,20 +52,20 @@ export class TablesSource implements SnapshotSource {
   constructor(tree: Tree) {
     const { state, directory } = tree;
     const { header, bytes } = encodeHeader(state);
-    const files = filesOf(header);
+    const files = listStreamFiles(header);
     const numbers = header.tables.map(({ meta }) => meta.number);
     const paths = [
-      statePath(directory, state.checkpoint?.number ?? 0),
-      ...numbers.map((number) => tablePath(directory, number)),
+      getStatePath(directory, state.checkpoint?.number ?? 0),
+      ...numbers.map((number) => getTablePath(directory, number)),
     ];
     let start = bytes.length;
     this.#parts = files.map((file, i) => {
-      const part: StreamedFile = { path: at(paths, i), file, start, sums: [0] };
+      const part: StreamedFile = { path: at(paths, i), file, start, checksums: [0] };
       start += file.bytes;
       return part;
     });
     this.totalBytes = start;
-    this.crc32 = streamChecksum(bytes, files);
+    this.crc32 = computeStreamChecksum(bytes, files);
     this.#header = bytes;
     this.#tree = tree;
     this.#epoch = tree.hold();
@@ -80,15 +85,15 @@ export class TablesSource implements SnapshotSource {
       this.#parts.findLast(({ start }) => start <= offset),
       'the file of an offset',
     );
-    const file = this.#fileOf(part);
-    this.#compare(part, file);
+    const file = this.#openFile(part);
+    this.#verifyFile(part, file);
     const from = offset - part.start;
     if (this.#held?.part === part) return this.#held.bytes.slice(from, from + SNAPSHOT_SLICE_BYTES);
     const slice = Math.floor(from / SNAPSHOT_SLICE_BYTES);
     const bytes = readSlice(part, file, slice);
-    const sum = crc32(bytes, 0, bytes.length, at(part.sums, slice));
-    if (sum !== at(part.sums, slice + 1))
-      throw damaged(
+    const sum = crc32(bytes, 0, bytes.length, at(part.checksums, slice));
+    if (sum !== at(part.checksums, slice + 1))
+      throw createDamageError(
         part,
         `the bytes from ${slice * SNAPSHOT_SLICE_BYTES} on have changed since they were verified`,
       );
@@ -103,7 +108,7 @@ export class TablesSource implements SnapshotSource {
     this.#tree.release(this.#epoch);
   }
 
-  #fileOf(part: StreamedFile): File {
+  #openFile(part: StreamedFile): File {
     if (this.#open?.part === part) return this.#open.file;
     this.#open?.file.close();
     this.#open = undefined;
@@ -113,23 +118,26 @@ export class TablesSource implements SnapshotSource {
   }
 
   /** Verifies a whole file, once. Keeps it in memory if it is small enough. */
-  #compare(part: StreamedFile, file: File): void {
+  #verifyFile(part: StreamedFile, file: File): void {
     const fileBytes = part.file.bytes;
     const slices = Math.ceil(fileBytes / SNAPSHOT_SLICE_BYTES);
-    if (part.sums.length > slices) return;
+    if (part.checksums.length > slices) return;
     this.#held = undefined;
     const memory = fileBytes <= HELD_BYTES_MAX ? new Uint8Array(fileBytes) : undefined;
-    const sums = [0];
+    const checksums = [0];
     for (let slice = 0; slice < slices; slice++) {
       const into = memory?.subarray(slice * SNAPSHOT_SLICE_BYTES);
       const bytes = readSlice(part, file, slice, into);
       if (into !== undefined && bytes.buffer !== into.buffer) into.set(bytes);
-      sums.push(crc32(bytes, 0, bytes.length, at(sums, slice)));
+      checksums.push(crc32(bytes, 0, bytes.length, at(checksums, slice)));
     }
-    const sum = at(sums, slices);
+    const sum = at(checksums, slices);
     if (sum !== part.file.crc32)
-      throw damaged(part, `checksum of the file is ${hex32(sum)}, expected ${hex32(part.file.crc32)}`);
-    for (const next of sums.slice(1)) part.sums.push(next);
+      throw createDamageError(
+        part,
+        `checksum of the file is ${hex32(sum)}, expected ${hex32(part.file.crc32)}`,
+      );
+    for (const next of checksums.slice(1)) part.checksums.push(next);
     if (memory !== undefined) this.#held = { part, bytes: memory };
   }
 }
@@ -138,10 +146,10 @@ function readSlice(part: StreamedFile, file: File, slice: number, into?: Uint8Ar
   const start = slice * SNAPSHOT_SLICE_BYTES;
   const length = Math.min(SNAPSHOT_SLICE_BYTES, part.file.bytes - start);
   const bytes = file.read(start, length, into?.subarray(0, length));
-  if (bytes.length < length) throw damaged(part, `it ends at ${start + bytes.length}`);
+  if (bytes.length < length) throw createDamageError(part, `it ends at ${start + bytes.length}`);
   return bytes;
 }
 
-function damaged(part: StreamedFile, why: string): DiskDamageError {
+function createDamageError(part: StreamedFile, why: string): DiskDamageError {
   return new DiskDamageError(`Cannot send "${part.path}": ${why}`);
 }

@@ -14,7 +14,7 @@ import {
   expectText,
   mapValidator,
 } from '../../lib/validate.ts';
-import { EMPTY_LEVELS, type Levels, type PlacedTable, allTables, editLevels } from './levels.ts';
+import { EMPTY_LEVELS, type Levels, type LevelTable, allTables, editLevels } from './levels.ts';
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
 
 /** The format of manifest and tables that this program writes, and the latest that it reads. */
@@ -46,7 +46,7 @@ export interface TreeState {
 
 /** A change of the state. Undefined fields stay as they are. */
 export interface TreeEdit {
-  readonly added: readonly PlacedTable[];
+  readonly added: readonly LevelTable[];
   readonly removed: readonly number[];
   readonly checkpoint?: StateFile;
   readonly horizon?: number;
@@ -73,7 +73,7 @@ const table: Validator<TableMeta> = mapValidator(
     return first <= last && revisionMin <= revisionMax && obsolete <= versions ? meta : undefined;
   },
 );
-export const TABLES: Validator<readonly PlacedTable[]> = expectList(
+export const TABLES: Validator<readonly LevelTable[]> = expectList(
   expectFields({ level: expectNatural(0, LEVELS_MAX - 1), meta: table, horizon: expectNatural() }),
 );
 const EDIT: Validator<TreeEdit> = expectFields({
@@ -114,7 +114,7 @@ export function editState(state: TreeState, edit: TreeEdit): TreeState | string 
 }
 
 /** Returns the edit that turns the empty state into `state`. */
-export function editOf(state: TreeState): TreeEdit {
+export function createFullEdit(state: TreeState): TreeEdit {
   const { levels, checkpoint, horizon, nextNumber } = state;
   const added = [...allTables(levels)];
   return { added, removed: [], ...(checkpoint !== undefined && { checkpoint }), horizon, nextNumber };

@@ -6,14 +6,14 @@ import { defined } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { removeQuietly } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
-import { arrivalPaths, findArrivals } from './arrival-files.ts';
+import { listIncomingPaths, findIncomingFiles } from './arrival-files.ts';
 import { BlockCache } from './block-cache.ts';
-import { isTreeFile, statePath } from './file-names.ts';
+import { isTreeFile, getStatePath } from './file-names.ts';
 import { allTables } from './levels.ts';
-import { CURRENT, type Found, Manifest } from './manifest.ts';
-import { Retention, type Unused } from './retention.ts';
+import { CURRENT, type StoredManifest, Manifest } from './manifest.ts';
+import { Retention, type UnusedFile } from './retention.ts';
 import { TableCache } from './table-cache.ts';
-import { type LsmOptions, type TableMeta, tablePath } from './table-format.ts';
+import { type LsmOptions, type TableMeta, getTablePath } from './table-format.ts';
 import type { Table } from './table.ts';
 import type { TreeEdit, TreeState } from './tree-state.ts';
 
@@ -40,16 +40,16 @@ export class Tree {
   /** Files that the manifest did not name when the tree was opened, and that still exist. */
   #orphans: readonly string[] = [];
   /** The files added by failed edits. Until the next edit succeeds, a manifest on disk may name them. */
-  #doubtful: string[] = [];
+  #uncertainFiles: string[] = [];
   #isClosed = false;
 
   /**
-   * Opens a tree: reads the manifest, but opens no table. Orphans stay until {@link tidy}.
+   * Opens a tree: reads the manifest, but opens no table. Orphans stay until {@link removeOrphans}.
    *
    * @throws CorruptionError for a damaged manifest, and for a file that is missing; StorageError for a later format
    */
-  constructor(place: TreeOptions) {
-    const { fs, directory, options, manifestEditBytesMax } = place;
+  constructor(treeOptions: TreeOptions) {
+    const { fs, directory, options, manifestEditBytesMax } = treeOptions;
     this.fs = fs;
     this.directory = directory;
     this.options = options;
@@ -93,7 +93,7 @@ export class Tree {
    *
    * @throws StorageError if an orphan cannot be removed
    */
-  tidy(): void {
+  removeOrphans(): void {
     if (this.#orphans.length === 0) return;
     // An earlier attempt that failed may have removed some orphans already.
     for (const path of this.#orphans) if (this.fs.exists(path)) this.fs.remove(path);
@@ -108,7 +108,7 @@ export class Tree {
    * @throws StorageError when an orphan cannot be removed
    */
   reserve(count: number): number {
-    this.tidy();
+    this.removeOrphans();
     const first = this.#nextNumber;
     this.#nextNumber += count;
     return first;
@@ -121,20 +121,20 @@ export class Tree {
    *   succeeds
    */
   commit(edit: Omit<TreeEdit, 'nextNumber'>): void {
-    this.tidy();
+    this.removeOrphans();
     const before = this.state;
     this.#attempt(edit, () => this.#manifest.append({ ...edit, nextNumber: this.#nextNumber }));
-    this.#follow(before);
+    this.#reconcileFiles(before);
   }
 
   /** Works like {@link commit}, but replaces the whole state. */
   replace(state: Omit<TreeState, 'nextNumber'>): void {
-    this.tidy();
+    this.removeOrphans();
     const before = this.state;
     const { checkpoint } = state;
     const edit = { added: [...allTables(state.levels)], ...(checkpoint !== undefined && { checkpoint }) };
     this.#attempt(edit, () => this.#manifest.replace({ ...state, nextNumber: this.#nextNumber }));
-    this.#follow(before);
+    this.#reconcileFiles(before);
   }
 
   /** Keeps all files of the current state from being deleted. Returns the epoch to pass to {@link release}. */
@@ -158,27 +158,27 @@ export class Tree {
     try {
       write();
     } catch (error) {
-      for (const { meta } of edit.added) this.#doubtful.push(tablePath(this.directory, meta.number));
+      for (const { meta } of edit.added) this.#uncertainFiles.push(getTablePath(this.directory, meta.number));
       if (edit.checkpoint !== undefined)
-        this.#doubtful.push(statePath(this.directory, edit.checkpoint.number));
+        this.#uncertainFiles.push(getStatePath(this.directory, edit.checkpoint.number));
       throw error;
     }
   }
 
   /** Brings the files and the table cache in line with the manifest after its state has changed. */
-  #follow(before: TreeState): void {
+  #reconcileFiles(before: TreeState): void {
     const after = this.state;
-    const live = pathsOf(this.directory, after);
-    for (const path of this.#doubtful) if (!live.has(path)) removeQuietly(this.fs, path);
-    this.#doubtful = [];
-    const unused: Unused[] = [];
+    const live = listLivePaths(this.directory, after);
+    for (const path of this.#uncertainFiles) if (!live.has(path)) removeQuietly(this.fs, path);
+    this.#uncertainFiles = [];
+    const unused: UnusedFile[] = [];
     for (const { number } of allMetas(before)) {
-      if (live.has(tablePath(this.directory, number))) continue;
+      if (live.has(getTablePath(this.directory, number))) continue;
       unused.push({ since: this.#takeSince(number), remove: () => this.#removeTable(number) });
     }
     const old = before.checkpoint?.number;
     if (old !== undefined && old !== after.checkpoint?.number) {
-      const remove = (): void => removeQuietly(this.fs, statePath(this.directory, old));
+      const remove = (): void => removeQuietly(this.fs, getStatePath(this.directory, old));
       unused.push({ since: this.#takeSince(old), remove });
     }
     this.#retention.retire(unused);
@@ -217,15 +217,15 @@ export class Tree {
   /** Checks that all files belong to a tree, and finds the orphans. Returns the lowest number that is free for new files. */
   #checkFiles(): number {
     const { fs, directory, state } = this;
-    const live = pathsOf(directory, state);
+    const live = listLivePaths(directory, state);
     const names = fs.list(directory).filter((name) => !name.startsWith('.'));
     const present = new Set(names.map((name) => `${directory}/${name}`));
-    const arrivals = findArrivals(fs, directory, state);
-    const headers = [CURRENT, this.#manifest.name, ...arrivals.map(({ name }) => name)];
+    const incoming = findIncomingFiles(fs, directory, state);
+    const headers = [CURRENT, this.#manifest.name, ...incoming.map(({ name }) => name)];
     const named = new Set([
       ...live,
       ...headers.map((name) => `${directory}/${name}`),
-      ...arrivals.flatMap((arrival) => arrivalPaths(directory, arrival)),
+      ...incoming.flatMap((files) => listIncomingPaths(directory, files)),
     ]);
     const foreign = names.find((name) => !named.has(`${directory}/${name}`) && !isTreeFile(name));
     if (foreign !== undefined)
@@ -233,7 +233,7 @@ export class Tree {
         `Cannot open tree "${directory}": "${foreign}" does not belong there; move it away`,
       );
     this.#orphans = [...present].filter((path) => !named.has(path));
-    return Math.max(state.nextNumber, ...arrivals.map(({ nextNumber }) => nextNumber));
+    return Math.max(state.nextNumber, ...incoming.map(({ nextNumber }) => nextNumber));
   }
 }
 
@@ -241,10 +241,10 @@ function* allMetas(state: TreeState): IterableIterator<TableMeta> {
   for (const { meta } of allTables(state.levels)) yield meta;
 }
 
-function pathsOf(directory: string, state: TreeState): ReadonlySet<string> {
+function listLivePaths(directory: string, state: TreeState): ReadonlySet<string> {
   const paths = new Set<string>();
-  for (const { number } of allMetas(state)) paths.add(tablePath(directory, number));
-  if (state.checkpoint !== undefined) paths.add(statePath(directory, state.checkpoint.number));
+  for (const { number } of allMetas(state)) paths.add(getTablePath(directory, number));
+  if (state.checkpoint !== undefined) paths.add(getStatePath(directory, state.checkpoint.number));
   return paths;
 }
 
@@ -252,9 +252,9 @@ function pathsOf(directory: string, state: TreeState): ReadonlySet<string> {
  * A file is deleted only after the edit that drops it is durable. So if a file is missing, an invalid tail of the manifest is
  * damage and not an interrupted write.
  */
-function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: Found): void {
+function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: StoredManifest): void {
   const present = new Set(fs.list(directory).map((name) => `${directory}/${name}`));
-  for (const path of pathsOf(directory, state)) {
+  for (const path of listLivePaths(directory, state)) {
     if (present.has(path)) continue;
     const message = `Cannot open "${path}": it is missing`;
     if (isTorn) throw new DiskDamageError(`${message}, and the end of the manifest is damaged`);

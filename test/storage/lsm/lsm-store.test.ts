@@ -5,7 +5,7 @@ import { utf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { manifestName } from '../../../src/storage/lsm/file-names.ts';
+import { formatManifestName } from '../../../src/storage/lsm/file-names.ts';
 import { findManifest } from '../../../src/storage/lsm/manifest.ts';
 import { contentsOf, save } from '../../support/checkpoints.ts';
 import { stride } from '../../support/often.ts';
@@ -101,7 +101,7 @@ describe('LsmStore', () => {
     }
     store.close();
     const { number, baseBytes } = findManifest({ fs, directory: DIRECTORY }) ?? expect.fail();
-    const path = `${DIRECTORY}/${manifestName(number)}`;
+    const path = `${DIRECTORY}/${formatManifestName(number)}`;
     const files = fs.list(DIRECTORY).filter((name) => /sst|state/.test(name));
     expect(files.length).toBeGreaterThan(3);
     // The truncated manifest is valid, and describes a tree that was never saved.

@@ -11,7 +11,7 @@ import {
   EMPTY_STATE,
   type TreeEdit,
   type TreeState,
-  editOf,
+  createFullEdit,
   editState,
   formatEdit,
   parseEdit,
@@ -138,7 +138,7 @@ describe('Manifest', () => {
 
   test('rejects a newer format with a clear error', () => {
     const files = new Map(filesOf(written(0)));
-    const text = formatEdit(editOf(EMPTY_STATE)).replace('"format":1', '"format":2');
+    const text = formatEdit(createFullEdit(EMPTY_STATE)).replace('"format":1', '"format":2');
     expect(text).toContain('"format":2');
     const record = new RecordEncoder().encode({ type: 1, shard: 0, synced: 0, segment: 1, offset: 0 }, [
       utf8(text),
@@ -183,7 +183,7 @@ describe('Manifest', () => {
 describe('parseEdit()', () => {
   test('reads what formatEdit() wrote', () => {
     for (const state of STATES) {
-      for (const each of [editOf(state), edit(3)])
+      for (const each of [createFullEdit(state), edit(3)])
         expect(parseEdit(formatEdit(each))).toEqual({ kind: 'edit', edit: each });
     }
   });

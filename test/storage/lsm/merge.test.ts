@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { mergeRuns, visibleAt, withinHorizon } from '../../../src/storage/lsm/merge.ts';
+import { mergeRuns, filterVisible, dropCompacted } from '../../../src/storage/lsm/merge.ts';
 import type { Run } from '../../../src/storage/lsm/table-format.ts';
 import { type Version, isTombstone } from '../../../src/storage/version-engine.ts';
 import { below, byOrder, put, tombstone } from './table-support.ts';
@@ -119,34 +119,34 @@ describe('mergeRuns()', () => {
   });
 });
 
-describe('visibleAt()', () => {
+describe('filterVisible()', () => {
   test("yields each key's newest version at or below the revision, unless it is a tombstone", () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
       const { all } = deal(random);
       const revision = below(random, 64);
       const expected = naiveVisible(all, revision);
-      expect([...visibleAt(all.values(), revision)], `seed ${seed}`).toEqual(expected);
+      expect([...filterVisible(all.values(), revision)], `seed ${seed}`).toEqual(expected);
     }
   });
 
   test('ends its run when it is ended', () => {
     const inner = new Watched([put('a', 2), put('b', 1)]);
-    const visible = visibleAt(inner, 9);
+    const visible = filterVisible(inner, 9);
     visible.next();
     visible.return?.();
     expect(inner.isEnded).toBe(true);
   });
 });
 
-describe('withinHorizon()', () => {
+describe('dropCompacted()', () => {
   test('keeps versions above the horizon and the newest at or below it, and keeps tombstones only while they hide older versions', () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
       const { all } = deal(random);
       const horizon = below(random, 64);
       for (const isDeepest of [false, true]) {
-        const kept = [...withinHorizon(all.values(), horizon, isDeepest)];
+        const kept = [...dropCompacted(all.values(), horizon, isDeepest)];
         expect(kept, `seed ${seed}`).toEqual(naiveKept(all, horizon, isDeepest));
       }
     }
@@ -157,7 +157,7 @@ describe('withinHorizon()', () => {
       const random = new Random(seed);
       const { all } = deal(random);
       const horizon = below(random, 64);
-      const kept = [...withinHorizon(all.values(), horizon, random.chance(0.5))];
+      const kept = [...dropCompacted(all.values(), horizon, random.chance(0.5))];
       for (let revision = horizon; revision < 64; revision += 7) {
         expect(naiveVisible(kept, revision), `seed ${seed}`).toEqual(naiveVisible(all, revision));
       }
@@ -166,7 +166,7 @@ describe('withinHorizon()', () => {
 
   test('ends its run when it is ended', () => {
     const inner = new Watched([put('a', 2), put('b', 1)]);
-    const kept = withinHorizon(inner, 1, true);
+    const kept = dropCompacted(inner, 1, true);
     kept.next();
     kept.return?.();
     expect(inner.isEnded).toBe(true);

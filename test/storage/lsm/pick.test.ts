@@ -5,15 +5,15 @@ import { Random } from '../../../src/lib/random.ts';
 import {
   EMPTY_LEVELS,
   type Levels,
-  type PlacedTable,
+  type LevelTable,
   allTables,
   editLevels,
-  keysOf,
-  overlapping,
-  tableWith,
-  withinBounds,
+  computeKeyRange,
+  findOverlapping,
+  findTable,
+  findTablesInRange,
 } from '../../../src/storage/lsm/levels.ts';
-import { type Pick, pickCompaction } from '../../../src/storage/lsm/pick.ts';
+import { type CompactionPlan, pickCompaction } from '../../../src/storage/lsm/pick.ts';
 import { LEVELS_MAX, LSM_OPTIONS, type LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import { metaOf } from './lsm-support.ts';
 
@@ -34,7 +34,7 @@ const TABLE = OPTIONS.tableBytesMax;
  * obsolete (default 0), and the horizon at which it was written (default 0).
  */
 function draw(picture: string): Levels {
-  const added: PlacedTable[] = [];
+  const added: LevelTable[] = [];
   for (const line of picture.split('\n')) {
     const [name, rest = ''] = line.split(':');
     const level = Number(name?.trim().slice(1));
@@ -58,7 +58,7 @@ function draw(picture: string): Levels {
   return typeof levels === 'string' ? expect.fail(levels) : levels;
 }
 
-function shown(pick: Pick | undefined): string {
+function shown(pick: CompactionPlan | undefined): string {
   if (pick === undefined) return 'nothing';
   const { reason, fromLevel, toLevel, inputs, isDeepest, isMove } = pick;
   const numbers = inputs.map(({ level, meta }) => `L${level}:${meta.number}`).join(' ');
@@ -251,7 +251,7 @@ describe('pickCompaction()', () => {
         const pick = pickCompaction({ levels, options: OPTIONS, horizon, cursors });
         if (pick === undefined) break;
         const taken = pick.inputs.filter((table) => table.level === pick.fromLevel);
-        if (pick.fromLevel > 0) cursors[pick.fromLevel] = keysOf(taken).last;
+        if (pick.fromLevel > 0) cursors[pick.fromLevel] = computeKeyRange(taken).last;
         const after = editLevels(levels, {
           added: outcome(pick, random, horizon, () => (next += 1)),
           removed: pick.inputs.map(({ meta }) => meta.number),
@@ -265,10 +265,15 @@ describe('pickCompaction()', () => {
 });
 
 /** Simulates the output of a compaction. It never adds versions, and at the deepest level it drops all that it may. */
-function outcome(pick: Pick, random: Random, horizon: number, next: () => number): readonly PlacedTable[] {
+function outcome(
+  pick: CompactionPlan,
+  random: Random,
+  horizon: number,
+  next: () => number,
+): readonly LevelTable[] {
   if (pick.isMove) return pick.inputs.map((table) => ({ ...table, level: pick.toLevel }));
   if (random.chance(0.1)) return [];
-  const keys = keysOf(pick.inputs);
+  const keys = computeKeyRange(pick.inputs);
   const metas = pick.inputs.map(({ meta }) => meta);
   const versions = metas.reduce((sum, meta) => sum + meta.versions, 0);
   const revisionMax = Math.max(...metas.map((meta) => meta.revisionMax));
@@ -286,7 +291,7 @@ function outcome(pick: Pick, random: Random, horizon: number, next: () => number
 }
 
 function randomLevels(random: Random): Levels {
-  const added: PlacedTable[] = [];
+  const added: LevelTable[] = [];
   let number = 1;
   for (let level = 0; level < LEVELS_MAX; level++) {
     for (let first = 0x61; first < 0x7a && random.chance(0.7);) {
@@ -354,21 +359,21 @@ describe('editLevels()', () => {
 });
 
 describe('finding tables', () => {
-  test('tableWith(), overlapping() and withinBounds() agree with a linear search', () => {
+  test('findTable(), overlapping() and findTablesInRange() agree with a linear search', () => {
     const letters = 'abcdefghijklmnopqrstuvwxyz'.split('');
     const wrong: string[] = [];
     for (let seed = 0; seed < 50; seed++) {
       for (const [level, tables] of randomLevels(new Random(`find/${seed}`)).entries()) {
         for (const key of letters) {
           const having = tables.filter(({ meta }) => meta.first <= key && key <= meta.last);
-          if (level > 0 && tableWith(tables, key) !== having[0]) wrong.push(`${seed}: tableWith ${key}`);
-          const found = overlapping(tables, { first: key, last: key });
+          if (level > 0 && findTable(tables, key) !== having[0]) wrong.push(`${seed}: tableWith ${key}`);
+          const found = findOverlapping(tables, { first: key, last: key });
           if (!isSame(found, having)) wrong.push(`${seed}: overlapping ${key}`);
           for (const end of [...letters.filter((letter) => letter > key), undefined]) {
             const within = tables.filter(
               ({ meta }) => meta.last >= key && (end === undefined || meta.first < end),
             );
-            if (!isSame(withinBounds(level, tables, { start: key, end }), within))
+            if (!isSame(findTablesInRange(level, tables, { start: key, end }), within))
               wrong.push(`${seed}: withinBounds ${key} to ${end}`);
           }
         }
@@ -378,6 +383,6 @@ describe('finding tables', () => {
   });
 });
 
-function isSame(a: readonly PlacedTable[], b: readonly PlacedTable[]): boolean {
+function isSame(a: readonly LevelTable[], b: readonly LevelTable[]): boolean {
   return a.length === b.length && a.every((table, i) => table === b[i]);
 }

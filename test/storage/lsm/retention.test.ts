@@ -1,9 +1,9 @@
 /** Tests which files are kept for which readers. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
-import { Retention, type Unused } from '../../../src/storage/lsm/retention.ts';
+import { Retention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';
 
-function fileNamed(name: string, since: number, gone: string[]): Unused {
+function fileNamed(name: string, since: number, gone: string[]): UnusedFile {
   return { since, remove: () => void gone.push(name) };
 }
 

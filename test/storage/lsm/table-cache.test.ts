@@ -109,7 +109,7 @@ describe('the block cache', () => {
     const table = openTable(fs, writeVersions(fs, rows(2000)), new BlockCache(10_000));
     table.get('k00500', 9999);
     table.get('k00500', 9999);
-    for (const version of table.forward()) expect(version.revision).toBeGreaterThan(0);
+    for (const version of table.scan()) expect(version.revision).toBeGreaterThan(0);
     const { calls } = fs;
     table.get('k00500', 9999);
     expect(fs.calls).toBe(calls);
@@ -133,7 +133,7 @@ describe('the block cache', () => {
     const table = openTable(fs, writeVersions(fs, versions), new BlockCache(3000));
     const random = new Random(3);
     const kept: Version[] = [];
-    const forward = table.forward({ start: 'k00100', end: undefined });
+    const forward = table.scan({ start: 'k00100', end: undefined });
     const seen: Version[] = [];
     for (let i = 0; i < 300; i++) {
       const row = at(versions, below(random, 600));
@@ -153,7 +153,7 @@ describe('the table cache', () => {
     const { fs, metas } = tables(6);
     const cache = cacheOf(fs, 2);
     const held = added(cache, metas);
-    const runs = held.map((table) => table.forward());
+    const runs = held.map((table) => table.scan());
     for (let i = 0; i < 50; i++) {
       runs.forEach((run, which) => {
         expect(plain([run.next().value ?? put('', 1)])).toEqual(plain([at(rows(50, String(which)), i)]));
@@ -187,7 +187,7 @@ describe('the table cache', () => {
     const blocks = new BlockCache(2 ** 20);
     const cache = cacheOf(fs, 9, blocks);
     const [table] = added(cache, metas);
-    expect([...(table?.forward() ?? [])]).toHaveLength(50);
+    expect([...(table?.scan() ?? [])]).toHaveLength(50);
     cache.remove(1);
     expect([cache.has(1), cache.has(2), fs.list('tables')]).toEqual([false, true, ['000002.sst']]);
     expect([blocks.bytes, fs.openFiles]).toEqual([0, 1]);

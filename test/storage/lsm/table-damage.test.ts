@@ -90,8 +90,8 @@ function answersHonestly({ versions, meta }: Example, bytes: Uint8Array, probe: 
   const sought = versions[probe % versions.length];
   const reads = [
     () => sought !== undefined && isSame(table.get(sought.key, sought.revision), sought),
-    () => [...table.forward()].every((version, i) => isSame(version, versions[i])),
-    () => [...table.pass()].every((version, i) => isSame(version, versions[i])),
+    () => [...table.scan()].every((version, i) => isSame(version, versions[i])),
+    () => [...table.scanUncached()].every((version, i) => isSame(version, versions[i])),
   ];
   return reads.every((read) => {
     try {
@@ -135,14 +135,14 @@ describe('a damaged table', () => {
     const missed: number[] = [];
     for (let length = 0; length < bytes.length; length++) {
       const part = bytes.subarray(0, length);
-      const thrown = thrownBy(() => tableOf(part, meta).forward().next());
+      const thrown = thrownBy(() => tableOf(part, meta).scan().next());
       const verified = thrownBy(() => tableOf(part, meta).verify());
       if (!(thrown instanceof CorruptionError && verified instanceof CorruptionError)) missed.push(length);
     }
     expect(missed).toEqual([]);
     const longer = new Uint8Array(bytes.length + 1);
     longer.set(bytes);
-    expect(thrownBy(() => tableOf(longer, meta).forward().next())).toBeInstanceOf(CorruptionError);
+    expect(thrownBy(() => tableOf(longer, meta).scan().next())).toBeInstanceOf(CorruptionError);
   });
 
   test('is detected when blocks are swapped or bytes are overwritten', () => {
@@ -184,7 +184,7 @@ describe('a damaged table', () => {
   test('is detected by verify() even if the damage happened after the table was loaded', () => {
     const { bytes, meta, versions } = example(10);
     const table = tableOf(bytes, meta);
-    expect([...table.forward()]).toHaveLength(versions.length);
+    expect([...table.scan()]).toHaveLength(versions.length);
     bytes[20] = (bytes[20] ?? 0) ^ 1;
     expect(() => table.verify()).toThrow(CorruptionError);
   });

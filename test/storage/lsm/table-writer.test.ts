@@ -50,7 +50,7 @@ describe('a table writer', () => {
     fs.syncDirectory('.');
     fs.syncDirectory('tables');
     const after = fs.crash(new Random(1), 'worst');
-    expect(plain(openTable(after, meta).forward())).toEqual(plain(versions));
+    expect(plain(openTable(after, meta).scan())).toEqual(plain(versions));
   });
 
   test('reports the cause of a disk error, and can then be aborted', () => {
@@ -139,7 +139,7 @@ describe('a table writer', () => {
     ];
     const table = openTable(fs, writeVersions(fs, versions));
     table.verify();
-    expect(plain(table.forward())).toEqual(plain(versions));
+    expect(plain(table.scan())).toEqual(plain(versions));
     for (const version of versions) {
       const found = table.get(version.key, version.revision);
       expect(found === undefined ? [] : plain([found])).toEqual(plain([version]));

@@ -29,7 +29,7 @@ describe('a table', () => {
     const table = openTable(fs, meta, new BlockCache(0));
     expect(meta.bytes).toBeGreaterThan(1_000_000);
     table.verify();
-    expect(plain(table.pass())).toEqual(plain(versions));
+    expect(plain(table.scanUncached())).toEqual(plain(versions));
     table.close();
   });
 
@@ -43,8 +43,8 @@ describe('a table', () => {
       const table = openTable(fs, meta, new BlockCache(random.chance(0.3) ? 0 : 3000));
       const where = `seed ${seed}`;
       table.verify();
-      expect(plain(table.forward()), where).toEqual(plain(versions));
-      expect(plain(table.pass()), where).toEqual(plain(versions));
+      expect(plain(table.scan()), where).toEqual(plain(versions));
+      expect(plain(table.scanUncached()), where).toEqual(plain(versions));
       for (let i = 0; i < 120; i++) {
         const known = at(versions, below(random, versions.length));
         const key = random.chance(0.7) ? known.key : randomKey(random);
@@ -55,7 +55,7 @@ describe('a table', () => {
           expected === undefined ? [] : plain([expected]),
         );
         if (i % 10 > 0) continue;
-        expect(plain(table.forward({ start: key, end: undefined })), where).toEqual(
+        expect(plain(table.scan({ start: key, end: undefined })), where).toEqual(
           plain(versions.filter((one) => one.key >= key)),
         );
       }
