@@ -13,30 +13,30 @@ import { BoltReader } from '../../src/storage/bolt-reader.ts';
 const PAGE = 4096;
 
 /** Copies the parts, because the generator reuses their memory. */
-function copied(parts: Iterable<BoltPart | undefined>): readonly BoltPart[] {
+function copyParts(parts: Iterable<BoltPart | undefined>): readonly BoltPart[] {
   return Array.from(parts, (part) => part && { ...part, bytes: part.bytes.slice() }).filter(
     (part) => part !== undefined,
   );
 }
 
-function written(buckets: readonly BoltBucket[]): Buffer {
-  const parts = copied(encodeBoltFile(buckets));
+function encodeFile(buckets: readonly BoltBucket[]): Buffer {
+  const parts = copyParts(encodeBoltFile(buckets));
   let rest = parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
   for (const { bytes, remainingBytes } of parts) expect(remainingBytes).toBe((rest -= bytes.length));
   expect(rest).toBe(0);
   return Buffer.from(concatBytes(parts.map(({ bytes }) => bytes)));
 }
 
-function readerOf(file: Uint8Array): BoltReader {
+function createReader(file: Uint8Array): BoltReader {
   const read = (offset: number, length: number): Uint8Array => file.subarray(offset, offset + length);
   return new BoltReader({ size: () => file.length, read }, 'x.db');
 }
 
-function shown(rows: Iterable<BoltKeyValue>): readonly string[] {
+function formatKeyValues(rows: Iterable<BoltKeyValue>): readonly string[] {
   return Array.from(rows, ({ key, value }) => `${latin1(key)}=${latin1(value)}`);
 }
 
-function rowsOf(
+function generateKeyValues(
   random: Random,
   count: number,
   keyBytesMax: number,
@@ -94,17 +94,17 @@ describe('encodeBoltFile()', () => {
     ['values of many pages', 200, 30, 50_000],
   ])('%s', (_, count, keyBytesMax, valueBytesMax) => {
     const random = new Random(`${count}`);
-    const rows = rowsOf(random, count, keyBytesMax, valueBytesMax);
+    const rows = generateKeyValues(random, count, keyBytesMax, valueBytesMax);
     const buckets = [
       { name: 'empty', rows: () => [] },
       { name: 'key', rows: () => rows },
       { name: 'last', rows: () => rows.slice(-1) },
     ];
-    const file = written(buckets);
-    const reader = readerOf(file);
+    const file = encodeFile(buckets);
+    const reader = createReader(file);
     for (const { name, rows: expected } of buckets)
-      expect(shown(reader.readBucket(name))).toEqual(shown(expected()));
-    expect(shown(reader.readBucket('another'))).toEqual([]);
+      expect(formatKeyValues(reader.readBucket(name))).toEqual(formatKeyValues(expected()));
+    expect(formatKeyValues(reader.readBucket('another'))).toEqual([]);
     const seen = new Set([0, 1, 2]);
     check(file, Number(file.readBigUInt64LE(16 + 16)), seen);
     expect(seen.size).toBe(file.length / PAGE);
@@ -113,21 +113,21 @@ describe('encodeBoltFile()', () => {
 
 test('BoltReader never reads past the end of a damaged file', () => {
   const random = new Random('damage');
-  const rows = rowsOf(random, 400, 300, 20);
-  const file = written([{ name: 'key', keyValues: () => rows }]);
+  const rows = generateKeyValues(random, 400, 300, 20);
+  const file = encodeFile([{ name: 'key', keyValues: () => rows }]);
   let refusals = 0;
   for (let i = 0; i < 100; i++) {
     const damaged = Buffer.from(file);
     const page = random.int(2, file.length / PAGE - 1);
     for (let byte = 0; byte < 3; byte++) damaged[page * PAGE + random.int(8, 48)] = random.int(0, 255);
     try {
-      expect(shown(readerOf(damaged).readBucket('key')).length).toBeLessThan(10_000);
+      expect(formatKeyValues(createReader(damaged).readBucket('key')).length).toBeLessThan(10_000);
     } catch (error) {
       expect(String(error)).toMatch(/Cannot read "x\.db" at \d+: /);
       refusals += 1;
     }
   }
   expect(refusals).toBeGreaterThan(15);
-  expect(() => readerOf(file.subarray(0, file.length - 1))).toThrow('the rest is missing');
-  expect(() => readerOf(Buffer.alloc(100_000, 'x'))).toThrow('it is not an etcd database');
+  expect(() => createReader(file.subarray(0, file.length - 1))).toThrow('the rest is missing');
+  expect(() => createReader(Buffer.alloc(100_000, 'x'))).toThrow('it is not an etcd database');
 });

@@ -29,13 +29,13 @@ function open(fs: FileSystem, changes: Partial<DataDirectoryOptions> = {}): Data
 }
 
 /** Returns the text of a checksummed JSON file with these fields. */
-function sealed(fields: Readonly<Record<string, unknown>>): string {
+function formatSealedJson(fields: Readonly<Record<string, unknown>>): string {
   const fs = new CrashFileSystem();
   writeSealedJson(fs, '.', 'file', fields);
   return latin1(fs.peek('file'));
 }
 
-function worst(fs: CrashFileSystem): CrashFileSystem {
+function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
@@ -44,7 +44,7 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     const directory = open(fs);
     expect(directory).toMatchObject({ path: PATH, cluster: 'demo', incarnation: 'first', fresh: true });
-    const after = worst(fs);
+    const after = crashWorstCase(fs);
     expect(after.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
     expect(Buffer.from(after.peek(`${PATH}/node.json`)).toString()).toBe(
       '{"format":3,"cluster":"demo","nodeId":1,"incarnation":"first","crc32":"58db6765"}\n',
@@ -54,10 +54,10 @@ describe('DataDirectory', () => {
   test.each(['memory', 'lsm'] as const)('open() remembers the engine %s, and rejects the other', (engine) => {
     const fs = new CrashFileSystem();
     open(fs, { engine });
-    const again = open(worst(fs));
+    const again = open(crashWorstCase(fs));
     expect(again.engine).toBe(engine);
     const other = engine === 'lsm' ? 'memory' : 'lsm';
-    expect(() => open(worst(fs), { engine: other })).toThrow(
+    expect(() => open(crashWorstCase(fs), { engine: other })).toThrow(
       `Cannot open data directory "${PATH}": its data were written by the engine "${engine}", not "${other}"; omit the engine option, or choose another directory`,
     );
   });
@@ -124,12 +124,20 @@ describe('DataDirectory', () => {
       ['[]', CorruptionError, /it is not a JSON object$/],
       ['null', CorruptionError, /it is not a JSON object$/],
       [
-        sealed({ cluster: 'demo', nodeId: '1', incarnation: 'x' }),
+        formatSealedJson({ cluster: 'demo', nodeId: '1', incarnation: 'x' }),
         CorruptionError,
         /nodeId is "1", expected/,
       ],
-      [sealed({ cluster: 7, nodeId: 1, incarnation: 'x' }), CorruptionError, /cluster is 7, expected text/],
-      [sealed({ cluster: 'demo', nodeId: 1 }), CorruptionError, /incarnation is missing, expected text/],
+      [
+        formatSealedJson({ cluster: 7, nodeId: 1, incarnation: 'x' }),
+        CorruptionError,
+        /cluster is 7, expected text/,
+      ],
+      [
+        formatSealedJson({ cluster: 'demo', nodeId: 1 }),
+        CorruptionError,
+        /incarnation is missing, expected text/,
+      ],
       ['{"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
       ['\xff', CorruptionError, /it is not UTF-8 text$/],
     ];
@@ -225,7 +233,9 @@ describe('DataDirectory', () => {
         const after = fs.crash(new Random(`${n}/${seed}`));
         const second = open(after, { newIncarnation: () => 'second' });
         if (told !== undefined) expect(second.incarnation).toBe(told);
-        expect(open(worst(after), { newIncarnation: () => 'third' }).incarnation).toBe(second.incarnation);
+        expect(open(crashWorstCase(after), { newIncarnation: () => 'third' }).incarnation).toBe(
+          second.incarnation,
+        );
       }
       if (isDone) break;
     }
@@ -246,7 +256,7 @@ describe('DataDirectory', () => {
       fs.intercept = undefined;
       expect(fs.openFiles).toBe(0);
       const second = open(fs, { newIncarnation: () => 'second' });
-      expect(readIdentity(worst(fs), PATH)?.incarnation).toBe(second.incarnation);
+      expect(readIdentity(crashWorstCase(fs), PATH)?.incarnation).toBe(second.incarnation);
       if (isDone) break;
       expect(n).toBeLessThan(60);
     }

@@ -24,7 +24,7 @@ import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
-function temporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
+function createTemporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
   const root = mkdtempSync(`${tmpdir()}/oxide-kv-fs-`);
   return { root, dispose: () => rmSync(root, { recursive: true }) };
 }
@@ -33,7 +33,7 @@ fileSystemConformance('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),
   // Other systems have no well-known directory that cannot be synced.
   unsyncable: process.platform === 'linux' ? '/proc/self' : '.',
-  ...temporaryDirectory(),
+  ...createTemporaryDirectory(),
 }));
 fileSystemConformance('CrashFileSystem', () => {
   const fs = new CrashFileSystem();
@@ -46,7 +46,7 @@ fileSystemConformance('CrashFileSystem', () => {
 
 describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
   test('creates files and directories that only the owner can access', () => {
-    const { root, dispose } = temporaryDirectory();
+    const { root, dispose } = createTemporaryDirectory();
     const fs = new NodeFileSystem();
     fs.makeDirectory(`${root}/x/y`);
     fs.open(`${root}/x/y/file`, 'create').close();
@@ -57,7 +57,7 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
   });
 
   test('open() rejects symbolic links, including dangling ones, and does not hang on a pipe', () => {
-    const { root, dispose } = temporaryDirectory();
+    const { root, dispose } = createTemporaryDirectory();
     const fs = new NodeFileSystem();
     writeFileSync(`${root}/target`, 'secret');
     symlinkSync(`${root}/target`, `${root}/link`);
@@ -73,7 +73,7 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
   });
 
   test('remove() leaves a file intact for readers that have it open', () => {
-    const { root, dispose } = temporaryDirectory();
+    const { root, dispose } = createTemporaryDirectory();
     const fs = new NodeFileSystem();
     const bytes = new Uint8Array(5 * 2 ** 20).fill(7);
     writeFileSync(`${root}/file`, bytes);
@@ -86,7 +86,7 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
   });
 
   test("errors keep the system's message, and name the action and the path only once", () => {
-    const { root, dispose } = temporaryDirectory();
+    const { root, dispose } = createTemporaryDirectory();
     const path = `${root}/${'n'.repeat(300)}`;
     expect(() => new NodeFileSystem().open(path, 'create')).toThrow(
       new StorageError(`Cannot create "${path}": ENAMETOOLONG: name too long`),
@@ -96,12 +96,12 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
 });
 
 /** Returns the disk after a worst-case power cut, which keeps only durable data. */
-function worst(fs: CrashFileSystem): CrashFileSystem {
+function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
 /** Creates a disk whose file `f` durably holds "old". */
-function withFile(): { readonly fs: CrashFileSystem; readonly file: File } {
+function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: File } {
   const fs = new CrashFileSystem();
   const file = fs.open('f', 'create');
   file.write(utf8('old'), 0);
@@ -113,7 +113,7 @@ function withFile(): { readonly fs: CrashFileSystem; readonly file: File } {
 
 /** Makes many writes, cuts the power, and returns what is left. */
 function imageAfterCut(seed: string): string {
-  const { fs, file } = withFile();
+  const { fs, file } = createDiskWithFile();
   for (let i = 0; i < 20; i++) file.write(new Uint8Array(700).fill(i + 65), i * 700);
   return Buffer.from(fs.crash(new Random(seed)).peek('f')).toString();
 }
@@ -121,7 +121,7 @@ function imageAfterCut(seed: string): string {
 describe('CrashFileSystem', () => {
   test('unsynced data, sizes and names are lost in the worst case and kept in the best', () => {
     for (const mode of ['worst', 'best'] as const) {
-      const { fs, file } = withFile();
+      const { fs, file } = createDiskWithFile();
       file.write(utf8('newer'), 0);
       fs.open('g', 'create').close();
       expect(fs.hasPending).toBe(true);
@@ -137,13 +137,13 @@ describe('CrashFileSystem', () => {
     const file = fs.open('f', 'create');
     file.write(utf8('x'), 0);
     file.sync();
-    expect(worst(fs).list('.')).toEqual([]);
+    expect(crashWorstCase(fs).list('.')).toEqual([]);
   });
 
   test('a renamed file has either the old name or the new one after a power cut', () => {
     const seen = new Set<string>();
     for (let seed = 0; seed < 50; seed++) {
-      const { fs } = withFile();
+      const { fs } = createDiskWithFile();
       fs.rename('f', 'g');
       seen.add(fs.crash(new Random(seed)).list('.').join());
     }
@@ -171,7 +171,7 @@ describe('CrashFileSystem', () => {
 
   test('synced data survives every power cut', () => {
     for (let seed = 0; seed < 50; seed++) {
-      const { fs, file } = withFile();
+      const { fs, file } = createDiskWithFile();
       file.write(utf8('++'), 3);
       const after = fs.crash(new Random(seed)).peek('f');
       expect(Buffer.from(after.subarray(0, 3)).toString()).toBe('old');
@@ -184,7 +184,7 @@ describe('CrashFileSystem', () => {
   });
 
   test('a power cut at a call leaves its change pending and kills the disk', () => {
-    const { fs, file } = withFile();
+    const { fs, file } = createDiskWithFile();
     fs.intercept = nthCall(2, { kind: 'powerCut' }, 'write');
     expect(() => file.write(utf8('NEW'), 0)).toThrow(PowerCut);
     expect(() => fs.list('.')).toThrow(PowerCut);
@@ -193,15 +193,15 @@ describe('CrashFileSystem', () => {
   });
 
   test('a power cut at a sync makes nothing durable', () => {
-    const { fs, file } = withFile();
+    const { fs, file } = createDiskWithFile();
     fs.intercept = nthCall(2, { kind: 'powerCut' }, 'sync');
     file.write(utf8('NEW'), 0);
     expect(() => file.sync()).toThrow(PowerCut);
-    expect(worst(fs).peek('f')).toEqual(utf8('old'));
+    expect(crashWorstCase(fs).peek('f')).toEqual(utf8('old'));
   });
 
   test('after a failed sync, reads show the new bytes and the next sync succeeds, but the disk keeps the old bytes', () => {
-    const { fs, file } = withFile();
+    const { fs, file } = createDiskWithFile();
     fs.intercept = nthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
     file.write(utf8('NEW'), 0);
     expect(() => file.sync()).toThrow('Cannot sync "f": EIO: i/o error');
@@ -211,13 +211,15 @@ describe('CrashFileSystem', () => {
   });
 
   test('a file that is extended in advance takes space only for the bytes written to it', () => {
-    const { fs, file } = withFile();
+    const { fs, file } = createDiskWithFile();
     file.truncate(1000);
-    expect([file.size(), fs.usedBytes, fs.copy().usedBytes, worst(fs).usedBytes]).toEqual([1000, 3, 3, 3]);
+    expect([file.size(), fs.usedBytes, fs.copy().usedBytes, crashWorstCase(fs).usedBytes]).toEqual([
+      1000, 3, 3, 3,
+    ]);
   });
 
   test('a full disk accepts part of a write into the hole at the end of a file', () => {
-    const { fs, file } = withFile();
+    const { fs, file } = createDiskWithFile();
     file.truncate(1000);
     fs.capacityBytes = 5;
     expect(() => file.write(utf8('12345'), 3)).toThrow(/ENOSPC/);
@@ -246,19 +248,19 @@ describe('CrashFileSystem', () => {
 
   test('a truncation that a failed sync has dropped is not redone by truncating to the same size again', () => {
     for (const sizes of [[1], [2, 1]]) {
-      const { fs, file } = withFile();
+      const { fs, file } = createDiskWithFile();
       fs.intercept = nthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
       file.truncate(1);
       expect(() => file.sync()).toThrow(/EIO/);
       for (const size of sizes) file.truncate(size);
       file.sync();
       expect(file.size()).toBe(1);
-      expect(worst(fs).peek('f')).toEqual(utf8(sizes.length === 1 ? 'old' : 'o'));
+      expect(crashWorstCase(fs).peek('f')).toEqual(utf8(sizes.length === 1 ? 'old' : 'o'));
     }
   });
 
   test('a full disk accepts part of a write, and truncation frees space', () => {
-    const { fs, file } = withFile();
+    const { fs, file } = createDiskWithFile();
     fs.capacityBytes = 5;
     expect(() => file.write(utf8('12345'), 3)).toThrow(/ENOSPC/);
     expect(file.size()).toBe(5);
@@ -293,7 +295,7 @@ describe('files', () => {
       expect(done ? ['brand new'] : ['old', 'brand new']).toContain(readTextFile(fs, 'd/f'));
       // A leftover temporary file does not block the next replacement.
       replaceFile(fs, 'd', 'f', [utf8('third')]);
-      expect(readTextFile(worst(fs), 'd/f')).toBe('third');
+      expect(readTextFile(crashWorstCase(fs), 'd/f')).toBe('third');
       if (done) break;
     }
     expect(cuts).toBe(7);

@@ -20,7 +20,7 @@ function newDisk(): CrashFileSystem {
 }
 
 /** Returns a snapshot of about `length` bytes. */
-function bytesOf(length: number): Uint8Array {
+function createSnapshotBytes(length: number): Uint8Array {
   const lines = Array.from({ length: Math.ceil(length / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
   return snapshotBytes(POSITION, lines);
 }
@@ -29,7 +29,7 @@ function open(fs: CrashFileSystem, bytes: Uint8Array): IncomingSnapshot {
   return new IncomingSnapshot(fs, DIRECTORY, identityOf(POSITION, bytes));
 }
 
-function verified(incoming: IncomingSnapshot): string {
+function verifyAll(incoming: IncomingSnapshot): string {
   for (;;) {
     const verdict = incoming.verify();
     if (verdict.kind !== 'more') return verdict.kind;
@@ -38,7 +38,7 @@ function verified(incoming: IncomingSnapshot): string {
 
 describe('IncomingSnapshot', () => {
   test('writes only the bytes that continue those already received', () => {
-    const bytes = bytesOf(4 * SNAPSHOT_SLICE_BYTES);
+    const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
     const fs = newDisk();
     const incoming = open(fs, bytes);
     const take = (start: number, end: number): number => {
@@ -52,14 +52,14 @@ describe('IncomingSnapshot', () => {
     expect(incoming.received).toBe(300);
     expect(() => incoming.verify()).toThrow('Only a complete snapshot');
     take(300, bytes.length);
-    expect(verified(incoming)).toBe('whole');
+    expect(verifyAll(incoming)).toBe('whole');
     expect(equalBytes(fs.peek(incoming.path), bytes)).toBe(true);
   });
 
   test.each(['size', 'truncate'] as const)(
     'leaves no file open when resuming an earlier attempt fails at %s',
     (kind) => {
-      const bytes = bytesOf(4 * SNAPSHOT_SLICE_BYTES);
+      const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
       const fs = newDisk();
       open(fs, bytes).close();
       fs.intercept = nthCall(1, { kind: 'error', errno: 'EIO' }, kind);
@@ -70,7 +70,7 @@ describe('IncomingSnapshot', () => {
 
   test('resumes after a restart or a power cut, and keeps only bytes that were sent', () => {
     // The snapshot is a little larger than the tail that is discarded after a crash, so that some bytes can be kept.
-    const bytes = bytesOf(1.3 * UNSYNCED_BYTES_MAX);
+    const bytes = createSnapshotBytes(1.3 * UNSYNCED_BYTES_MAX);
     const slices = slicesOf(bytes);
     const random = new Random('arrival');
     let resumed = 0;
@@ -87,19 +87,19 @@ describe('IncomingSnapshot', () => {
       const held = fs.peek(incoming.path).subarray(0, incoming.received);
       if (!equalBytes(held, bytes.subarray(0, incoming.received))) expect.fail(`run ${run}`);
       for (const slice of slices) incoming.write(...slice);
-      expect(verified(incoming)).toBe('whole');
+      expect(verifyAll(incoming)).toBe('whole');
     }
     expect(resumed).toBeGreaterThan(1);
   });
 
   test('detects any damaged byte of a small snapshot, and a snapshot with another index or term', () => {
-    const bytes = bytesOf(50);
+    const bytes = createSnapshotBytes(50);
     for (let i = 0; i < bytes.length; i++) {
       const damaged = bytes.slice();
       damaged[i] = (damaged[i] ?? 0) ^ 0x10;
       const incoming = open(newDisk(), bytes);
       incoming.write(0, damaged);
-      expect(verified(incoming), `byte ${i}`).toBe('damaged');
+      expect(verifyAll(incoming), `byte ${i}`).toBe('damaged');
     }
     for (const position of [
       { index: 8, term: 2 },
@@ -107,16 +107,16 @@ describe('IncomingSnapshot', () => {
     ]) {
       const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, identityOf(position, bytes));
       incoming.write(0, bytes);
-      expect(verified(incoming)).toBe('damaged');
+      expect(verifyAll(incoming)).toBe('damaged');
     }
   });
 
   test('rejects a valid snapshot whose checksum differs from the announced one', () => {
-    const bytes = bytesOf(50);
+    const bytes = createSnapshotBytes(50);
     const identity = { ...identityOf(POSITION, bytes), crc32: 7 };
     const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, identity);
     incoming.write(0, bytes);
-    expect(verified(incoming)).toBe('damaged');
+    expect(verifyAll(incoming)).toBe('damaged');
   });
 
   test('reports a newer format as such', () => {
@@ -131,7 +131,7 @@ describe('IncomingSnapshot', () => {
 
   test('keeps its file on close(), and removes it once on discard()', () => {
     const fs = newDisk();
-    const bytes = bytesOf(100);
+    const bytes = createSnapshotBytes(100);
     open(fs, bytes).close();
     expect(fs.list(DIRECTORY)).toHaveLength(1);
     const incoming = open(fs, bytes);

@@ -25,7 +25,7 @@ function newEngine(): EngineSubject {
 }
 
 /** Creates a subject that occasionally reloads the engine from its own content, which must not change any read result. */
-function reloading(random: Random): EngineSubject {
+function createReloadingSubject(random: Random): EngineSubject {
   const engine = new MemoryEngine();
   let horizon = 0;
   let openCount = 0;
@@ -60,10 +60,10 @@ function reloading(random: Random): EngineSubject {
 }
 
 versionEngineConformance('MemoryEngine', newEngine, { stories: 200, steps: 400 });
-sameAnswers('MemoryEngine and one that is reloaded', { a: newEngine, b: reloading });
+sameAnswers('MemoryEngine and one that is reloaded', { a: newEngine, b: createReloadingSubject });
 
 /** Creates an engine with random versions, and a model with the same versions. */
-function written(seed: string, count: number): { engine: MemoryEngine; model: ModelEngine } {
+function createFilledEngine(seed: string, count: number): { engine: MemoryEngine; model: ModelEngine } {
   const engine = new MemoryEngine();
   const model = new ModelEngine();
   const writer = new VersionWriter([engine, model]);
@@ -78,14 +78,14 @@ function written(seed: string, count: number): { engine: MemoryEngine; model: Mo
 }
 
 /** Returns the versions that a compaction to `horizon` must keep, in the order of a run. */
-function retained(model: ModelEngine, horizon: number): readonly string[] {
-  return held(model, horizon)
+function listRetained(model: ModelEngine, horizon: number): readonly string[] {
+  return listRetainedWithTombstones(model, horizon)
     .filter(({ revision, version }) => revision > horizon || version > 0)
     .map(shown);
 }
 
-/** Works like `retained`, but includes the tombstones that stay until their successor is below the horizon too. */
-function held(model: ModelEngine, horizon: number): readonly Version[] {
+/** Works like `listRetained`, but includes the tombstones that stay until their successor is below the horizon too. */
+function listRetainedWithTombstones(model: ModelEngine, horizon: number): readonly Version[] {
   const kept: Version[] = [];
   let newer: Version | undefined;
   for (const version of model.changes(ALL_KEYS, 0, NOW)) {
@@ -100,7 +100,7 @@ function held(model: ModelEngine, horizon: number): readonly Version[] {
 
 describe('MemoryEngine', () => {
   test('put() rejects a version that is not newer than all earlier ones', () => {
-    const { engine } = written('order', 10);
+    const { engine } = createFilledEngine('order', 10);
     const version = { key: 'x', revision: 20, sub: 3, created: 20, version: 1, lease: 0n, value: '' };
     engine.put(version);
     for (const wrong of [
@@ -116,11 +116,11 @@ describe('MemoryEngine', () => {
 
   test('work() drops exactly the versions that compact() allows, and counts the remaining ones', () => {
     for (const horizon of [0, 1, 100, 777, 2000]) {
-      const { engine, model } = written('drop', 2000);
+      const { engine, model } = createFilledEngine('drop', 2000);
       engine.compact(horizon);
       engine.compact(0);
       workOut(engine);
-      const kept = held(model, horizon);
+      const kept = listRetainedWithTombstones(model, horizon);
       expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), shown)).toEqual(kept.map(shown));
       const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
@@ -148,19 +148,19 @@ describe('MemoryEngine', () => {
   });
 
   test('an open iterator blocks work() only until it ends', () => {
-    const { engine, model } = written('held', 1000);
+    const { engine, model } = createFilledEngine('held', 1000);
     const scan = engine.scan(ALL_KEYS, 400);
     scan.next();
     engine.compact(900);
     workOut(engine);
-    expect(engine.versions).toBe(held(model, 400).length);
+    expect(engine.versions).toBe(listRetainedWithTombstones(model, 400).length);
     scan.return?.();
     expect(engine.work()).toBe(false);
-    expect(engine.versions).toBe(held(model, 900).length);
+    expect(engine.versions).toBe(listRetainedWithTombstones(model, 900).length);
   });
 
   test('a key is no longer listed once its last version is dropped', () => {
-    const { engine, model } = written('gone', 500);
+    const { engine, model } = createFilledEngine('gone', 500);
     const writer = new VersionWriter([engine, model], 500);
     for (let key = 0; key < 100; key++) {
       writer.next();
@@ -177,8 +177,8 @@ describe('MemoryEngine', () => {
 
   test('frozen() yields what a compaction would keep, despite puts and drops while it is read', () => {
     for (const horizon of [0, 3000, 10_000]) {
-      const { engine, model } = written('frozen', 10_000);
-      const expected = retained(model, horizon);
+      const { engine, model } = createFilledEngine('frozen', 10_000);
+      const expected = listRetained(model, horizon);
       engine.compact(horizon);
       const writer = new VersionWriter([engine], 10_000);
       const found: string[] = [];
@@ -216,7 +216,7 @@ describe('MemoryEngine', () => {
   });
 
   test('replace() continues from the state of the other engine', () => {
-    const { engine, model } = written('replace', 1000);
+    const { engine, model } = createFilledEngine('replace', 1000);
     const copy = new MemoryEngine();
     copy.put({ key: 'old', revision: 5000, sub: 0, created: 5000, version: 1, lease: 0n, value: '' });
     const open = copy.scan(ALL_KEYS, NOW);
@@ -227,7 +227,9 @@ describe('MemoryEngine', () => {
     expect(() => copy.put(model.all.at(-1) ?? expect.fail())).toThrow('order of their revisions');
     copy.compact(600);
     workOut(copy);
-    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), shown)).toEqual(held(model, 600).map(shown));
+    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), shown)).toEqual(
+      listRetainedWithTombstones(model, 600).map(shown),
+    );
     expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow(
       'newest comes first',
     );

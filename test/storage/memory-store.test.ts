@@ -15,14 +15,14 @@ function open(fs: CrashFileSystem): MemoryStore {
   return new MemoryStore({ fs, directory: DIRECTORY });
 }
 
-function pathOf(index: number): string {
+function getSnapshotPath(index: number): string {
   return `${DIRECTORY}/snapshot-${String(index).padStart(20, '0')}.jsonl`;
 }
 
 /** Creates a disk with one checkpoint that consists of these lines. */
-function diskOf(index: number, lines: readonly string[], header: object = {}): CrashFileSystem {
+function createDisk(index: number, lines: readonly string[], header: object = {}): CrashFileSystem {
   const fs = newDisk();
-  fs.poke(pathOf(index), snapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines));
+  fs.poke(getSnapshotPath(index), snapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines));
   return fs;
 }
 
@@ -43,7 +43,7 @@ describe('MemoryStore', () => {
     writer.delete('size');
     save(store, { index: 3, term: 1, config: [1] }, ['{"sessions":0}']);
     expect(
-      Buffer.from(fs.peek(pathOf(3)))
+      Buffer.from(fs.peek(getSnapshotPath(3)))
         .toString()
         .split('\n')
         .slice(0, -2),
@@ -65,7 +65,7 @@ describe('MemoryStore', () => {
       store.engine.compact(200);
       if (isWorkedOut) workOut(store.engine);
       save(store, { index: 3, term: 1 });
-      return Buffer.from(fs.peek(pathOf(3))).toString();
+      return Buffer.from(fs.peek(getSnapshotPath(3))).toString();
     });
     expect(files[0]).toBe(files[1]);
   });
@@ -76,9 +76,11 @@ describe('MemoryStore', () => {
       [line('a', 1), line('a', 2)],
       [line('a', 2), line('a', 2)],
     ])
-      expect(() => open(diskOf(4, lines))).toThrow(/^Cannot restore checkpoint: line 2: it is out of order$/);
+      expect(() => open(createDisk(4, lines))).toThrow(
+        /^Cannot restore checkpoint: line 2: it is out of order$/,
+      );
     for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: 1 }, { format: undefined }])
-      expect(() => open(diskOf(4, [line('a', 1)], header))).toThrow(/how many lines are state$/);
+      expect(() => open(createDisk(4, [line('a', 1)], header))).toThrow(/how many lines are state$/);
   });
 
   test('completes a checkpoint even if many steps find no version to write', () => {

@@ -30,7 +30,7 @@ function save(store: SnapshotStore, meta: SnapshotFields, lines: readonly string
 }
 
 /** Verifies and reads the newest snapshot, or returns undefined if there is none. */
-function newest(
+function readNewest(
   store: SnapshotStore,
 ): { readonly meta: SnapshotFields; readonly lines: readonly string[] } | undefined {
   const index = store.indexes().at(-1);
@@ -44,18 +44,18 @@ function newest(
   }
 }
 
-function pathOf(index: number): string {
+function getSnapshotPath(index: number): string {
   return `${DIRECTORY}/snapshot-${String(index).padStart(20, '0')}.jsonl`;
 }
 
-function worst(fs: CrashFileSystem): CrashFileSystem {
+function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
 describe('SnapshotStore', () => {
   test('an empty store has no snapshot', () => {
     const store = openStore(newDisk());
-    expect([newest(store), store.indexes(), store.open(1)]).toEqual([undefined, [], undefined]);
+    expect([readNewest(store), store.indexes(), store.open(1)]).toEqual([undefined, [], undefined]);
   });
 
   test('open() leaves no file open when it fails', () => {
@@ -71,12 +71,12 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const lines = ['{"key":"é\u2028\\n"}', '', '  ', '{"end":true,"lines":0,"crc32":"00000000"}'];
     save(openStore(fs), { index: 12, term: 3, sessions: [1, { id: 2 }] }, lines);
-    const after = worst(fs);
-    expect(newest(openStore(after))).toEqual({
+    const after = crashWorstCase(fs);
+    expect(readNewest(openStore(after))).toEqual({
       meta: { index: 12, term: 3, sessions: [1, { id: 2 }] },
       lines,
     });
-    const text = Buffer.from(after.peek(pathOf(12))).toString();
+    const text = Buffer.from(after.peek(getSnapshotPath(12))).toString();
     expect(text).toMatch(
       /^\{"format":2,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
     );
@@ -86,7 +86,7 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, []);
-    expect(newest(store)?.lines).toEqual([]);
+    expect(readNewest(store)?.lines).toEqual([]);
     const lines = Array.from({ length: 30_000 }, (_, i) => `{"k":"${i}"}`);
     let writes = 0;
     fs.intercept = (call) => {
@@ -94,8 +94,8 @@ describe('SnapshotStore', () => {
       return undefined;
     };
     save(store, { index: 2, term: 1 }, lines);
-    expect(newest(store)?.lines.join('\n') === lines.join('\n')).toBe(true);
-    const size = fs.peek(pathOf(2)).length;
+    expect(readNewest(store)?.lines.join('\n') === lines.join('\n')).toBe(true);
+    const size = fs.peek(getSnapshotPath(2)).length;
     expect(writes).toBe(Math.ceil(size / 65_536) + 1);
   });
 
@@ -111,9 +111,9 @@ describe('SnapshotStore', () => {
     expect(fs.openFiles).toBe(0);
     const writer = new CheckpointSteps(store.save({ index: 3, term: 1 }, lines));
     let steps = 1;
-    for (; !writer.advance(); steps++) expect(newest(store)?.lines).toEqual(['old']);
+    for (; !writer.advance(); steps++) expect(readNewest(store)?.lines).toEqual(['old']);
     expect(steps).toBeGreaterThan(5);
-    expect(newest(openStore(worst(fs)))?.lines.length).toBe(30_000);
+    expect(readNewest(openStore(crashWorstCase(fs)))?.lines.length).toBe(30_000);
   });
 
   test('save() rejects lines that could not be read back', () => {
@@ -121,7 +121,7 @@ describe('SnapshotStore', () => {
     for (const line of ['a\nb', '\ud800']) {
       expect(() => save(store, { index: 1, term: 1 }, [line])).toThrow(/snapshot line/);
     }
-    expect(newest(store)).toBeUndefined();
+    expect(readNewest(store)).toBeUndefined();
   });
 
   test('save() keeps the snapshot with the numerically highest index', () => {
@@ -129,9 +129,9 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     for (const index of [9, 10, 100, 1_000_000]) save(store, { index, term: 1 }, [`at ${index}`]);
     expect(store.indexes()).toEqual([1_000_000]);
-    expect(newest(store)?.lines).toEqual(['at 1000000']);
+    expect(readNewest(store)?.lines).toEqual(['at 1000000']);
     save(store, { index: 1_000_000, term: 2 }, ['again']);
-    expect(newest(store)).toEqual({ meta: { index: 1_000_000, term: 2 }, lines: ['again'] });
+    expect(readNewest(store)).toEqual({ meta: { index: 1_000_000, term: 2 }, lines: ['again'] });
   });
 
   test('save() leaves the old snapshot or the new one after a power cut at any call', () => {
@@ -153,11 +153,11 @@ describe('SnapshotStore', () => {
           cuts += 1;
         }
         const after = fs.crash(new Random(`${n}/${seed}`));
-        const index = newest(openStore(after))?.meta.index;
+        const index = readNewest(openStore(after))?.meta.index;
         expect(saved ? [9] : [5, 9]).toContain(index);
         expect(after.list(DIRECTORY).filter((name) => name.endsWith('.tmp'))).toEqual([]);
         // The recovered snapshot is durable, and another can be saved.
-        expect(newest(openStore(worst(after)))?.meta.index).toBe(index);
+        expect(readNewest(openStore(crashWorstCase(after)))?.meta.index).toBe(index);
       }
       if (isDone) break;
     }
@@ -179,13 +179,13 @@ describe('SnapshotStore', () => {
       }
       fs.intercept = undefined;
       expect(fs.openFiles).toBe(0);
-      const shown = newest(openStore(fs));
+      const shown = readNewest(openStore(fs));
       expect(saved ? [9] : [5, 9]).toContain(shown?.meta.index);
       // The snapshot that a store returns is durable, even if the save that wrote it failed at its last call.
-      const after = worst(fs);
-      expect(newest(openStore(after))).toEqual(shown);
+      const after = crashWorstCase(fs);
+      expect(readNewest(openStore(after))).toEqual(shown);
       save(openStore(after), { index: 10, term: 2 }, ['later']);
-      expect(newest(openStore(worst(after)))?.lines).toEqual(['later']);
+      expect(readNewest(openStore(crashWorstCase(after)))?.lines).toEqual(['later']);
       if (saved) break;
       expect(n).toBeLessThan(20);
     }
@@ -196,38 +196,38 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
     save(store, { index: 9, term: 2 }, ['{"k":"a"}', '{"k":"b"}']);
-    const whole = fs.peek(pathOf(9));
+    const whole = fs.peek(getSnapshotPath(9));
     for (let bit = 0; bit < whole.length * 8; bit++) {
       const damaged = whole.slice();
       damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      fs.poke(pathOf(9), damaged);
-      expect(() => newest(store), `bit ${bit}`).toThrow(CorruptionError);
+      fs.poke(getSnapshotPath(9), damaged);
+      expect(() => readNewest(store), `bit ${bit}`).toThrow(CorruptionError);
     }
     for (let length = 0; length < whole.length; length++) {
-      fs.poke(pathOf(9), whole.slice(0, length));
-      expect(() => newest(store), `length ${length}`).toThrow(
+      fs.poke(getSnapshotPath(9), whole.slice(0, length));
+      expect(() => readNewest(store), `length ${length}`).toThrow(
         /^Cannot open snapshot "snapshots\/snapshot-0+9.jsonl": /,
       );
     }
-    fs.poke(pathOf(9), Buffer.concat([whole, utf8('\n')]));
-    expect(() => newest(store)).toThrow(CorruptionError);
+    fs.poke(getSnapshotPath(9), Buffer.concat([whole, utf8('\n')]));
+    expect(() => readNewest(store)).toThrow(CorruptionError);
   });
 
   test('rejects a snapshot under the name of another, and a foreign file', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['x']);
-    fs.poke(pathOf(6), fs.peek(pathOf(5)));
-    expect(() => newest(store)).toThrow(/snapshot-0+6.jsonl": its header names snapshot 5$/);
-    fs.remove(pathOf(6));
+    fs.poke(getSnapshotPath(6), fs.peek(getSnapshotPath(5)));
+    expect(() => readNewest(store)).toThrow(/snapshot-0+6.jsonl": its header names snapshot 5$/);
+    fs.remove(getSnapshotPath(6));
     fs.poke(`${DIRECTORY}/notes.txt`, utf8('x'));
-    expect(() => newest(store)).toThrow(/"notes.txt" does not belong there/);
+    expect(() => readNewest(store)).toThrow(/"notes.txt" does not belong there/);
   });
 
   test('a new store removes unfinished files', () => {
     const fs = newDisk();
-    fs.poke(`${pathOf(7)}.tmp`, utf8('{"index":7'));
-    expect(newest(openStore(fs))).toBeUndefined();
+    fs.poke(`${getSnapshotPath(7)}.tmp`, utf8('{"index":7'));
+    expect(readNewest(openStore(fs))).toBeUndefined();
     expect(fs.list(DIRECTORY)).toEqual([]);
   });
 
@@ -239,7 +239,7 @@ describe('SnapshotStore', () => {
     const file = store.install(bring(store, { index: 9, term: 2 }, bytes));
     expect([...file.lines()]).toEqual(['a', 'b']);
     file.close();
-    const after = newest(openStore(worst(fs)));
+    const after = readNewest(openStore(crashWorstCase(fs)));
     expect(after).toEqual({ meta: { index: 9, term: 2, config: [1, 2, 3] }, lines: ['a', 'b'] });
     expect(fs.openFiles).toBe(0);
   });
@@ -250,7 +250,7 @@ describe('SnapshotStore', () => {
     const store = openStore(newDisk());
     const incoming = bring(store, { index: 9, term: 2 }, bytes);
     expect(() => store.install(incoming)).toThrow('Only a whole snapshot is installed');
-    expect(newest(store)).toBeUndefined();
+    expect(readNewest(store)).toBeUndefined();
   });
 
   test('install() leaves the old snapshot or the new one after a power cut or an error at any call', () => {
@@ -270,7 +270,7 @@ describe('SnapshotStore', () => {
           failures += 1;
         }
         fs.intercept = undefined;
-        const after = newest(openStore(fault.kind === 'error' ? fs : fs.crash(new Random(n))));
+        const after = readNewest(openStore(fault.kind === 'error' ? fs : fs.crash(new Random(n))));
         expect(isDone ? [9] : [5, 9]).toContain(after?.meta.index);
       }
       expect(failures).toBeGreaterThan(7);
@@ -287,7 +287,7 @@ describe('SnapshotStore', () => {
     fs.intercept = undefined;
     store.install(incoming).close();
     expect(store.indexes()).toEqual([9]);
-    expect(newest(openStore(worst(fs)))?.lines).toEqual(['new']);
+    expect(readNewest(openStore(crashWorstCase(fs)))?.lines).toEqual(['new']);
   });
 
   test('an old snapshot that cannot be removed is removed when the next one is saved', () => {
@@ -305,9 +305,9 @@ describe('SnapshotStore', () => {
   test('rejects a snapshot with a newer format with a clear error', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    fs.poke(pathOf(9), snapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']));
-    expect(() => newest(store)).toThrow(StorageError);
-    expect(() => newest(store)).toThrow(
+    fs.poke(getSnapshotPath(9), snapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']));
+    expect(() => readNewest(store)).toThrow(StorageError);
+    expect(() => readNewest(store)).toThrow(
       /^Cannot open snapshot ".*9.jsonl": its format is 3, this program reads up to 2; start a later version of it$/,
     );
   });

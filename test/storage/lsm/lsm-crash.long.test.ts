@@ -21,14 +21,14 @@ import { often, tryMore } from '../../support/often.ts';
 import { ModelEngine, VersionWriter, answersOf, workOut } from '../../support/version-model.ts';
 import {
   DIRECTORY,
-  LateCompactor,
+  ManualCompactor,
   TINY,
-  expectTidy,
-  imageOf,
+  expectFilesMatchManifest,
+  captureImage,
   newDisk,
   openStore,
   randomOptions,
-  scatter,
+  writeRandomVersions,
 } from './lsm-support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
@@ -45,9 +45,9 @@ const REVISIONS = 40;
 /** The average distance between the calls that are made to fail. Failures vary less from call to call than power cuts do. */
 const STRIDE = 8;
 
-function play(engine: ConstructorParameters<typeof VersionWriter>[0], round: number): void {
+function writeRound(engine: ConstructorParameters<typeof VersionWriter>[0], round: number): void {
   const writer = new VersionWriter(engine, round * REVISIONS);
-  scatter(writer, new Random(`round ${round}`), { count: REVISIONS, keys: 25 });
+  writeRandomVersions(writer, new Random(`round ${round}`), { count: REVISIONS, keys: 25 });
 }
 
 /**
@@ -57,16 +57,16 @@ const BASE: ReadonlyMap<string, string> = (() => {
   const fs = newDisk();
   const store = openStore(fs, OPTIONS);
   for (let round = 0; round < 3; round++) {
-    play([store.engine], round);
+    writeRound([store.engine], round);
     save(store, { index: round, term: 1 }, [`state ${round}`]);
     if (round === 1) workOut(store.engine);
   }
   store.close();
-  return imageOf(fs);
+  return captureImage(fs);
 })();
 
 /** Creates a disk with the files of {@link BASE}. */
-function prepared(): CrashFileSystem {
+function createBaseDisk(): CrashFileSystem {
   const fs = newDisk();
   fs.makeDirectory(DIRECTORY);
   fs.syncDirectory('data');
@@ -75,11 +75,11 @@ function prepared(): CrashFileSystem {
 }
 
 /** Copies the files as a process would find them after a restart without a power cut. */
-function copyOf(fs: CrashFileSystem): CrashFileSystem {
+function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   const copy = newDisk();
   copy.makeDirectory(DIRECTORY);
   copy.syncDirectory('data');
-  for (const [name, text] of imageOf(fs)) copy.poke(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
+  for (const [name, text] of captureImage(fs)) copy.poke(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
   return copy;
 }
 
@@ -87,7 +87,7 @@ function copyOf(fs: CrashFileSystem): CrashFileSystem {
 const SENDER: LsmStore = (() => {
   const store = openStore(newDisk(), OPTIONS);
   for (let round = 0; round < 3; round++) {
-    play([store.engine], 10 + round);
+    writeRound([store.engine], 10 + round);
     save(store, { index: 7 + round, term: 2 }, [`sent ${round}`]);
     workOut(store.engine);
   }
@@ -103,7 +103,7 @@ const SCENARIOS: readonly Scenario[] = [
   {
     name: 'flush and compaction',
     run: (store) => {
-      play([store.engine], 3);
+      writeRound([store.engine], 3);
       save(store, { index: 3, term: 1 }, ['state 3']);
       workOut(store.engine);
     },
@@ -128,9 +128,9 @@ const RECOVERED: Map<string, Contents> = new Map();
  * Returns the contents that a restart finds. The result is cached by the files, since most calls leave the same files as the
  * previous one.
  */
-function found(fs: CrashFileSystem): Contents {
+function recoverCached(fs: CrashFileSystem): Contents {
   const files = createHash('sha256')
-    .update(JSON.stringify([...imageOf(fs)]))
+    .update(JSON.stringify([...captureImage(fs)]))
     .digest('hex');
   const contents = RECOVERED.get(files) ?? recover(fs);
   RECOVERED.set(files, contents);
@@ -142,12 +142,12 @@ function recover(fs: CrashFileSystem): Contents {
   const store = openStore(fs, OPTIONS);
   const contents = contentsOf(store);
   store.close();
-  expectTidy(fs);
-  const image = imageOf(fs);
+  expectFilesMatchManifest(fs);
+  const image = captureImage(fs);
   const again = openStore(fs, OPTIONS);
   expect(JSON.stringify(contentsOf(again))).toBe(JSON.stringify(contents));
   again.close();
-  expect(imageOf(fs)).toEqual(image);
+  expect(captureImage(fs)).toEqual(image);
   expect(fs.openFiles).toBe(0);
   return contents;
 }
@@ -157,9 +157,9 @@ function isSame(a: Contents, b: Contents): boolean {
 }
 
 describe.each(SCENARIOS)('$name', ({ run }) => {
-  const old = found(prepared());
+  const old = recoverCached(createBaseDisk());
   const after = (() => {
-    const fs = prepared();
+    const fs = createBaseDisk();
     const store = openStore(fs, OPTIONS);
     run(store);
     const contents = contentsOf(store);
@@ -169,15 +169,15 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
 
   /** The state at the start of a flush, when all versions are put and none of them is durable. */
   const put = (() => {
-    const store = openStore(prepared(), OPTIONS);
-    play([store.engine], 3);
+    const store = openStore(createBaseDisk(), OPTIONS);
+    writeRound([store.engine], 3);
     return contentsOf(store);
   })();
 
   test('a power cut at any call leaves the old state or the new one, with no missing or leftover files', () => {
     const seen = { old: 0, new: 0 };
     for (let n = 1; n <= after.calls; n++) {
-      const fs = prepared();
+      const fs = createBaseDisk();
       fs.intercept = nthCall(n, { kind: 'powerCut' });
       let isDone = false;
       try {
@@ -187,7 +187,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
         if (!(error instanceof PowerCut)) throw error;
       }
       const mode = n % 3 === 0 ? 'worst' : n % 3 === 1 ? 'best' : 'any';
-      const contents = found(fs.crash(new Random(n), mode));
+      const contents = recoverCached(fs.crash(new Random(n), mode));
       const isNew = isSame(contents, after.contents);
       if (!isNew && (isDone || !isSame(contents, old)))
         expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
@@ -211,7 +211,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     let failures = 0;
     const random = new Random(name);
     for (let n = random.int(1, STRIDE); n <= after.calls; n += random.int(1, 2 * STRIDE)) {
-      const fs = prepared();
+      const fs = createBaseDisk();
       fs.intercept = interceptFrom(n);
       let store: LsmStore | undefined;
       let isDone = false;
@@ -235,8 +235,8 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
         store?.close();
         expect(fs.openFiles, `call ${n}`).toBe(0);
       }
-      const contents = found(
-        random.chance(0.3) ? copyOf(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),
+      const contents = recoverCached(
+        random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),
       );
       const isNew = isSame(contents, after.contents);
       if (!isNew && !isSame(contents, old)) expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
@@ -246,17 +246,17 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
 });
 
 /** Runs random flushes, compactions, restarts, power cuts and installations on a tree, and compares it with a model. */
-function life(seed: string): {
+function runRandomOperations(seed: string): {
   readonly restarts: number;
   readonly installs: number;
   readonly checks: number;
 } {
   const random = new Random(seed);
   const options = randomOptions(random);
-  const isElsewhere = random.chance(0.3);
+  const isBackground = random.chance(0.3);
   let fs = newDisk();
-  let compactor = new LateCompactor(fs);
-  let store = openStore(fs, options, isElsewhere ? compactor : undefined);
+  let compactor = new ManualCompactor(fs);
+  let store = openStore(fs, options, isBackground ? compactor : undefined);
   let model = new ModelEngine();
   let writer = new VersionWriter([store.engine, model]);
   let durable = { versions: 0, index: 0, revision: 0 };
@@ -269,8 +269,8 @@ function life(seed: string): {
   };
   const reopen = (disk: CrashFileSystem): void => {
     fs = disk;
-    compactor = new LateCompactor(fs);
-    store = openStore(fs, options, isElsewhere ? compactor : undefined);
+    compactor = new ManualCompactor(fs);
+    store = openStore(fs, options, isBackground ? compactor : undefined);
     const kept = model.all.slice(0, durable.versions);
     model = new ModelEngine();
     model.all.push(...kept);
@@ -283,7 +283,8 @@ function life(seed: string): {
 
   for (let step = 0; step < 60; step++) {
     const choice = random.int(0, 9);
-    if (choice <= 3) scatter(writer, random, { count: random.int(1, 50), keys: random.int(1, 200) });
+    if (choice <= 3)
+      writeRandomVersions(writer, random, { count: random.int(1, 50), keys: random.int(1, 200) });
     else if (choice <= 5) {
       const versions = model.all.length;
       save(store, { index: durable.index + 1, term: 1 }, [seed]);
@@ -293,7 +294,7 @@ function life(seed: string): {
     else if (choice === 8 && random.chance(0.5)) {
       if (random.chance(0.5)) {
         store.close();
-        expectTidy(fs);
+        expectFilesMatchManifest(fs);
         reopen(fs);
       } else reopen(fs.crash(random, random.chance(0.2) ? 'worst' : 'any'));
     } else if (choice === 9 && durable.index > 0 && random.chance(0.3)) {
@@ -316,7 +317,7 @@ function life(seed: string): {
 }
 
 test('a tree that is closed before it commits a background compaction leaves no files behind', () => {
-  life('fresh/481922');
+  runRandomOperations('fresh/481922');
 });
 
 test('a tree answers reads like the model throughout random operations', () => {
@@ -326,7 +327,7 @@ test('a tree answers reads like the model throughout random operations', () => {
   for (let i = 0; i < lives; i++) {
     const seed = i < 60 ? `life/${i}` : `fresh/${fresh + i}`;
     try {
-      const { restarts, installs, checks } = life(seed);
+      const { restarts, installs, checks } = runRandomOperations(seed);
       total.restarts += restarts;
       total.installs += installs;
       total.checks += checks;

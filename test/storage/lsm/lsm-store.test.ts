@@ -12,27 +12,27 @@ import { stride } from '../../support/often.ts';
 import { ModelEngine, NOW, VersionWriter, answersOf, shown, workOut } from '../../support/version-model.ts';
 import {
   DIRECTORY,
-  LateCompactor,
+  ManualCompactor,
   TINY,
-  expectTidy,
-  grown,
-  imageOf,
+  expectFilesMatchManifest,
+  createFilledStore,
+  captureImage,
   install,
   newDisk,
   openStore,
-  openUntidied,
-  scatter,
-  statsOf,
-  tablesOf,
+  openWithOrphans,
+  writeRandomVersions,
+  getLsmStats,
+  countTablesPerLevel,
 } from './lsm-support.ts';
 
 describe('LsmStore', () => {
   test('data moves down the levels, and each level is within its size limit once compaction is done', () => {
-    const { store, model } = grown(TINY, { rounds: 20, keys: 1000 });
-    const levels = tablesOf(store);
+    const { store, model } = createFilledStore(TINY, { rounds: 20, keys: 1000 });
+    const levels = countTablesPerLevel(store);
     expect(levels.filter((count) => count > 0).length).toBeGreaterThan(2);
     expect(levels[0]).toBeLessThan(TINY.level0Tables);
-    const { levels: sizes, compactionsDone, flushesDone, compacting } = statsOf(store);
+    const { levels: sizes, compactionsDone, flushesDone, compacting } = getLsmStats(store);
     expect(sizes[1]?.bytes).toBeLessThanOrEqual(TINY.level1Bytes);
     expect(sizes[2]?.bytes).toBeLessThanOrEqual(TINY.level1Bytes * TINY.levelFactor);
     expect(compactionsDone).toBeGreaterThan(10);
@@ -46,24 +46,24 @@ describe('LsmStore', () => {
   });
 
   test('the directory matches the manifest, and reopening changes nothing', () => {
-    const { fs, store } = grown();
+    const { fs, store } = createFilledStore();
     const before = contentsOf(store);
     store.close();
-    expectTidy(fs);
-    const image = imageOf(fs);
+    expectFilesMatchManifest(fs);
+    const image = captureImage(fs);
     for (let i = 0; i < 3; i++) {
       const again = openStore(fs);
       expect(contentsOf(again)).toEqual(before);
       again.close();
-      expect(imageOf(fs)).toEqual(image);
+      expect(captureImage(fs)).toEqual(image);
     }
     expect(fs.openFiles).toBe(0);
   });
 
   test('opening removes orphans and temporary files, and rejects foreign files', () => {
-    const { fs, store } = grown();
+    const { fs, store } = createFilledStore();
     store.close();
-    const image = imageOf(fs);
+    const image = captureImage(fs);
     for (const name of [
       '000900.sst',
       '000901.state',
@@ -74,7 +74,7 @@ describe('LsmStore', () => {
     ])
       fs.poke(`${DIRECTORY}/${name}`, utf8('left over'));
     openStore(fs).close();
-    expect(imageOf(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
+    expect(captureImage(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
     fs.poke(`${DIRECTORY}/notes.txt`, utf8('mine'));
     expect(() => openStore(fs)).toThrow(
       new StorageError('Cannot open tree "data/lsm": "notes.txt" does not belong there; move it away'),
@@ -86,17 +86,17 @@ describe('LsmStore', () => {
     [
       'something is written',
       (fs: CrashFileSystem) => {
-        const store = openUntidied(fs);
+        const store = openWithOrphans(fs);
         save(store, { index: 9, term: 9 });
         store.close();
       },
     ],
-  ])('files that the manifest no longer names are kept until %s', (_, act) => {
+  ])('files that the manifest no longer names are kept until %s', (_, action) => {
     const fs = newDisk();
     const store = openStore(fs, { ...TINY, level0Tables: 100, level0TablesMax: 200 });
     const writer = new VersionWriter([store.engine]);
     for (let index = 1; index <= 3; index++) {
-      scatter(writer, new Random(index), { count: 20 });
+      writeRandomVersions(writer, new Random(index), { count: 20 });
       save(store, { index, term: 1 });
     }
     store.close();
@@ -106,15 +106,15 @@ describe('LsmStore', () => {
     expect(files.length).toBeGreaterThan(3);
     // The truncated manifest is valid, and describes a tree that was never saved.
     fs.poke(path, fs.peek(path).slice(0, baseBytes));
-    openUntidied(fs).close();
+    openWithOrphans(fs).close();
     expect(fs.list(DIRECTORY)).toEqual(expect.arrayContaining(files));
-    act(fs);
-    expectTidy(fs);
+    action(fs);
+    expectFilesMatchManifest(fs);
     expect(fs.list(DIRECTORY)).not.toContain(files[0]);
   });
 
   test('reports a missing table or state file as corruption', () => {
-    const { fs, store } = grown();
+    const { fs, store } = createFilledStore();
     store.close();
     for (const name of fs.list(DIRECTORY).filter((file) => /sst|state/.test(file))) {
       const after = fs.crash(new Random(0), 'best');
@@ -125,7 +125,7 @@ describe('LsmStore', () => {
   });
 
   test('opening reads no table', () => {
-    const { fs, store } = grown();
+    const { fs, store } = createFilledStore();
     store.close();
     const opened: string[] = [];
     fs.intercept = ({ kind, path }) => {
@@ -179,8 +179,8 @@ describe('LsmStore', () => {
 });
 
 /** Creates a store whose puts and deletes are all flushed, and compacts it to its last revision. */
-function finished(shouldSave: boolean) {
-  const { store, writer, model, fs, index } = grown(TINY, { keys: 30 });
+function createCompactedStore(shouldSave: boolean) {
+  const { store, writer, model, fs, index } = createFilledStore(TINY, { keys: 30 });
   for (let key = 0; key < 30; key += 2) {
     writer.next();
     writer.delete(`key${String(key).padStart(5, '0')}`);
@@ -196,7 +196,7 @@ function finished(shouldSave: boolean) {
 
 describe('history', () => {
   test('is dropped in the background once it is below the horizon, along with deleted keys', () => {
-    const { store, writer, model, versions, fs } = finished(true);
+    const { store, writer, model, versions, fs } = createCompactedStore(true);
     // History in level 0 is dropped by the next compaction of that level.
     for (let i = 0; i < TINY.level0Tables; i++) {
       writer.next();
@@ -208,11 +208,11 @@ describe('history', () => {
     expect(versions()).toBe(alive.length);
     expect(answersOf(store.engine, writer.revision)).toEqual(answersOf(model, writer.revision));
     store.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('is kept until a checkpoint with the new horizon is durable, because a restart may read it again', () => {
-    const { store, fs, before, versions } = finished(false);
+    const { store, fs, before, versions } = createCompactedStore(false);
     expect(versions()).toBe(before);
     const answers = answersOf(store.engine);
     store.close();
@@ -239,7 +239,7 @@ describe('back-pressure', () => {
     const store = openStore(newDisk());
     const writer = new VersionWriter([store.engine]);
     const fill = (bytes: number): void => {
-      while (statsOf(store).memtableBytes < bytes) {
+      while (getLsmStats(store).memtableBytes < bytes) {
         writer.next();
         writer.put(`k${writer.revision}`, utf8('v'));
       }
@@ -262,7 +262,7 @@ describe('back-pressure', () => {
       writer.next();
       writer.put('more', utf8('x'));
     }
-    expect(tablesOf(store)[0]).toBe(TINY.level0TablesMax);
+    expect(countTablesPerLevel(store)[0]).toBe(TINY.level0TablesMax);
     const [full, ...slower] = seen;
     expect([full, store.engine.pressurePercent]).toEqual([100, 100]);
     expect(slower, 'with one table of level 0, with two, …').toEqual([0, 0, 0, 0, 25]);
@@ -275,13 +275,13 @@ describe('back-pressure', () => {
     const store = openStore(fs);
     const model = new ModelEngine();
     const writer = new VersionWriter([store.engine, model]);
-    scatter(writer, new Random('a'), { count: 100 });
+    writeRandomVersions(writer, new Random('a'), { count: 100 });
     const atBegin = answersOf(store.engine);
     const checkpoint = store.begin({ index: 1, term: 1 }, ['x']);
-    expect(statsOf(store).flushingBytes).toBeGreaterThan(0);
+    expect(getLsmStats(store).flushingBytes).toBeGreaterThan(0);
     expect(store.newest).toBeUndefined();
-    while (statsOf(store).flushingBytes > 0) scatter(writer, new Random('b'), { count: 1 });
-    expect(statsOf(store).memtableBytes).toBeGreaterThanOrEqual(2 * TINY.memtableBytesMax);
+    while (getLsmStats(store).flushingBytes > 0) writeRandomVersions(writer, new Random('b'), { count: 1 });
+    expect(getLsmStats(store).memtableBytes).toBeGreaterThanOrEqual(2 * TINY.memtableBytesMax);
     expect(store.newest?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
     expect(answersOf(store.engine)).toEqual(answersOf(model));
@@ -293,22 +293,22 @@ describe('back-pressure', () => {
     const store = openStore(fs);
     const model = new ModelEngine();
     const writer = new VersionWriter([store.engine, model]);
-    scatter(writer, new Random('a'), { count: 100 });
+    writeRandomVersions(writer, new Random('a'), { count: 100 });
     const checkpoint = store.begin({ index: 1, term: 1 }, []);
     fs.intercept = ({ kind }) => (kind === 'create' ? { kind: 'error', errno: 'EIO' } : undefined);
-    scatter(writer, new Random('b'), { count: 100 });
+    writeRandomVersions(writer, new Random('b'), { count: 100 });
     fs.intercept = undefined;
     expect(() => checkpoint.advance()).toThrow(StorageError);
     expect(() => checkpoint.advance()).toThrow(StorageError);
     expect([store.isDue, store.engine.pressurePercent]).toEqual([true, 100]);
     expect(answersOf(store.engine)).toEqual(answersOf(model));
     save(store, { index: 2, term: 1 });
-    expect(statsOf(store)).toMatchObject({ memtableBytes: 0, flushingBytes: 0 });
+    expect(getLsmStats(store)).toMatchObject({ memtableBytes: 0, flushingBytes: 0 });
     expect(answersOf(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(answersOf(model));
   });
 
   test('puts must come in revision order, even across flushes and restarts', () => {
-    const { fs, store, writer } = grown();
+    const { fs, store, writer } = createFilledStore();
     const late = { key: 'x', sub: 0, created: 1, version: 1, lease: 0n, value: '' };
     expect(() => store.engine.put({ ...late, revision: writer.revision - 1 })).toThrow(
       'order of their revisions',
@@ -323,13 +323,16 @@ describe('back-pressure', () => {
 
 describe('compaction', () => {
   test('is aborted on a full disk and retried later, without losing data or leaving files', () => {
-    const { fs, store, model, writer, index } = grown({ ...TINY, level0Tables: 5 }, { rounds: 4 });
-    scatter(writer, new Random('more'), { count: 60 });
+    const { fs, store, model, writer, index } = createFilledStore(
+      { ...TINY, level0Tables: 5 },
+      { rounds: 4 },
+    );
+    writeRandomVersions(writer, new Random('more'), { count: 60 });
     save(store, { index: index + 1, term: 1 });
     const before = fs.list(DIRECTORY);
     fs.capacityBytes = fs.usedBytes + 500;
     let calls = 0;
-    while (statsOf(store).compacting !== 'waiting for space on the disk') {
+    while (getLsmStats(store).compacting !== 'waiting for space on the disk') {
       store.engine.work();
       expect((calls += 1)).toBeLessThan(1000);
     }
@@ -338,21 +341,24 @@ describe('compaction', () => {
     // Reading the history sorts it on disk, which needs free space.
     fs.capacityBytes = Infinity;
     expect(answersOf(store.engine)).toEqual(answersOf(model));
-    const done = statsOf(store).compactionsDone;
+    const done = getLsmStats(store).compactionsDone;
     for (let i = 0; i < 200; i++) store.engine.work();
-    expect(statsOf(store).compactionsDone).toBeGreaterThan(done);
-    expect(tablesOf(store)[0]).toBe(0);
+    expect(getLsmStats(store).compactionsDone).toBeGreaterThan(done);
+    expect(countTablesPerLevel(store)[0]).toBe(0);
     expect(answersOf(store.engine)).toEqual(answersOf(model));
     store.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('names a damaged table in its error, and keeps the file', () => {
-    const { fs, store, index, writer } = grown({ ...TINY, level0Tables: 3, cacheBytesMax: 0 }, { rounds: 2 });
+    const { fs, store, index, writer } = createFilledStore(
+      { ...TINY, level0Tables: 3, cacheBytesMax: 0 },
+      { rounds: 2 },
+    );
     const victim = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
     const bytes = fs.peek(`${DIRECTORY}/${victim}`);
     bytes[40] = (bytes[40] ?? 0) ^ 4;
-    scatter(writer, new Random('more'), { count: 60 });
+    writeRandomVersions(writer, new Random('more'), { count: 60 });
     save(store, { index: index + 1, term: 1 });
     store.close();
     fs.poke(`${DIRECTORY}/${victim}`, bytes);
@@ -369,13 +375,13 @@ describe('compaction', () => {
   });
 
   test('an iterator keeps the tables that it reads until it ends', () => {
-    const { fs, store, writer, model, random, index } = grown();
+    const { fs, store, writer, model, random, index } = createFilledStore();
     const revision = writer.revision;
     const expected = Array.from(model.scan(ALL_KEYS, revision), shown);
     const open = store.engine.scan(ALL_KEYS, revision);
     const first = open.next();
     for (let i = 1; i < 10; i++) {
-      scatter(writer, random, { count: 60 });
+      writeRandomVersions(writer, random, { count: 60 });
       save(store, { index: index + i, term: 1 });
       workOut(store.engine);
     }
@@ -383,60 +389,60 @@ describe('compaction', () => {
     expect([shown(first.value), ...Array.from(open, shown)]).toEqual(expected);
     expect(fs.list(DIRECTORY).length).toBeLessThan(held);
     store.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('deletes files that are created and replaced while a checkpoint is being sent', () => {
-    const { fs, store, writer, random, index } = grown();
+    const { fs, store, writer, random, index } = createFilledStore();
     const atFirst = fs.list(DIRECTORY);
     const source = store.openSource();
     for (let i = 1; i <= 20; i++) {
-      scatter(writer, random, { count: 60 });
+      writeRandomVersions(writer, random, { count: 60 });
       save(store, { index: index + i, term: 1 });
       workOut(store.engine);
     }
-    const tables = tablesOf(store).reduce((sum, count) => sum + count, 0);
+    const tables = countTablesPerLevel(store).reduce((sum, count) => sum + count, 0);
     const added = fs.list(DIRECTORY).filter((name) => !atFirst.includes(name));
     // The only new files are the current tables, the current state file, and a rewritten manifest.
     expect(added.length).toBeLessThanOrEqual(tables + 2);
     for (let offset = 0; offset < source.totalBytes;) offset += source.read(offset).length;
     source.close();
     store.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('in the background: work() returns false while the job runs, and then commits its result', () => {
     const fs = newDisk();
-    const compactor = new LateCompactor(fs);
+    const compactor = new ManualCompactor(fs);
     const store = openStore(fs, TINY, compactor);
     const model = new ModelEngine();
     const writer = new VersionWriter([store.engine, model]);
     for (let index = 1; index <= 4; index++) {
-      scatter(writer, new Random(index), { count: 60 });
+      writeRandomVersions(writer, new Random(index), { count: 60 });
       save(store, { index, term: 1 });
     }
     expect([store.engine.work(), compactor.count]).toEqual([false, 1]);
-    expect(statsOf(store).compacting).toBe('L0 2 → L1');
-    expect([store.engine.work(), tablesOf(store)[0]]).toEqual([false, 4]);
+    expect(getLsmStats(store).compacting).toBe('L0 2 → L1');
+    expect([store.engine.work(), countTablesPerLevel(store)[0]]).toEqual([false, 4]);
     compactor.finish();
-    expect([store.engine.work(), tablesOf(store)[0]]).toEqual([true, 2]);
+    expect([store.engine.work(), countTablesPerLevel(store)[0]]).toEqual([true, 2]);
     expect(answersOf(store.engine)).toEqual(answersOf(model));
     store.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('in the background: a job that ends after the tree was replaced or closed changes nothing and leaves no files', () => {
     for (const kind of ['install', 'close'] as const) {
       const fs = newDisk();
-      const compactor = new LateCompactor(fs);
+      const compactor = new ManualCompactor(fs);
       const store = openStore(fs, TINY, compactor);
       const writer = new VersionWriter([store.engine]);
       for (let index = 1; index <= 2; index++) {
-        scatter(writer, new Random(index), { count: 60 });
+        writeRandomVersions(writer, new Random(index), { count: 60 });
         save(store, { index, term: 1 });
       }
       store.engine.work();
-      const other = grown(TINY, { rounds: 5 }).store;
+      const other = createFilledStore(TINY, { rounds: 5 }).store;
       if (kind === 'install') install(other, store);
       else store.close();
       compactor.finish();
@@ -445,17 +451,17 @@ describe('compaction', () => {
         expect(contentsOf(store)).toEqual(contentsOf(other));
         store.close();
       }
-      expectTidy(fs);
+      expectFilesMatchManifest(fs);
     }
   });
 
   test('in the background: the file numbers of a job are not reused after a restart', () => {
     const fs = newDisk();
-    const compactor = new LateCompactor(fs);
+    const compactor = new ManualCompactor(fs);
     let store = openStore(fs, TINY, compactor);
     let writer = new VersionWriter([store.engine]);
     for (let index = 1; index <= 2; index++) {
-      scatter(writer, new Random(index), { count: 60 });
+      writeRandomVersions(writer, new Random(index), { count: 60 });
       save(store, { index, term: 1 });
     }
     store.engine.work();
@@ -467,7 +473,7 @@ describe('compaction', () => {
     expect(fs.list(DIRECTORY).length).toBeGreaterThan(before);
     writer = new VersionWriter([store.engine], revision);
     for (let index = 3; index < 8; index++) {
-      scatter(writer, new Random(index), { count: 60 });
+      writeRandomVersions(writer, new Random(index), { count: 60 });
       save(store, { index, term: 1 });
       workOut(store.engine);
     }
@@ -476,6 +482,6 @@ describe('compaction', () => {
     const again = openStore(fs);
     expect(contentsOf(again)).toEqual(last);
     again.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 });

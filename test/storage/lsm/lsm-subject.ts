@@ -2,12 +2,12 @@
 import type { Random } from '../../../src/lib/random.ts';
 import type { CheckpointWriter } from '../../../src/storage/checkpoint.ts';
 import type { EngineSubject } from '../../support/version-model.ts';
-import { LateCompactor, newDisk, openStore, randomOptions } from './lsm-support.ts';
+import { ManualCompactor, newDisk, openStore, randomOptions } from './lsm-support.ts';
 
 /** Creates a subject that randomly flushes and compacts, pauses both midway, and aborts flushes. */
-export function createSubject(random: Random, isElsewhere: boolean): EngineSubject {
+export function createSubject(random: Random, isBackground: boolean): EngineSubject {
   const fs = newDisk();
-  const compactor = isElsewhere ? new LateCompactor(fs) : undefined;
+  const compactor = isBackground ? new ManualCompactor(fs) : undefined;
   const store = openStore(fs, randomOptions(random), compactor);
   let index = 0;
   let writer: CheckpointWriter | undefined;

@@ -59,11 +59,11 @@ export function newDisk(): CrashFileSystem {
 }
 
 export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY, compactor?: Compactor): LsmStore {
-  return tidied(openUntidied(fs, options, compactor));
+  return tidied(openWithOrphans(fs, options, compactor));
 }
 
 /** Opens a store without removing its orphans, as a node does before it has checked the store against the log. */
-export function openUntidied(
+export function openWithOrphans(
   fs: CrashFileSystem,
   options: LsmOptions = TINY,
   compactor?: Compactor,
@@ -77,14 +77,14 @@ export function openUntidied(
   });
 }
 
-export function imageOf(fs: CrashFileSystem): ReadonlyMap<string, string> {
+export function captureImage(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(
     fs.list(DIRECTORY).map((name) => [name, Buffer.from(fs.peek(`${DIRECTORY}/${name}`)).toString('latin1')]),
   );
 }
 
 /** Lists the files that the manifest allows in the directory. The store must be closed. */
-export function expectedFiles(fs: CrashFileSystem): readonly string[] {
+export function listExpectedFiles(fs: CrashFileSystem): readonly string[] {
   const manifest = new Manifest({ fs, directory: DIRECTORY });
   const { state, name } = manifest;
   manifest.close();
@@ -95,16 +95,16 @@ export function expectedFiles(fs: CrashFileSystem): readonly string[] {
 }
 
 /** Asserts that no file is missing or left over after the store was opened and closed. */
-export function expectTidy(fs: CrashFileSystem): void {
+export function expectFilesMatchManifest(fs: CrashFileSystem): void {
   const present = fs.list(DIRECTORY).filter((name) => !name.startsWith('incoming-'));
-  const expected = expectedFiles(fs);
+  const expected = listExpectedFiles(fs);
   const arrivals = fs.list(DIRECTORY).length - present.length;
   if (arrivals === 0) expect(present).toEqual(expected);
   else for (const name of expected) expect(present).toContain(name);
 }
 
 /** Writes random puts and deletes to some keys, with ascending revisions. */
-export function scatter(
+export function writeRandomVersions(
   writer: VersionWriter,
   random: Random,
   how: { readonly count: number; readonly keys?: number; readonly valueBytes?: number },
@@ -119,7 +119,7 @@ export function scatter(
 }
 
 /** Simulates a compaction thread, whose jobs run only when the test says so. */
-export class LateCompactor implements Compactor {
+export class ManualCompactor implements Compactor {
   readonly #fs: CrashFileSystem;
   #waiting: (() => void)[] = [];
 
@@ -143,7 +143,7 @@ export class LateCompactor implements Compactor {
 }
 
 /** Creates the description of a table, for tests that need no files. */
-export function metaOf(number: number, more: Partial<TableMeta> = {}): TableMeta {
+export function createTableMeta(number: number, more: Partial<TableMeta> = {}): TableMeta {
   return {
     number,
     bytes: 100,
@@ -164,17 +164,17 @@ function pad(number: number): string {
 
 export type LsmStats = Extract<EngineStats, { readonly kind: 'lsm' }>;
 
-export function statsOf(store: LsmStore): LsmStats {
+export function getLsmStats(store: LsmStore): LsmStats {
   const { stats } = store.engine;
   return stats.kind === 'lsm' ? stats : expect.fail('not a tree');
 }
 
-export function tablesOf(store: LsmStore): readonly number[] {
-  return statsOf(store).levels.map((level) => level.tables);
+export function countTablesPerLevel(store: LsmStore): readonly number[] {
+  return getLsmStats(store).levels.map((level) => level.tables);
 }
 
 /** Creates a store with tables on several levels, and a model with the same versions. */
-export function grown(
+export function createFilledStore(
   options: LsmOptions = TINY,
   how: { readonly fs?: CrashFileSystem; readonly rounds?: number; readonly keys?: number } = {},
 ) {
@@ -184,7 +184,7 @@ export function grown(
   const writer = new VersionWriter([store.engine, model]);
   const random = new Random('grown');
   for (let index = 1; index <= rounds; index++) {
-    scatter(writer, random, { count: 60, keys });
+    writeRandomVersions(writer, random, { count: 60, keys });
     save(store, { index, term: 1 }, [`state ${index}`]);
     workOut(store.engine);
   }

@@ -12,13 +12,22 @@ import {
   verdictOf,
 } from '../../support/checkpoints.ts';
 import { VersionWriter, answersOf, workOut } from '../../support/version-model.ts';
-import { DIRECTORY, TINY, expectTidy, grown, newDisk, openStore, scatter, tablesOf } from './lsm-support.ts';
+import {
+  DIRECTORY,
+  TINY,
+  expectFilesMatchManifest,
+  createFilledStore,
+  newDisk,
+  openStore,
+  writeRandomVersions,
+  countTablesPerLevel,
+} from './lsm-support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
 describe('sending and receiving', () => {
   test('files are received under their final names, so installing copies nothing and renames only CURRENT', () => {
-    const from = grown(TINY, { rounds: 12, keys: 1000 }).store;
-    const { fs, store } = grown(TINY, { rounds: 5 });
+    const from = createFilledStore(TINY, { rounds: 12, keys: 1000 }).store;
+    const { fs, store } = createFilledStore(TINY, { rounds: 5 });
     const source = openSource(from);
     const incoming = store.receive(identityOf(from, source));
     deliver(incoming, partsOf(source), new Random(1));
@@ -36,14 +45,14 @@ describe('sending and receiving', () => {
       'write data/lsm/CURRENT.tmp',
       'rename data/lsm/CURRENT',
     ]);
-    expect(tablesOf(store)).toEqual(tablesOf(from));
+    expect(countTablesPerLevel(store)).toEqual(countTablesPerLevel(from));
     expect(contentsOf(store)).toEqual(contentsOf(from));
     store.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('a source reads nothing up front, and detects damage before it sends the bytes', () => {
-    const { fs, store } = grown();
+    const { fs, store } = createFilledStore();
     const right = openSource(store);
     const whole = Buffer.concat(partsOf(right).map(([, bytes]) => bytes));
     right.close();
@@ -76,7 +85,7 @@ describe('sending and receiving', () => {
   });
 
   test('a source reads each file once when sending in order, and returns the same bytes again from any offset', () => {
-    const { fs, store } = grown(TINY, { rounds: 12, keys: 1000 });
+    const { fs, store } = createFilledStore(TINY, { rounds: 12, keys: 1000 });
     const source = openSource(store);
     const reads: string[] = [];
     fs.intercept = ({ kind, path }) => {
@@ -99,7 +108,7 @@ describe('sending and receiving', () => {
   });
 
   test('a source does not send bytes that have changed since they were verified', () => {
-    const { fs, store } = grown(TINY, { rounds: 12, keys: 1000 });
+    const { fs, store } = createFilledStore(TINY, { rounds: 12, keys: 1000 });
     const source = openSource(store);
     partsOf(source);
     const victim = fs.list(DIRECTORY).find((name) => name.endsWith('.sst')) ?? expect.fail();
@@ -115,7 +124,7 @@ describe('sending and receiving', () => {
   });
 
   test('accepts a header that arrives in pieces', () => {
-    const from = grown(TINY, { rounds: 12, keys: 1000 }).store;
+    const from = createFilledStore(TINY, { rounds: 12, keys: 1000 }).store;
     const source = openSource(from);
     const fs = newDisk();
     const store = openStore(fs);
@@ -139,7 +148,7 @@ describe('sending and receiving', () => {
     ['a header that claims to be huge', (bytes: Uint8Array) => bytes.fill(0xff, 12, 16)],
     ['a header that claims to be empty', (bytes: Uint8Array) => bytes.fill(0, 12, 16)],
   ])('%s is rejected, and leaves no files', (_name, spoil) => {
-    const from = grown().store;
+    const from = createFilledStore().store;
     const source = openSource(from);
     const fs = newDisk();
     const store = openStore(fs);
@@ -156,14 +165,14 @@ describe('sending and receiving', () => {
   });
 
   test('received files that are damaged on disk before verification are reported as damaged', () => {
-    const from = grown().store;
-    const { fs, store } = grown(TINY, { rounds: 2 });
+    const from = createFilledStore().store;
+    const { fs, store } = createFilledStore(TINY, { rounds: 2 });
     const source = openSource(from);
     const before = new Set(fs.list(DIRECTORY));
     const incoming = store.receive(identityOf(from, source));
     deliver(incoming, partsOf(source), new Random(1));
     const arrived = fs.list(DIRECTORY).filter((name) => !before.has(name) && name.endsWith('.sst'));
-    expect(arrived.length).toBe(tablesOf(from).reduce((sum, count) => sum + count, 0));
+    expect(arrived.length).toBe(countTablesPerLevel(from).reduce((sum, count) => sum + count, 0));
     const victim = `${DIRECTORY}/${arrived[1] ?? ''}`;
     const bytes = fs.peek(victim);
     bytes[5] = (bytes[5] ?? 0) ^ 1;
@@ -174,7 +183,7 @@ describe('sending and receiving', () => {
   });
 
   test('a complete transfer survives a restart, and only its last file is received again', () => {
-    const from = grown(TINY, { rounds: 12, keys: 1000 }).store;
+    const from = createFilledStore(TINY, { rounds: 12, keys: 1000 }).store;
     const source = openSource(from);
     const identity = identityOf(from, source);
     const fs = newDisk();
@@ -186,7 +195,7 @@ describe('sending and receiving', () => {
     const arrived = numbered();
     store = openStore(fs);
     // The file numbers of the incoming checkpoint must not be reused in the meantime.
-    scatter(new VersionWriter([store.engine]), new Random('own'), { count: 50 });
+    writeRandomVersions(new VersionWriter([store.engine]), new Random('own'), { count: 50 });
     save(store, { index: 1, term: 1 });
     expect(numbered()).toBe(arrived + 1);
     const again = store.receive(identity);
@@ -196,13 +205,13 @@ describe('sending and receiving', () => {
     store.install(again);
     expect(contentsOf(store)).toEqual(contentsOf(from));
     store.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('opening the store removes an incoming checkpoint that is not newer than its own', () => {
-    const { store: from, fs: fromDisk } = grown(TINY, { rounds: 5 });
+    const { store: from, fs: fromDisk } = createFilledStore(TINY, { rounds: 5 });
     const source = openSource(from);
-    const { fs, store } = grown(TINY, { rounds: 4 });
+    const { fs, store } = createFilledStore(TINY, { rounds: 4 });
     const incoming = store.receive(identityOf(from, source));
     for (const [offset, bytes] of partsOf(source)) incoming.write(offset, bytes);
     incoming.close();
@@ -210,15 +219,15 @@ describe('sending and receiving', () => {
     store.close();
     openStore(fs).close();
     expect(fs.list(DIRECTORY).filter((name) => name.startsWith('incoming'))).toEqual([]);
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
     expect(fromDisk.list(DIRECTORY).length).toBeGreaterThan(0);
   });
 
   test('a source keeps its files until it is closed', () => {
-    const { fs, store, writer, random, index } = grown();
+    const { fs, store, writer, random, index } = createFilledStore();
     const source = openSource(store);
     for (let i = 1; i < 8; i++) {
-      scatter(writer, random, { count: 60 });
+      writeRandomVersions(writer, random, { count: 60 });
       save(store, { index: index + i, term: 1 });
       workOut(store.engine);
     }
@@ -227,13 +236,13 @@ describe('sending and receiving', () => {
     source.close();
     expect(fs.list(DIRECTORY).length).toBeLessThan(held);
     store.close();
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('a source that is closed after its store leaves its files for the next opening to remove', () => {
-    const { fs, store, writer, random, index } = grown();
+    const { fs, store, writer, random, index } = createFilledStore();
     const source = openSource(store);
-    scatter(writer, random, { count: 60 });
+    writeRandomVersions(writer, random, { count: 60 });
     save(store, { index: index + 1, term: 1 });
     workOut(store.engine);
     const last = contentsOf(store);
@@ -245,13 +254,13 @@ describe('sending and receiving', () => {
     expect(contentsOf(again)).toEqual(last);
     again.close();
     expect(fs.list(DIRECTORY).length).toBeLessThan(held.length);
-    expectTidy(fs);
+    expectFilesMatchManifest(fs);
   });
 
   test('after a failed installation the old tree is readable, and a restart finds the complete old or new tree', () => {
-    const from = grown(TINY, { rounds: 12 }).store;
+    const from = createFilledStore(TINY, { rounds: 12 }).store;
     for (let n = 1; n < 14; n++) {
-      const { fs, store, model, index } = grown(TINY, { rounds: 3 });
+      const { fs, store, model, index } = createFilledStore(TINY, { rounds: 3 });
       // Versions that are not in a checkpoint would be lost in the restart.
       save(store, { index: index + 1, term: 1 });
       const source = openSource(from);

@@ -18,7 +18,7 @@ import {
 } from '../../../src/storage/lsm/tree-state.ts';
 import { RecordEncoder, hex32 } from '../../../src/storage/wal/record.ts';
 import { often, stride } from '../../support/often.ts';
-import { DIRECTORY, metaOf, newDisk } from './lsm-support.ts';
+import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
 function newDirectory(): CrashFileSystem {
@@ -34,8 +34,8 @@ function open(fs: CrashFileSystem, editBytesMax = 1_000_000): Manifest {
 
 /** Returns the nth edit of the test sequence. Each edit is a flush, and the third also compacts into level 1. */
 function edit(n: number): TreeEdit {
-  const level0 = { level: 0, meta: metaOf(2 * n, { first: '\0', last: '\xff' }), horizon: 0 };
-  const deeper = { level: 1, meta: metaOf(2 * n - 2, { first: '\0', last: '\xff' }), horizon: 3 };
+  const level0 = { level: 0, meta: createTableMeta(2 * n, { first: '\0', last: '\xff' }), horizon: 0 };
+  const deeper = { level: 1, meta: createTableMeta(2 * n - 2, { first: '\0', last: '\xff' }), horizon: 3 };
   return {
     added: n === 3 ? [level0, { ...deeper, meta: { ...deeper.meta, number: 5 } }] : [level0],
     removed: n === 3 ? [2, 4] : [],
@@ -46,7 +46,7 @@ function edit(n: number): TreeEdit {
 }
 
 /** Element k of the result is the state after the first k edits. */
-function statesOf(count: number): readonly TreeState[] {
+function buildStates(count: number): readonly TreeState[] {
   const states = [EMPTY_STATE];
   for (let n = 1; n <= count; n++) {
     const next = editState(states.at(-1) ?? EMPTY_STATE, edit(n));
@@ -55,10 +55,10 @@ function statesOf(count: number): readonly TreeState[] {
   return states;
 }
 
-const STATES = statesOf(6);
+const STATES = buildStates(6);
 const TEXTS = STATES.map((state) => JSON.stringify(state));
 
-function written(count: number, editBytesMax?: number): CrashFileSystem {
+function writeManifest(count: number, editBytesMax?: number): CrashFileSystem {
   const fs = newDirectory();
   const manifest = open(fs, editBytesMax);
   for (let n = 1; n <= count; n++) manifest.append(edit(n));
@@ -66,17 +66,17 @@ function written(count: number, editBytesMax?: number): CrashFileSystem {
   return fs;
 }
 
-function copyOf(files: ReadonlyMap<string, Uint8Array>): CrashFileSystem {
+function createDisk(files: ReadonlyMap<string, Uint8Array>): CrashFileSystem {
   const fs = newDirectory();
   for (const [name, bytes] of files) fs.poke(`${DIRECTORY}/${name}`, bytes);
   return fs;
 }
 
-function filesOf(fs: CrashFileSystem): ReadonlyMap<string, Uint8Array> {
+function readFiles(fs: CrashFileSystem): ReadonlyMap<string, Uint8Array> {
   return new Map(fs.list(DIRECTORY).map((name) => [name, fs.peek(`${DIRECTORY}/${name}`)]));
 }
 
-function stateAt(fs: CrashFileSystem): TreeState {
+function readState(fs: CrashFileSystem): TreeState {
   const manifest = open(fs);
   const { state } = manifest;
   manifest.close();
@@ -84,8 +84,8 @@ function stateAt(fs: CrashFileSystem): TreeState {
 }
 
 /** Returns the number of edits that lead to the state on disk, or -1 if no prefix of the edits does. */
-function editsAt(fs: CrashFileSystem): number {
-  return TEXTS.indexOf(JSON.stringify(stateAt(fs)));
+function countEdits(fs: CrashFileSystem): number {
+  return TEXTS.indexOf(JSON.stringify(readState(fs)));
 }
 
 describe('Manifest', () => {
@@ -100,24 +100,24 @@ describe('Manifest', () => {
         manifest.close();
         fs = fs.crash(new Random(n), 'worst');
       }
-      expect(stateAt(fs)).toEqual(STATES[6]);
+      expect(readState(fs)).toEqual(STATES[6]);
     }
   });
 
   test('replaces a large manifest with a new one, and removes the old file', () => {
-    const fs = written(6, 700);
+    const fs = writeManifest(6, 700);
     const names = fs.list(DIRECTORY);
     expect(names).toEqual([CURRENT, expect.stringMatching(/^MANIFEST-00000[2-9]$/)]);
-    expect(stateAt(fs)).toEqual(STATES[6]);
+    expect(readState(fs)).toEqual(STATES[6]);
   });
 
   test('reopening changes nothing', () => {
     for (const mode of ['best', 'worst', 'any'] as const) {
-      const fs = written(4).crash(new Random(mode), mode);
-      stateAt(fs);
-      const before = filesOf(fs);
-      stateAt(fs);
-      expect(filesOf(fs)).toEqual(before);
+      const fs = writeManifest(4).crash(new Random(mode), mode);
+      readState(fs);
+      const before = readFiles(fs);
+      readState(fs);
+      expect(readFiles(fs)).toEqual(before);
     }
   });
 
@@ -137,14 +137,14 @@ describe('Manifest', () => {
   });
 
   test('rejects a newer format with a clear error', () => {
-    const files = new Map(filesOf(written(0)));
+    const files = new Map(readFiles(writeManifest(0)));
     const text = formatEdit(createFullEdit(EMPTY_STATE)).replace('"format":1', '"format":2');
     expect(text).toContain('"format":2');
     const record = new RecordEncoder().encode({ type: 1, shard: 0, synced: 0, segment: 1, offset: 0 }, [
       utf8(text),
     ]);
     files.set('MANIFEST-000001', record.slice());
-    expect(() => stateAt(copyOf(files))).toThrow(
+    expect(() => readState(createDisk(files))).toThrow(
       new StorageError(
         'Cannot open manifest "data/lsm/MANIFEST-000001": its format is 2, this program reads up to 1; start a later version of it',
       ),
@@ -152,31 +152,33 @@ describe('Manifest', () => {
   });
 
   test('starts over after an interrupted first start, but reports a lost CURRENT as corruption', () => {
-    const files = filesOf(written(0));
+    const files = readFiles(writeManifest(0));
     const manifest = files.get('MANIFEST-000001') ?? expect.fail();
     const torn = new Map([
       ['MANIFEST-000001', manifest.slice(0, 20)],
       ['CURRENT.tmp', new Uint8Array(3)],
     ]);
-    expect(stateAt(copyOf(torn))).toEqual(EMPTY_STATE);
+    expect(readState(createDisk(torn))).toEqual(EMPTY_STATE);
     for (const other of ['MANIFEST-000002', '000001.sst', '000001.state']) {
       const lost = new Map([...files, [other, manifest]]);
       lost.delete(CURRENT);
-      expect(() => stateAt(copyOf(lost))).toThrow('Cannot open manifest "data/lsm/CURRENT": it is missing');
+      expect(() => readState(createDisk(lost))).toThrow(
+        'Cannot open manifest "data/lsm/CURRENT": it is missing',
+      );
     }
   });
 
   test('reports corruption when the manifest that CURRENT names is missing', () => {
-    const files = new Map(filesOf(written(2)));
+    const files = new Map(readFiles(writeManifest(2)));
     files.delete('MANIFEST-000001');
-    expect(() => stateAt(copyOf(files))).toThrow('MANIFEST-000001": it is missing');
+    expect(() => readState(createDisk(files))).toThrow('MANIFEST-000001": it is missing');
   });
 
   test('reports corruption when CURRENT has a valid checksum but invalid content', () => {
-    const files = new Map(filesOf(written(2)));
+    const files = new Map(readFiles(writeManifest(2)));
     const text = 'MANIFEST-1 5';
     files.set(CURRENT, utf8(`${text} ${hex32(crc32(utf8(text)))}\n`));
-    expect(() => stateAt(copyOf(files))).toThrow('it does not name a manifest');
+    expect(() => readState(createDisk(files))).toThrow('it does not name a manifest');
   });
 });
 
@@ -218,7 +220,7 @@ describe('parseEdit()', () => {
 describe('Manifest, damaged', () => {
   let files: ReadonlyMap<string, Uint8Array>;
   beforeAll(() => {
-    files = filesOf(written(2));
+    files = readFiles(writeManifest(2));
   });
 
   test('every flipped bit is either detected or harmless', () => {
@@ -228,9 +230,9 @@ describe('Manifest, damaged', () => {
       for (let bit = 0; bit < bytes.length * 8; bit += stride()) {
         const flipped = bytes.slice();
         flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-        const fs = copyOf(new Map([...files, [name, flipped]]));
+        const fs = createDisk(new Map([...files, [name, flipped]]));
         try {
-          if (editsAt(fs) !== 2) expect.fail(`${name}, bit ${bit}`);
+          if (countEdits(fs) !== 2) expect.fail(`${name}, bit ${bit}`);
           harmless += 1;
         } catch (error) {
           if (!(error instanceof CorruptionError)) throw error;
@@ -250,9 +252,9 @@ describe('Manifest, damaged', () => {
     let found = 0;
     let lowest = STATES.length;
     for (let length = 0; length < bytes.length; length++) {
-      const fs = copyOf(new Map([...files, [name, bytes.slice(0, length)]]));
+      const fs = createDisk(new Map([...files, [name, bytes.slice(0, length)]]));
       try {
-        const state = editsAt(fs);
+        const state = countEdits(fs);
         expect(state).toBeGreaterThanOrEqual(0);
         lowest = Math.min(lowest, state);
       } catch (error) {
@@ -267,14 +269,14 @@ describe('Manifest, damaged', () => {
   test('detects a CURRENT that is truncated at any length', () => {
     const bytes = files.get(CURRENT) ?? expect.fail();
     for (let length = 0; length < bytes.length; length++) {
-      const fs = copyOf(new Map([...files, [CURRENT, bytes.slice(0, length)]]));
-      expect(() => stateAt(fs)).toThrow(CorruptionError);
+      const fs = createDisk(new Map([...files, [CURRENT, bytes.slice(0, length)]]));
+      expect(() => readState(fs)).toThrow(CorruptionError);
     }
   });
 });
 
 /** Appends edits until a fault stops it. Returns how many edits are certainly durable. */
-function live(fs: CrashFileSystem, editBytesMax: number, from = 1): number {
+function appendUntilFault(fs: CrashFileSystem, editBytesMax: number, from = 1): number {
   let done = from - 1;
   try {
     const manifest = open(fs, editBytesMax);
@@ -311,21 +313,21 @@ describe('Manifest, power cuts and failures', () => {
               if (fault.kind === 'dropPages' && call.kind !== 'sync') return undefined;
               return nth(call);
             };
-            const done = live(fs, editBytesMax);
+            const done = appendUntilFault(fs, editBytesMax);
             if (done === 6) calls = Math.min(calls, fs.calls - start);
             fs.intercept = undefined;
             const random = new Random(`${n}/${seed}`);
             const isRestart = seed === 2 && fault.kind !== 'powerCut';
             const mode = seed === 0 ? 'worst' : seed === 1 ? 'best' : 'any';
             const after = isRestart ? fs : fs.crash(random, mode);
-            const at = editsAt(after);
+            const at = countEdits(after);
             if (at !== done && at !== done + 1) expect.fail(`call ${n}, seed ${seed}: ${at} after ${done}`);
             // The recovered state must be durable, and must accept further edits.
             const again = after.crash(random, 'worst');
             const kept = [
-              editsAt(again),
-              live(again, editBytesMax, at + 1),
-              editsAt(again.crash(random, 'worst')),
+              countEdits(again),
+              appendUntilFault(again, editBytesMax, at + 1),
+              countEdits(again.crash(random, 'worst')),
             ];
             if (kept.join(' ') !== `${at} 6 6`)
               expect.fail(`call ${n}, seed ${seed}: ${kept.join(' ')} after ${at}`);
@@ -357,7 +359,7 @@ describe('Manifest, power cuts and failures', () => {
         manifest.append(edit(3));
         expect(fs.list(DIRECTORY)).toEqual([CURRENT, manifest.name]);
         manifest.close();
-        expect(stateAt(fs.crash(new Random(n), 'worst'))).toEqual(STATES[3]);
+        expect(readState(fs.crash(new Random(n), 'worst'))).toEqual(STATES[3]);
       }
     }
   });

@@ -5,10 +5,10 @@ import { Random } from '../../../src/lib/random.ts';
 import { mergeRuns, filterVisible, dropCompacted } from '../../../src/storage/lsm/merge.ts';
 import type { Run } from '../../../src/storage/lsm/table-format.ts';
 import { type Version, isTombstone } from '../../../src/storage/version-engine.ts';
-import { below, byOrder, put, tombstone } from './table-support.ts';
+import { randomBelow, compareRunOrder, put, tombstone } from './table-support.ts';
 
 /** A run that remembers how far it was read and whether it was ended. */
-class Watched implements Run {
+class TrackedRun implements Run {
   readonly #versions: Iterator<Version>;
   reads = 0;
   isEnded = false;
@@ -33,24 +33,24 @@ class Watched implements Run {
 }
 
 /** Generates many versions of a few keys, and distributes them over a few runs. Some versions go into two runs. */
-function deal(random: Random): {
+function generateRuns(random: Random): {
   readonly all: readonly Version[];
   readonly hands: readonly (readonly Version[])[];
 } {
   const all: Version[] = [];
-  const hands: Version[][] = Array.from({ length: below(random, 7) }, () => []);
-  const count = hands.length === 0 ? 0 : below(random, 60);
+  const hands: Version[][] = Array.from({ length: randomBelow(random, 7) }, () => []);
+  const count = hands.length === 0 ? 0 : randomBelow(random, 60);
   for (let revision = 1; revision <= count; revision++) {
-    const key = `k${below(random, 12)}`;
+    const key = `k${randomBelow(random, 12)}`;
     const version = random.chance(0.3) ? tombstone(key, revision) : put(key, revision);
     all.push(version);
-    at(hands, below(random, hands.length)).push(version);
+    at(hands, randomBelow(random, hands.length)).push(version);
     if (random.chance(0.1)) {
-      const other = at(hands, below(random, hands.length));
+      const other = at(hands, randomBelow(random, hands.length));
       if (!other.includes(version)) other.push(version);
     }
   }
-  return { all: all.toSorted(byOrder), hands: hands.map((hand) => hand.toSorted(byOrder)) };
+  return { all: all.toSorted(compareRunOrder), hands: hands.map((hand) => hand.toSorted(compareRunOrder)) };
 }
 
 function naiveVisible(all: readonly Version[], revision: number): readonly Version[] {
@@ -77,7 +77,7 @@ function naiveKept(all: readonly Version[], horizon: number, isDeepest: boolean)
 describe('mergeRuns()', () => {
   test('yields the versions of all runs in order, each once', () => {
     for (let seed = 1; seed <= 600; seed++) {
-      const { all, hands } = deal(new Random(seed));
+      const { all, hands } = generateRuns(new Random(seed));
       expect([...mergeRuns(hands.map((hand) => hand.values()))], `seed ${seed}`).toEqual(all);
     }
   });
@@ -89,7 +89,7 @@ describe('mergeRuns()', () => {
   });
 
   test('reads no further than it must', () => {
-    const runs = [new Watched([put('a', 1), put('c', 3)]), new Watched([put('b', 2), put('d', 4)])];
+    const runs = [new TrackedRun([put('a', 1), put('c', 3)]), new TrackedRun([put('b', 2), put('d', 4)])];
     const merged = mergeRuns(runs);
     merged.next();
     expect(runs.map(({ reads }) => reads)).toEqual([1, 1]);
@@ -98,7 +98,11 @@ describe('mergeRuns()', () => {
   });
 
   test('ends all runs when it is ended, and stays ended', () => {
-    const runs = [new Watched([put('a', 1), put('c', 3)]), new Watched([put('b', 2)]), new Watched([])];
+    const runs = [
+      new TrackedRun([put('a', 1), put('c', 3)]),
+      new TrackedRun([put('b', 2)]),
+      new TrackedRun([]),
+    ];
     const merged = mergeRuns(runs);
     merged.next();
     merged.return?.();
@@ -107,7 +111,7 @@ describe('mergeRuns()', () => {
   });
 
   test('ends all runs when one of them throws', () => {
-    const good = new Watched([put('b', 2)]);
+    const good = new TrackedRun([put('b', 2)]);
     const bad: Run = {
       next: () => {
         throw new Error('the disk is gone');
@@ -123,15 +127,15 @@ describe('filterVisible()', () => {
   test("yields each key's newest version at or below the revision, unless it is a tombstone", () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
-      const { all } = deal(random);
-      const revision = below(random, 64);
+      const { all } = generateRuns(random);
+      const revision = randomBelow(random, 64);
       const expected = naiveVisible(all, revision);
       expect([...filterVisible(all.values(), revision)], `seed ${seed}`).toEqual(expected);
     }
   });
 
   test('ends its run when it is ended', () => {
-    const inner = new Watched([put('a', 2), put('b', 1)]);
+    const inner = new TrackedRun([put('a', 2), put('b', 1)]);
     const visible = filterVisible(inner, 9);
     visible.next();
     visible.return?.();
@@ -143,8 +147,8 @@ describe('dropCompacted()', () => {
   test('keeps versions above the horizon and the newest at or below it, and keeps tombstones only while they hide older versions', () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
-      const { all } = deal(random);
-      const horizon = below(random, 64);
+      const { all } = generateRuns(random);
+      const horizon = randomBelow(random, 64);
       for (const isDeepest of [false, true]) {
         const kept = [...dropCompacted(all.values(), horizon, isDeepest)];
         expect(kept, `seed ${seed}`).toEqual(naiveKept(all, horizon, isDeepest));
@@ -155,8 +159,8 @@ describe('dropCompacted()', () => {
   test('changes no read at or above the horizon', () => {
     for (let seed = 1; seed <= 200; seed++) {
       const random = new Random(seed);
-      const { all } = deal(random);
-      const horizon = below(random, 64);
+      const { all } = generateRuns(random);
+      const horizon = randomBelow(random, 64);
       const kept = [...dropCompacted(all.values(), horizon, random.chance(0.5))];
       for (let revision = horizon; revision < 64; revision += 7) {
         expect(naiveVisible(kept, revision), `seed ${seed}`).toEqual(naiveVisible(all, revision));
@@ -165,7 +169,7 @@ describe('dropCompacted()', () => {
   });
 
   test('ends its run when it is ended', () => {
-    const inner = new Watched([put('a', 2), put('b', 1)]);
+    const inner = new TrackedRun([put('a', 2), put('b', 1)]);
     const kept = dropCompacted(inner, 1, true);
     kept.next();
     kept.return?.();

@@ -15,7 +15,7 @@ import {
 } from '../../../src/storage/lsm/levels.ts';
 import { type CompactionPlan, pickCompaction } from '../../../src/storage/lsm/pick.ts';
 import { LEVELS_MAX, LSM_OPTIONS, type LsmOptions } from '../../../src/storage/lsm/table-format.ts';
-import { metaOf } from './lsm-support.ts';
+import { createTableMeta } from './lsm-support.ts';
 
 const OPTIONS: LsmOptions = {
   ...LSM_OPTIONS,
@@ -33,7 +33,7 @@ const TABLE = OPTIONS.tableBytesMax;
  * range. Optional fields follow: its bytes (default 100), its revisions (default: its number), how many of its 10 versions are
  * obsolete (default 0), and the horizon at which it was written (default 0).
  */
-function draw(picture: string): Levels {
+function parseLevels(picture: string): Levels {
   const added: LevelTable[] = [];
   for (const line of picture.split('\n')) {
     const [name, rest = ''] = line.split(':');
@@ -41,7 +41,7 @@ function draw(picture: string): Levels {
     for (const [, number, first, last, more = ''] of rest.matchAll(/(\d+)\[(\w)-(\w)([^\]]*)\]/g)) {
       const bytes = /(?:^| )(\d+)(?: |$)/.exec(more)?.[1];
       const revisions = /(\d+)\.\.(\d+)/.exec(more);
-      const meta = metaOf(Number(number), {
+      const meta = createTableMeta(Number(number), {
         first: first ?? '',
         last: last ?? '',
         ...(bytes !== undefined && { bytes: Number(bytes) }),
@@ -58,7 +58,7 @@ function draw(picture: string): Levels {
   return typeof levels === 'string' ? expect.fail(levels) : levels;
 }
 
-function shown(pick: CompactionPlan | undefined): string {
+function formatPlan(pick: CompactionPlan | undefined): string {
   if (pick === undefined) return 'nothing';
   const { reason, fromLevel, toLevel, inputs, isDeepest, isMove } = pick;
   const numbers = inputs.map(({ level, meta }) => `L${level}:${meta.number}`).join(' ');
@@ -234,9 +234,9 @@ const CASES: readonly Case[] = [
 
 describe('pickCompaction()', () => {
   test.each(CASES)('$name', ({ levels, horizon = 0, cursors = [], expected }) => {
-    expect(shown(pickCompaction({ levels: draw(levels), options: OPTIONS, horizon, cursors }))).toBe(
-      expected,
-    );
+    expect(
+      formatPlan(pickCompaction({ levels: parseLevels(levels), options: OPTIONS, horizon, cursors })),
+    ).toBe(expected);
   });
 
   test('any tree eventually needs no more compactions if nothing is written', () => {
@@ -253,10 +253,10 @@ describe('pickCompaction()', () => {
         const taken = pick.inputs.filter((table) => table.level === pick.fromLevel);
         if (pick.fromLevel > 0) cursors[pick.fromLevel] = computeKeyRange(taken).last;
         const after = editLevels(levels, {
-          added: outcome(pick, random, horizon, () => (next += 1)),
+          added: simulateCompaction(pick, random, horizon, () => (next += 1)),
           removed: pick.inputs.map(({ meta }) => meta.number),
         });
-        if (typeof after === 'string') expect.fail(`seed ${seed}: ${shown(pick)}: ${after}`);
+        if (typeof after === 'string') expect.fail(`seed ${seed}: ${formatPlan(pick)}: ${after}`);
         levels = after;
       }
       expect(steps, `seed ${seed}`).toBeLessThan(2000);
@@ -265,7 +265,7 @@ describe('pickCompaction()', () => {
 });
 
 /** Simulates the output of a compaction. It never adds versions, and at the deepest level it drops all that it may. */
-function outcome(
+function simulateCompaction(
   pick: CompactionPlan,
   random: Random,
   horizon: number,
@@ -279,7 +279,7 @@ function outcome(
   const revisionMax = Math.max(...metas.map((meta) => meta.revisionMax));
   // Versions above the horizon may still become obsolete later.
   const isGone = pick.isDeepest && revisionMax <= horizon;
-  const meta = metaOf(next(), {
+  const meta = createTableMeta(next(), {
     ...keys,
     bytes: Math.max(1, Math.floor(metas.reduce((sum, { bytes }) => sum + bytes, 0) * random.ratio())),
     revisionMin: Math.min(...metas.map(({ revisionMin }) => revisionMin)),
@@ -297,7 +297,7 @@ function randomLevels(random: Random): Levels {
     for (let first = 0x61; first < 0x7a && random.chance(0.7);) {
       const last = random.int(first, 0x7a);
       const revisionMin = level === 0 ? number * 10 : random.int(1, 900);
-      const meta = metaOf(number++, {
+      const meta = createTableMeta(number++, {
         first: String.fromCharCode(first),
         last: String.fromCharCode(last),
         bytes: random.int(1, 400 * 10 ** level),
@@ -315,7 +315,7 @@ function randomLevels(random: Random): Levels {
 
 describe('editLevels()', () => {
   test('keeps level 0 from the newest to the oldest and the others in key order', () => {
-    const levels = draw('L0: 3[a-z 5..9] 4[a-z 20..30] 5[a-z 10..19]\nL2: 1[m-n] 2[a-b]');
+    const levels = parseLevels('L0: 3[a-z 5..9] 4[a-z 20..30] 5[a-z 10..19]\nL2: 1[m-n] 2[a-b]');
     expect(levels.map((tables) => tables.map(({ meta }) => meta.number))).toEqual([
       [4, 5, 3],
       [],
@@ -338,19 +338,19 @@ describe('editLevels()', () => {
     ['a number twice', 'L1: 9[a-c]', { level: 2, first: 'x' }, 'twice'],
     ['a level that there is not', '', { level: LEVELS_MAX }, 'into level'],
   ])('rejects %s', (_name, picture, { level, ...more }, why) => {
-    const added = [{ level, meta: metaOf(9, more), horizon: 0 }];
-    expect(editLevels(draw(picture), { added, removed: [] })).toContain(why);
+    const added = [{ level, meta: createTableMeta(9, more), horizon: 0 }];
+    expect(editLevels(parseLevels(picture), { added, removed: [] })).toContain(why);
   });
 
   test('rejects removing a table that does not exist, or removing one twice', () => {
-    const levels = draw('L1: 1[a-c]');
+    const levels = parseLevels('L1: 1[a-c]');
     expect(editLevels(levels, { added: [], removed: [2] })).toContain('not there');
     expect(editLevels(levels, { added: [], removed: [1, 1] })).toContain('twice');
   });
 
   test('a table with a new number may replace the tables that it was merged from', () => {
-    const levels = draw('L1: 1[a-c] 2[d-f]\nL2: 3[a-z]');
-    const added = [{ level: 2, meta: metaOf(4), horizon: 0 }];
+    const levels = parseLevels('L1: 1[a-c] 2[d-f]\nL2: 3[a-z]');
+    const added = [{ level: 2, meta: createTableMeta(4), horizon: 0 }];
     const after = editLevels(levels, { added, removed: [1, 2, 3] });
     expect(
       typeof after === 'string' ? after : Array.from(allTables(after), ({ meta }) => meta.number),

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { Retention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';
 
-function fileNamed(name: string, since: number, gone: string[]): UnusedFile {
+function createFile(name: string, since: number, gone: string[]): UnusedFile {
   return { since, remove: () => void gone.push(name) };
 }
 
@@ -12,7 +12,7 @@ describe('Retention', () => {
     const retention = new Retention();
     const gone: string[] = [];
     const held = retention.hold();
-    retention.retire([fileNamed('old', 0, gone)]);
+    retention.retire([createFile('old', 0, gone)]);
     retention.sweep();
     expect(gone).toEqual([]);
     retention.release(held);
@@ -24,9 +24,9 @@ describe('Retention', () => {
     const retention = new Retention();
     const gone: string[] = [];
     const held = retention.hold();
-    retention.retire([fileNamed('old', 0, gone)]);
+    retention.retire([createFile('old', 0, gone)]);
     const since = retention.epoch;
-    retention.retire([fileNamed('between', since, gone)]);
+    retention.retire([createFile('between', since, gone)]);
     retention.sweep();
     expect(gone).toEqual(['between']);
     retention.release(held);

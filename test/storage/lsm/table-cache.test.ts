@@ -10,9 +10,9 @@ import type { Table } from '../../../src/storage/lsm/table.ts';
 import type { File } from '../../../src/storage/fs.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { below, newDirectory, openTable, plain, put, writeVersions } from './table-support.ts';
+import { randomBelow, newDirectory, openTable, plain, put, writeVersions } from './table-support.ts';
 
-function added(cache: TableCache, metas: readonly TableMeta[]): readonly Table[] {
+function addTables(cache: TableCache, metas: readonly TableMeta[]): readonly Table[] {
   return metas.map((meta) => {
     cache.add(meta);
     return cache.get(meta.number);
@@ -20,22 +20,25 @@ function added(cache: TableCache, metas: readonly TableMeta[]): readonly Table[]
 }
 
 /** Returns `count` keys with one version each. */
-function rows(count: number, prefix = 'k'): readonly Version[] {
+function createVersions(count: number, prefix = 'k'): readonly Version[] {
   return Array.from({ length: count }, (_, i) =>
     put(`${prefix}${String(i).padStart(5, '0')}`, i + 1, `${prefix}${i}`.repeat(20)),
   );
 }
 
 /** Writes several tables to one directory. The keys of table n begin with n. */
-function tables(count: number): { readonly fs: CrashFileSystem; readonly metas: readonly TableMeta[] } {
+function writeTestTables(count: number): {
+  readonly fs: CrashFileSystem;
+  readonly metas: readonly TableMeta[];
+} {
   const fs = newDirectory();
   const metas = Array.from({ length: count }, (_, i) =>
-    writeVersions(fs, rows(50, String(i)), { number: i + 1 }),
+    writeVersions(fs, createVersions(50, String(i)), { number: i + 1 }),
   );
   return { fs, metas };
 }
 
-function cacheOf(fs: CrashFileSystem, openTablesMax: number, blocks = new BlockCache(0)): TableCache {
+function createCache(fs: CrashFileSystem, openTablesMax: number, blocks = new BlockCache(0)): TableCache {
   fs.poke('reserve', new Uint8Array(0));
   const openReserve = (): File => fs.open('reserve', 'read');
   return new TableCache({ fs, directory: 'tables', blocks, openTablesMax, openReserve });
@@ -78,14 +81,14 @@ describe('a Bloom filter', () => {
 
 describe('the block cache', () => {
   test('keeps within its budget, whatever is read', () => {
-    const { fs, metas } = tables(4);
+    const { fs, metas } = writeTestTables(4);
     const cache = new BlockCache(6000);
     const open = metas.map((meta) => openTable(fs, meta, cache));
     const random = new Random(1);
     const { calls } = fs;
     for (let i = 0; i < 500; i++) {
-      const which = below(random, 4);
-      const row = at(rows(50, String(which)), below(random, 50));
+      const which = randomBelow(random, 4);
+      const row = at(createVersions(50, String(which)), randomBelow(random, 50));
       const found = at(open, which).get(row.key, 99);
       expect(found === undefined ? [] : plain([found])).toEqual(plain([row]));
       expect(cache.bytes).toBeLessThanOrEqual(6000);
@@ -94,7 +97,7 @@ describe('the block cache', () => {
   });
 
   test('serves repeated reads from memory', () => {
-    const { fs, metas } = tables(1);
+    const { fs, metas } = writeTestTables(1);
     const cache = new BlockCache(2 ** 20);
     const table = openTable(fs, at(metas, 0), cache);
     table.get('000007', 99);
@@ -106,7 +109,7 @@ describe('the block cache', () => {
 
   test('keeps blocks that are in use rather than those of a long scan', () => {
     const fs = newDirectory();
-    const table = openTable(fs, writeVersions(fs, rows(2000)), new BlockCache(10_000));
+    const table = openTable(fs, writeVersions(fs, createVersions(2000)), new BlockCache(10_000));
     table.get('k00500', 9999);
     table.get('k00500', 9999);
     for (const version of table.scan()) expect(version.revision).toBeGreaterThan(0);
@@ -116,7 +119,7 @@ describe('the block cache', () => {
   });
 
   test('frees the blocks of a closed table', () => {
-    const { fs, metas } = tables(2);
+    const { fs, metas } = writeTestTables(2);
     const cache = new BlockCache(2 ** 20);
     const open = metas.map((meta) => openTable(fs, meta, cache));
     open.forEach((table, i) => table.get(`${i}00007`, 99));
@@ -129,14 +132,14 @@ describe('the block cache', () => {
 
   test('does not change returned versions when it reuses a buffer', () => {
     const fs = newDirectory();
-    const versions = rows(600);
+    const versions = createVersions(600);
     const table = openTable(fs, writeVersions(fs, versions), new BlockCache(3000));
     const random = new Random(3);
     const kept: Version[] = [];
     const forward = table.scan({ start: 'k00100', end: undefined });
     const seen: Version[] = [];
     for (let i = 0; i < 300; i++) {
-      const row = at(versions, below(random, 600));
+      const row = at(versions, randomBelow(random, 600));
       const found = table.get(row.key, 9999);
       if (found !== undefined) kept.push(found);
       const next = forward.next();
@@ -150,13 +153,15 @@ describe('the block cache', () => {
 
 describe('the table cache', () => {
   test('reads all tables without exceeding its limit for open files', () => {
-    const { fs, metas } = tables(6);
-    const cache = cacheOf(fs, 2);
-    const held = added(cache, metas);
+    const { fs, metas } = writeTestTables(6);
+    const cache = createCache(fs, 2);
+    const held = addTables(cache, metas);
     const runs = held.map((table) => table.scan());
     for (let i = 0; i < 50; i++) {
       runs.forEach((run, which) => {
-        expect(plain([run.next().value ?? put('', 1)])).toEqual(plain([at(rows(50, String(which)), i)]));
+        expect(plain([run.next().value ?? put('', 1)])).toEqual(
+          plain([at(createVersions(50, String(which)), i)]),
+        );
         expect(fs.openFiles, 'and the reserve').toBeLessThanOrEqual(3);
       });
     }
@@ -164,9 +169,9 @@ describe('the table cache', () => {
   });
 
   test('closes one of its own files to read a table when no file descriptor is free', () => {
-    const { fs, metas } = tables(3);
-    const cache = cacheOf(fs, 9);
-    const held = added(cache, metas);
+    const { fs, metas } = writeTestTables(3);
+    const cache = createCache(fs, 9);
+    const held = addTables(cache, metas);
     const filesMax = fs.openFiles;
     fs.intercept = ({ kind }) =>
       kind === 'open' && fs.openFiles >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
@@ -183,10 +188,10 @@ describe('the table cache', () => {
   });
 
   test('removes a table with its file and its blocks', () => {
-    const { fs, metas } = tables(2);
+    const { fs, metas } = writeTestTables(2);
     const blocks = new BlockCache(2 ** 20);
-    const cache = cacheOf(fs, 9, blocks);
-    const [table] = added(cache, metas);
+    const cache = createCache(fs, 9, blocks);
+    const [table] = addTables(cache, metas);
     expect([...(table?.scan() ?? [])]).toHaveLength(50);
     cache.remove(1);
     expect([cache.has(1), cache.has(2), fs.list('tables')]).toEqual([false, true, ['000002.sst']]);
@@ -195,9 +200,9 @@ describe('the table cache', () => {
   });
 
   test('close() closes all files and removes none', () => {
-    const { fs, metas } = tables(2);
-    const cache = cacheOf(fs, 9);
-    for (const table of added(cache, metas)) table.get('000007', 99);
+    const { fs, metas } = writeTestTables(2);
+    const cache = createCache(fs, 9);
+    for (const table of addTables(cache, metas)) table.get('000007', 99);
     cache.close();
     expect(fs.openFiles).toBe(0);
     expect(fs.list('tables')).toEqual(['000001.sst', '000002.sst']);

@@ -10,33 +10,33 @@ import { FOOTER_BYTES } from '../../../src/storage/lsm/table-writer.ts';
 import { Table } from '../../../src/storage/lsm/table.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
 import { stride } from '../../support/often.ts';
-import { below, newDirectory, put, randomVersions, writeVersions } from './table-support.ts';
+import { randomBelow, newDirectory, put, randomVersions, writeVersions } from './table-support.ts';
 
 const PATH = 'tables/000001.sst';
 
-function refuse(): never {
+function throwUnsupported(): never {
   throw new Error('a reader does not do that');
 }
 
 /** Creates a disk with one file, whose bytes the test can change while the file is open. */
-function diskOf(bytes: Uint8Array): FileSystem {
+function createDisk(bytes: Uint8Array): FileSystem {
   const file: File = {
     read: (offset, length) => bytes.slice(offset, offset + length),
     size: () => bytes.length,
     close: () => undefined,
-    write: refuse,
-    truncate: refuse,
-    sync: refuse,
+    write: throwUnsupported,
+    truncate: throwUnsupported,
+    sync: throwUnsupported,
   };
   return {
     open: () => file,
-    exists: refuse,
-    list: refuse,
-    makeDirectory: refuse,
-    rename: refuse,
-    remove: refuse,
-    syncDirectory: refuse,
-    freeBytes: refuse,
+    exists: throwUnsupported,
+    list: throwUnsupported,
+    makeDirectory: throwUnsupported,
+    rename: throwUnsupported,
+    remove: throwUnsupported,
+    syncDirectory: throwUnsupported,
+    freeBytes: throwUnsupported,
   };
 }
 
@@ -47,22 +47,22 @@ interface Example {
 }
 
 /** Creates a table of about 4 KiB with several blocks. */
-function example(seed: number): Example {
+function createExample(seed: number): Example {
   const fs = newDirectory();
   const random = new Random(seed);
   const versions = randomVersions(random, 60).map((version) =>
-    version.version === 0 ? version : { ...version, value: 'v'.repeat(below(random, 90)) },
+    version.version === 0 ? version : { ...version, value: 'v'.repeat(randomBelow(random, 90)) },
   );
   const meta = writeVersions(fs, versions, { blockBytes: 700 });
   return { versions, meta, bytes: fs.peek(PATH) };
 }
 
-function tableOf(bytes: Uint8Array, meta: TableMeta): Table {
-  return new Table({ fs: diskOf(bytes), directory: 'tables', meta, cache: new BlockCache(2 ** 20) });
+function createTable(bytes: Uint8Array, meta: TableMeta): Table {
+  return new Table({ fs: createDisk(bytes), directory: 'tables', meta, cache: new BlockCache(2 ** 20) });
 }
 
 /** Returns the error that a call throws, or undefined if it does not throw. */
-function thrownBy(call: () => void): unknown {
+function catchError(call: () => void): unknown {
   try {
     call();
     return undefined;
@@ -85,8 +85,8 @@ function isSame(a: Version | undefined, b: Version | undefined): boolean {
 }
 
 /** Whether reads of a damaged table throw {@link CorruptionError} or give what was written. */
-function answersHonestly({ versions, meta }: Example, bytes: Uint8Array, probe: number): boolean {
-  const table = tableOf(bytes, meta);
+function isReadCorrectOrRejected({ versions, meta }: Example, bytes: Uint8Array, probe: number): boolean {
+  const table = createTable(bytes, meta);
   const sought = versions[probe % versions.length];
   const reads = [
     () => sought !== undefined && isSame(table.get(sought.key, sought.revision), sought),
@@ -113,17 +113,18 @@ describe('a damaged table', () => {
   });
 
   test('verify() detects any flipped bit, and reads never return a wrong result', () => {
-    const whole = example(7);
+    const whole = createExample(7);
     expect(whole.bytes.length).toBeGreaterThan(3000);
-    tableOf(whole.bytes, whole.meta).verify();
+    createTable(whole.bytes, whole.meta).verify();
     const bytes = whole.bytes.slice();
     const missed: number[] = [];
     const lies: number[] = [];
     for (let bit = 0; bit < bytes.length * 8; bit += stride()) {
       const byte = bytes[bit >> 3] ?? 0;
       bytes[bit >> 3] = byte ^ (1 << (bit & 7));
-      if (!(thrownBy(() => tableOf(bytes, whole.meta).verify()) instanceof CorruptionError)) missed.push(bit);
-      if (bit % 8 === (bit >> 3) % 8 && !answersHonestly(whole, bytes, bit)) lies.push(bit);
+      if (!(catchError(() => createTable(bytes, whole.meta).verify()) instanceof CorruptionError))
+        missed.push(bit);
+      if (bit % 8 === (bit >> 3) % 8 && !isReadCorrectOrRejected(whole, bytes, bit)) lies.push(bit);
       bytes[bit >> 3] = byte;
     }
     expect(missed).toEqual([]);
@@ -131,32 +132,32 @@ describe('a damaged table', () => {
   }, 120_000);
 
   test('is detected when the file has any other length', () => {
-    const { bytes, meta } = example(8);
+    const { bytes, meta } = createExample(8);
     const missed: number[] = [];
     for (let length = 0; length < bytes.length; length++) {
       const part = bytes.subarray(0, length);
-      const thrown = thrownBy(() => tableOf(part, meta).scan().next());
-      const verified = thrownBy(() => tableOf(part, meta).verify());
+      const thrown = catchError(() => createTable(part, meta).scan().next());
+      const verified = catchError(() => createTable(part, meta).verify());
       if (!(thrown instanceof CorruptionError && verified instanceof CorruptionError)) missed.push(length);
     }
     expect(missed).toEqual([]);
     const longer = new Uint8Array(bytes.length + 1);
     longer.set(bytes);
-    expect(thrownBy(() => tableOf(longer, meta).scan().next())).toBeInstanceOf(CorruptionError);
+    expect(catchError(() => createTable(longer, meta).scan().next())).toBeInstanceOf(CorruptionError);
   });
 
   test('is detected when blocks are swapped or bytes are overwritten', () => {
     const random = new Random(9);
-    const whole = example(9);
+    const whole = createExample(9);
     for (let i = 0; i < 300; i++) {
       const bytes = whole.bytes.slice();
-      const length = 1 + below(random, 600);
-      const [from, to] = [below(random, bytes.length), below(random, bytes.length)];
+      const length = 1 + randomBelow(random, 600);
+      const [from, to] = [randomBelow(random, bytes.length), randomBelow(random, bytes.length)];
       bytes.set(bytes.slice(from, Math.min(from + length, bytes.length - Math.max(0, to - from))), to);
       if (Buffer.compare(bytes, whole.bytes) === 0) continue;
-      const thrown = thrownBy(() => tableOf(bytes, whole.meta).verify());
+      const thrown = catchError(() => createTable(bytes, whole.meta).verify());
       expect(thrown, `${length} bytes from ${from} to ${to}`).toBeInstanceOf(CorruptionError);
-      expect(answersHonestly(whole, bytes, i), `${length} bytes from ${from} to ${to}`).toBe(true);
+      expect(isReadCorrectOrRejected(whole, bytes, i), `${length} bytes from ${from} to ${to}`).toBe(true);
     }
   });
 
@@ -167,7 +168,7 @@ describe('a damaged table', () => {
     const bytes = fs.peek(PATH).slice();
     const blockBytes = bytes.indexOf('1'.charCodeAt(0)) - bytes.indexOf('0'.charCodeAt(0));
     bytes.copyWithin(blockBytes, 0, blockBytes);
-    expect(() => tableOf(bytes, meta).get('same', 8)).toThrow(
+    expect(() => createTable(bytes, meta).get('same', 8)).toThrow(
       /^Cannot read table "tables\/000001.sst" at offset \d+: checksum is [0-9a-f]+, expected [0-9a-f]+$/,
     );
   });
@@ -178,24 +179,24 @@ describe('a damaged table', () => {
     writeVersions(other, [put('a', 2, 'your')]);
     const bytes = other.peek(PATH);
     expect(bytes.length).toBe(meta.bytes);
-    expect(() => tableOf(bytes, meta).get('a', 9)).toThrow(/revisionMin is 2, expected 1$/);
+    expect(() => createTable(bytes, meta).get('a', 9)).toThrow(/revisionMin is 2, expected 1$/);
   });
 
   test('is detected by verify() even if the damage happened after the table was loaded', () => {
-    const { bytes, meta, versions } = example(10);
-    const table = tableOf(bytes, meta);
+    const { bytes, meta, versions } = createExample(10);
+    const table = createTable(bytes, meta);
     expect([...table.scan()]).toHaveLength(versions.length);
     bytes[20] = (bytes[20] ?? 0) ^ 1;
     expect(() => table.verify()).toThrow(CorruptionError);
   });
 
   test('a table with a newer format is rejected as such, and is not reported as damaged', () => {
-    const { bytes, meta } = example(11);
+    const { bytes, meta } = createExample(11);
     const footer = bytes.subarray(bytes.length - FOOTER_BYTES);
     const view = new DataView(footer.buffer, footer.byteOffset);
     view.setUint32(32, 2, true);
     view.setUint32(36, crc32(footer.subarray(0, 36), bytes.length - FOOTER_BYTES), true);
-    const thrown = thrownBy(() => tableOf(bytes, meta).get('a', 1));
+    const thrown = catchError(() => createTable(bytes, meta).get('a', 1));
     expect(thrown).toBeInstanceOf(StorageError);
     expect(thrown).toHaveProperty(
       'message',

@@ -31,7 +31,7 @@ export function tombstone(key: string, revision: number, sub = 0): Version {
 }
 
 /** Sorts versions like a run: by key, and the newest version of each key first. */
-export function byOrder(a: Version, b: Version): number {
+export function compareRunOrder(a: Version, b: Version): number {
   if (a.key !== b.key) return a.key < b.key ? -1 : 1;
   return b.revision - a.revision;
 }
@@ -47,7 +47,7 @@ export function plain(
 }
 
 /** Returns a random natural number below `limit`. */
-export function below(random: Random, limit: number): number {
+export function randomBelow(random: Random, limit: number): number {
   return random.int(0, limit - 1);
 }
 
@@ -56,8 +56,8 @@ export function randomKey(random: Random): string {
   const letters = ['\u0000', 'a', 'b', '\u007f', '\u0080', '\u00ff'];
   const common = random.chance(0.5) ? 'a-long-beginning-of-many-keys/' : '';
   let key = common;
-  const length = below(random, 6);
-  for (let i = 0; i < length; i++) key += letters[below(random, letters.length)] ?? '';
+  const length = randomBelow(random, 6);
+  for (let i = 0; i < length; i++) key += letters[randomBelow(random, letters.length)] ?? '';
   return key;
 }
 
@@ -67,29 +67,32 @@ export function randomVersions(random: Random, count: number): readonly Version[
   for (let i = 0; i < count; i++) {
     const key = randomKey(random);
     const scale = random.chance(0.1) ? 2 ** 40 : 1;
-    const revision = (1 + i) * scale + below(random, scale);
+    const revision = (1 + i) * scale + randomBelow(random, scale);
     if (versions.some((other) => other.key === key && other.revision === revision)) continue;
-    const sub = random.chance(0.2) ? below(random, 300) : 0;
+    const sub = random.chance(0.2) ? randomBelow(random, 300) : 0;
     if (random.chance(0.2)) {
       versions.push(tombstone(key, revision, sub));
       continue;
     }
     const lease = random.chance(0.2)
-      ? BigInt.asIntN(64, BigInt(below(random, 2 ** 31)) * -0x1_2345_6789n)
+      ? BigInt.asIntN(64, BigInt(randomBelow(random, 2 ** 31)) * -0x1_2345_6789n)
       : 0n;
     const isFirst = random.chance(0.5);
-    const value = random.chance(0.02) ? 'v'.repeat(5000) : 'v'.repeat(below(random, 40));
+    const value = random.chance(0.02) ? 'v'.repeat(5000) : 'v'.repeat(randomBelow(random, 40));
     versions.push(
       put(key, revision, value, {
         sub,
         lease,
         ...(isFirst
           ? {}
-          : { created: 1 + below(random, Math.min(revision, 2 ** 31)), version: 2 + below(random, 500) }),
+          : {
+              created: 1 + randomBelow(random, Math.min(revision, 2 ** 31)),
+              version: 2 + randomBelow(random, 500),
+            }),
       }),
     );
   }
-  return versions.toSorted(byOrder);
+  return versions.toSorted(compareRunOrder);
 }
 
 export function newDirectory(): CrashFileSystem {

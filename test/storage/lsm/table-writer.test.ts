@@ -13,7 +13,7 @@ function writer(fs: CrashFileSystem): TableFileWriter {
 }
 
 /** Returns a function that adds the versions to a new table and then aborts it. */
-function adding(...versions: readonly Version[]): () => void {
+function prepareAdd(...versions: readonly Version[]): () => void {
   return () => {
     const table = writer(newDirectory());
     for (const version of versions) table.add(version);
@@ -21,7 +21,7 @@ function adding(...versions: readonly Version[]): () => void {
 }
 
 /** Returns `count` versions with values of 16 KiB. */
-function large(count: number): readonly Version[] {
+function createLargeVersions(count: number): readonly Version[] {
   return Array.from({ length: count }, (_, i) =>
     put(`k${String(i).padStart(4, '0')}`, 1, 'v'.repeat(16_384)),
   );
@@ -35,7 +35,7 @@ describe('a table writer', () => {
       calls.push(call.kind);
       return undefined;
     };
-    const { bytes } = writeVersions(fs, large(400));
+    const { bytes } = writeVersions(fs, createLargeVersions(400));
     const writes = calls.filter((kind) => kind === 'write').length;
     expect(writes).toBeLessThan(bytes / 2 ** 17);
     expect(calls.filter((kind) => kind === 'sync').length).toBe(1 + Math.floor(bytes / 2 ** 21));
@@ -45,7 +45,7 @@ describe('a table writer', () => {
 
   test('has made the file durable when it has finished', () => {
     const fs = newDirectory();
-    const versions = large(40);
+    const versions = createLargeVersions(40);
     const meta = writeVersions(fs, versions);
     fs.syncDirectory('.');
     fs.syncDirectory('tables');
@@ -60,7 +60,7 @@ describe('a table writer', () => {
         call.kind === kind && call.numberOfKind === 2 ? { kind: 'error', errno: 'ENOSPC' } : undefined;
       const table = writer(fs);
       const write = (): void => {
-        for (const version of large(400)) table.add(version);
+        for (const version of createLargeVersions(400)) table.add(version);
         table.finish();
       };
       expect(write).toThrow(StorageError);
@@ -104,18 +104,18 @@ describe('a table writer', () => {
   });
 
   test('rejects versions that are out of order', () => {
-    expect(adding(put('b', 1), put('a', 2))).toThrow('Versions come in the order of a run');
-    expect(adding(put('a', 1), put('a', 2))).toThrow('Versions come in the order of a run');
-    expect(adding(put('a', 2), put('a', 2))).toThrow('Versions come in the order of a run');
+    expect(prepareAdd(put('b', 1), put('a', 2))).toThrow('Versions come in the order of a run');
+    expect(prepareAdd(put('a', 1), put('a', 2))).toThrow('Versions come in the order of a run');
+    expect(prepareAdd(put('a', 2), put('a', 2))).toThrow('Versions come in the order of a run');
   });
 
   test('rejects invalid versions', () => {
-    expect(adding(put('a', 0))).toThrow('A version is created at or before its revision');
-    expect(adding(put('a', 1, 'v', { created: 2 }))).toThrow(
+    expect(prepareAdd(put('a', 0))).toThrow('A version is created at or before its revision');
+    expect(prepareAdd(put('a', 1, 'v', { created: 2 }))).toThrow(
       'A version is created at or before its revision',
     );
-    expect(adding({ ...tombstone('a', 1), value: 'v'.repeat(1) })).toThrow('A tombstone is empty');
-    expect(adding(put('\u0100', 1))).toThrow('A key is a latin-1 string');
+    expect(prepareAdd({ ...tombstone('a', 1), value: 'v'.repeat(1) })).toThrow('A tombstone is empty');
+    expect(prepareAdd(put('\u0100', 1))).toThrow('A key is a latin-1 string');
   });
 
   test('rejects finishing an empty table, and finishing twice', () => {

@@ -4,7 +4,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';
 import {
-  below,
+  randomBelow,
   naiveGet,
   newDirectory,
   openTable,
@@ -21,7 +21,7 @@ describe('a table', () => {
     const random = new Random(1);
     const versions = Array.from({ length: 300 }, (_, i) => {
       // Most blocks have a few hundred bytes or a few kilobytes, and some are larger than the read-ahead.
-      const bytes = at([100, 3000, 10_000, 100_000], random.chance(0.02) ? 3 : below(random, 3));
+      const bytes = at([100, 3000, 10_000, 100_000], random.chance(0.02) ? 3 : randomBelow(random, 3));
       return put(`key-${String(i).padStart(5, '0')}`, i + 1, String.fromCharCode(i % 256).repeat(bytes));
     });
     const fs = newDirectory();
@@ -36,9 +36,9 @@ describe('a table', () => {
   test('returns the same random versions as a naive search, both by key and in order', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const random = new Random(seed);
-      const versions = randomVersions(random, 1 + below(random, 400));
+      const versions = randomVersions(random, 1 + randomBelow(random, 400));
       const fs = newDirectory();
-      const blockBytes = at([64, 200, 1000, 8192], below(random, 4));
+      const blockBytes = at([64, 200, 1000, 8192], randomBelow(random, 4));
       const meta = writeVersions(fs, versions, { blockBytes });
       const table = openTable(fs, meta, new BlockCache(random.chance(0.3) ? 0 : 3000));
       const where = `seed ${seed}`;
@@ -46,9 +46,11 @@ describe('a table', () => {
       expect(plain(table.scan()), where).toEqual(plain(versions));
       expect(plain(table.scanUncached()), where).toEqual(plain(versions));
       for (let i = 0; i < 120; i++) {
-        const known = at(versions, below(random, versions.length));
+        const known = at(versions, randomBelow(random, versions.length));
         const key = random.chance(0.7) ? known.key : randomKey(random);
-        const revision = random.chance(0.7) ? known.revision - below(random, 2) : below(random, 2 ** 42);
+        const revision = random.chance(0.7)
+          ? known.revision - randomBelow(random, 2)
+          : randomBelow(random, 2 ** 42);
         const found = table.get(key, revision);
         const expected = naiveGet(versions, key, revision);
         expect(found === undefined ? [] : plain([found]), where).toEqual(

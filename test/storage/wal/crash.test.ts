@@ -7,7 +7,7 @@ import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, Intercept } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import { often } from '../../support/often.ts';
-import { newDisk, openWal, put, recovered, texts, worst } from './support.ts';
+import { newDisk, openWal, put, recoverTexts, texts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
 /** Runs `scenario` with the power cut at every call in turn, several times each, and hands each disk to `check`. */
@@ -69,8 +69,8 @@ describe('Wal, power cut at every call', () => {
       },
       (after, step) => {
         expect(step).toBe('start');
-        expect([[], ['a']]).toContainEqual(recovered(after));
-        expect(worst(after).list('wal')).toEqual(['000001.wal']);
+        expect([[], ['a']]).toContainEqual(recoverTexts(after));
+        expect(crashWorstCase(after).list('wal')).toEqual(['000001.wal']);
       },
     );
     expect(cuts).toBeGreaterThan(6);
@@ -92,7 +92,7 @@ describe('Wal, power cut at every call', () => {
         reached('removed');
       },
       (after, step) => {
-        const found = recovered(after);
+        const found = recoverTexts(after);
         const leastCount = step === 'start' ? 2 : step === 'rolled' ? 3 : 4;
         if (step === 'removed') expect(found).toEqual(['restated a+b+c']);
         else if (found.length === 1) expect([found, step]).toEqual([['restated a+b+c'], 'restated']);
@@ -100,7 +100,7 @@ describe('Wal, power cut at every call', () => {
           expect(found).toEqual(whole.slice(0, found.length));
           expect(found.length).toBeGreaterThanOrEqual(leastCount);
         }
-        expect(recovered(worst(after))).toEqual(found);
+        expect(recoverTexts(crashWorstCase(after))).toEqual(found);
       },
     );
     expect(cuts).toBeGreaterThan(12);
@@ -134,7 +134,7 @@ describe('Wal, power cut at every call', () => {
           (after, step) => {
             // A power cut during the append itself may leave all of its record.
             const whole = ['a', 'b', ...before, step === 'start' ? 'x'.repeat(100) : 'd'];
-            const found = recovered(after);
+            const found = recoverTexts(after);
             expect(found).toEqual(whole.slice(0, step === 'synced' ? Infinity : Math.max(2, found.length)));
           },
         );
@@ -147,7 +147,7 @@ describe('Wal, power cut at every call', () => {
       fiveSegments,
       (fs) => openWal(fs).wal.removeBefore(5),
       (after) => {
-        const found = recovered(after);
+        const found = recoverTexts(after);
         expect(['1', '2', '3', '4', '5'].slice(-found.length)).toEqual(found);
         expect(found.at(-1)).toBe('5');
       },
@@ -164,7 +164,7 @@ describe('Wal, power cut at every call', () => {
       expect([
         ['1', '2', '3', '4', '5'],
         ['1', '2', '3', '4', '5', '6'.repeat(1000)],
-      ]).toContainEqual(recovered(after));
+      ]).toContainEqual(recoverTexts(after));
     }
   });
 
@@ -178,8 +178,8 @@ describe('Wal, power cut at every call', () => {
         expect(() => wal.roll()).toThrow(/EIO/);
         return fs;
       },
-      (fs) => recovered(fs),
-      (after) => expect(recovered(after)).toEqual(['a', 'b']),
+      (fs) => recoverTexts(fs),
+      (after) => expect(recoverTexts(after)).toEqual(['a', 'b']),
     );
     expect(cuts).toBeGreaterThan(6);
   });
@@ -193,11 +193,11 @@ describe('Wal, power cut at every call', () => {
         put(wal, 'd'.repeat(2000));
         return fs.crash(new Random(`torn/${seed}`));
       };
-      const expected = recovered(torn());
+      const expected = recoverTexts(torn());
       cutEverywhere(
         torn,
-        (fs) => recovered(fs),
-        (after) => expect(recovered(after)).toEqual(expected),
+        (fs) => recoverTexts(fs),
+        (after) => expect(recoverTexts(after)).toEqual(expected),
       );
     }
   });

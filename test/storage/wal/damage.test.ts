@@ -7,7 +7,7 @@ import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
 import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
-import { newDisk, openWal, put, recovered, texts, worst } from './support.ts';
+import { newDisk, openWal, put, recoverTexts, texts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
 /** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. `at` has the offset of each record. */
@@ -38,7 +38,7 @@ function flip(fs: CrashFileSystem, path: string, offset: number): void {
 }
 
 /** Summarizes the records before and after the damage, or returns undefined if the log cannot be salvaged. */
-function found(fs: CrashFileSystem): unknown {
+function summarizeDamage(fs: CrashFileSystem): unknown {
   const damage = findDamage(fs, 'wal');
   return damage === undefined ? undefined : [damage.place, texts(damage.before), texts(damage.newest)];
 }
@@ -57,7 +57,11 @@ describe('findDamage()', () => {
     const offset = at.get('b2') ?? 0;
     flip(fs, 'wal/000002.wal', offset + 15);
     expect(() => openWal(fs)).toThrow(CorruptionError);
-    expect(found(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2'], ['c2', 'a3', 'b3', 'c3']]);
+    expect(summarizeDamage(fs)).toEqual([
+      { segment: 2, offset },
+      ['a1', 'b1', 'c1', 'a2'],
+      ['c2', 'a3', 'b3', 'c3'],
+    ]);
   });
 
   test('returns the records after the last of several gaps as the newest', () => {
@@ -65,13 +69,13 @@ describe('findDamage()', () => {
     const offset = at.get('b1') ?? 0;
     flip(fs, 'wal/000001.wal', offset + 15);
     flip(fs, 'wal/000003.wal', (at.get('a3') ?? 0) + 15);
-    expect(found(fs)).toEqual([{ segment: 1, offset }, ['a1'], ['b3', 'c3']]);
+    expect(summarizeDamage(fs)).toEqual([{ segment: 1, offset }, ['a1'], ['b3', 'c3']]);
   });
 
   test('continues after a damaged header, and counts the records of that segment as lost', () => {
     const { fs } = threeSegments();
     flip(fs, 'wal/000002.wal', 3);
-    expect(found(fs)).toEqual([
+    expect(summarizeDamage(fs)).toEqual([
       { segment: 2, offset: 0 },
       ['a1', 'b1', 'c1'],
       ['a2', 'b2', 'c2', 'a3', 'b3', 'c3'],
@@ -82,7 +86,11 @@ describe('findDamage()', () => {
     const { fs, at } = threeSegments();
     const offset = at.get('c2') ?? 0;
     fs.poke('wal/000002.wal', fs.peek('wal/000002.wal').slice(0, offset));
-    expect(found(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2', 'b2'], ['a3', 'b3', 'c3']]);
+    expect(summarizeDamage(fs)).toEqual([
+      { segment: 2, offset },
+      ['a1', 'b1', 'c1', 'a2', 'b2'],
+      ['a3', 'b3', 'c3'],
+    ]);
   });
 
   test('returns undefined when the newest record may be damaged', () => {
@@ -97,26 +105,26 @@ describe('findDamage()', () => {
         fs.poke('wal/000003.wal', bytes.slice(0, SEGMENT_HEADER_BYTES));
       }
       expect(() => openWal(fs), broken).toThrow(CorruptionError);
-      expect(found(fs), broken).toBeUndefined();
+      expect(summarizeDamage(fs), broken).toBeUndefined();
     }
   });
 
   test('returns undefined for a log that is intact or only has a torn tail', () => {
     const { fs, at } = threeSegments();
-    expect(found(fs)).toBeUndefined();
+    expect(summarizeDamage(fs)).toBeUndefined();
     flip(fs, 'wal/000003.wal', (at.get('c3') ?? 0) + 15);
-    expect(found(fs)).toBeUndefined();
-    expect(recovered(fs)).toHaveLength(8);
+    expect(summarizeDamage(fs)).toBeUndefined();
+    expect(recoverTexts(fs)).toHaveLength(8);
   });
 
   test('for any flipped bit before the last record, the log opens after truncation at that point, or no damage is returned', () => {
     const { fs: sound, at } = threeSegments();
-    const all = recovered(sound);
+    const all = recoverTexts(sound);
     for (const name of ['000001.wal', '000002.wal', '000003.wal']) {
       const size = sound.peek(`wal/${name}`).length;
       const end = name === '000003.wal' ? (at.get('c3') ?? 0) : size;
       for (let offset = 0; offset < end; offset++) {
-        const fs = worst(threeSegments().fs);
+        const fs = crashWorstCase(threeSegments().fs);
         flip(fs, `wal/${name}`, offset);
         const damage = findDamage(fs, 'wal');
         if (damage === undefined) {
@@ -127,7 +135,7 @@ describe('findDamage()', () => {
         expect(texts(damage.newest).at(-1)).toBe('c3');
         const before = texts(damage.before);
         quarantineDamage(fs, log(damage.place));
-        expect(recovered(fs), `${name} at ${offset}`).toEqual(before);
+        expect(recoverTexts(fs), `${name} at ${offset}`).toEqual(before);
         expect(all.slice(0, before.length)).toEqual(before);
       }
     }

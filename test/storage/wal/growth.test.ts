@@ -7,15 +7,15 @@ import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage } from '../../../src/storage/wal/damage.ts';
 import {
-  diskWith,
+  createDiskWithSegments,
   newDisk,
   openWal,
   put,
-  recovered,
-  segmentOf,
+  recoverTexts,
+  buildSegment,
   texts,
   threeSegments,
-  worst,
+  crashWorstCase,
 } from './support.ts';
 
 const FIRST = 'wal/000001.wal';
@@ -36,7 +36,7 @@ describe('a log that is extended in advance', () => {
     expect(fs.usedBytes).toBe(wal.bytes);
     const { bytes } = wal;
     wal.roll();
-    expect(worst(fs).peek(FIRST)).toHaveLength(bytes);
+    expect(crashWorstCase(fs).peek(FIRST)).toHaveLength(bytes);
   });
 
   test('detects that the file was replaced by an older copy of any size, even before the first write', () => {
@@ -64,21 +64,21 @@ describe('a log that is extended in advance', () => {
       expect(fs.peek(FIRST)).toHaveLength(wal.bytes);
     }
     wal.close();
-    expect(recovered(worst(fs))).toEqual(['a', 'b', 'c']);
+    expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b', 'c']);
   });
 
   test('Wal.open() treats zeros after the last record as unused space, and truncates garbage', () => {
-    const whole = segmentOf([['a'], ['b']]);
+    const whole = buildSegment([['a'], ['b']]);
     const garbage = Uint8Array.from({ length: 5000 }, (_, i) => (i * 167) & 0xff);
     for (const tail of [new Uint8Array(1), new Uint8Array(4096), garbage]) {
       for (const rest of [new Uint8Array(0), new Uint8Array(5000)]) {
-        const fs = diskWith({ '000001.wal': concatBytes([whole, tail, rest]) });
+        const fs = createDiskWithSegments({ '000001.wal': concatBytes([whole, tail, rest]) });
         const { wal, records, cut } = openWal(fs);
         expect(texts(records)).toEqual(['a', 'b']);
         expect(cut).toEqual(
           tail === garbage ? { segment: 1, offset: whole.length, bytes: tail.length } : undefined,
         );
-        expect([wal.bytes, worst(fs).peek(FIRST)]).toEqual([whole.length, whole]);
+        expect([wal.bytes, crashWorstCase(fs).peek(FIRST)]).toEqual([whole.length, whole]);
       }
     }
   });
@@ -94,7 +94,7 @@ describe('a log that is extended in advance', () => {
       );
     }
     fs.poke('wal/000002.wal', concatBytes([whole, new Uint8Array(100)]));
-    expect(recovered(fs)).toHaveLength(6);
+    expect(recoverTexts(fs)).toHaveLength(6);
   });
 
   test('findDamage() continues past the trailing zeros of a segment, and does not take them for the newest record', () => {

@@ -28,26 +28,26 @@ export function texts(records: readonly WalRecord[]): readonly string[] {
 }
 
 /** Opens and closes the log, and returns the texts of its records. */
-export function recovered(fs: FileSystem): readonly string[] {
+export function recoverTexts(fs: FileSystem): readonly string[] {
   const { wal, records } = openWal(fs);
   wal.close();
   return texts(records);
 }
 
 /** Returns the disk after a worst-case power cut, which keeps only durable data. */
-export function worst(fs: CrashFileSystem): CrashFileSystem {
+export function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
 /** Creates a disk with a durable segment file for each given name and its bytes. */
-export function diskWith(segments: Readonly<Record<string, Uint8Array>>): CrashFileSystem {
+export function createDiskWithSegments(segments: Readonly<Record<string, Uint8Array>>): CrashFileSystem {
   const fs = newDisk();
   for (const [name, bytes] of Object.entries(segments)) fs.poke(`wal/${name}`, bytes);
   return fs;
 }
 
 /** Returns the bytes of a segment that was synced after each group of records. */
-export function segmentOf(groups: readonly (readonly string[])[]): Uint8Array {
+export function buildSegment(groups: readonly (readonly string[])[]): Uint8Array {
   const fs = newDisk();
   const { wal } = openWal(fs);
   for (const group of groups) {

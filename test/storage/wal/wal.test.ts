@@ -8,28 +8,28 @@ import { SEGMENT_HEADER_BYTES, encodeSegmentHeader } from '../../../src/storage/
 import type { Wal } from '../../../src/storage/wal/wal.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
-  diskWith,
+  createDiskWithSegments,
   newDisk,
   openWal,
   put,
-  recovered,
-  segmentOf,
+  recoverTexts,
+  buildSegment,
   texts,
   threeSegments,
-  worst,
+  crashWorstCase,
 } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
 const FIRST = 'wal/000001.wal';
 
-function flipped(bytes: Uint8Array, bit: number): Uint8Array {
+function flipBit(bytes: Uint8Array, bit: number): Uint8Array {
   const copy = bytes.slice();
   copy[bit >> 3] = (copy[bit >> 3] ?? 0) ^ (1 << (bit & 7));
   return copy;
 }
 
 /** Asserts that every method throws an error that names the first failure. */
-function poisoned(wal: Wal): void {
+function expectFailedLog(wal: Wal): void {
   for (const call of [() => put(wal, 'x'), () => wal.sync(), () => wal.roll(), () => wal.removeBefore(1)]) {
     expect(call).toThrow(StorageError);
     expect(call).toThrow(/failed before and is not trusted: Cannot .* "wal\/000001.wal": E/);
@@ -47,7 +47,7 @@ describe('Wal', () => {
       1,
       SEGMENT_HEADER_BYTES,
     ]);
-    expect(worst(fs).list('wal')).toEqual(['000001.wal']);
+    expect(crashWorstCase(fs).list('wal')).toEqual(['000001.wal']);
   });
 
   test('append() preserves type, shard and parts, with one write call per record', () => {
@@ -90,7 +90,7 @@ describe('Wal', () => {
     wal.sync();
     expect([syncs, wal.isDirty]).toEqual([1, false]);
     put(wal, 'lost');
-    expect(recovered(worst(fs))).toEqual(['a', 'b']);
+    expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b']);
   });
 
   test('a reopened log is appended to where it ended', () => {
@@ -100,7 +100,7 @@ describe('Wal', () => {
       put(wal, text);
       wal.close();
     }
-    expect(recovered(fs)).toEqual(['a', 'b', 'c']);
+    expect(recoverTexts(fs)).toEqual(['a', 'b', 'c']);
     expect(fs.openFiles).toBe(0);
   });
 
@@ -117,7 +117,7 @@ describe('Wal', () => {
     wal.roll();
     put(wal, 'restated');
     wal.sync();
-    expect(texts(openWal(worst(fs)).records)).toEqual(['x'.repeat(50), 'y', 'z', 'restated']);
+    expect(texts(openWal(crashWorstCase(fs)).records)).toEqual(['x'.repeat(50), 'y', 'z', 'restated']);
   });
 
   test('removeBefore() deletes the oldest first, durably, and counts bytes', () => {
@@ -129,9 +129,9 @@ describe('Wal', () => {
     wal.removeBefore(3);
     expect([wal.firstSegment, wal.bytes]).toEqual([3, fs.peek('wal/000003.wal').length]);
     wal.close();
-    const after = worst(fs);
+    const after = crashWorstCase(fs);
     expect(after.list('wal')).toEqual(['000003.wal']);
-    expect(recovered(after)).toEqual(['a3', 'b3']);
+    expect(recoverTexts(after)).toEqual(['a3', 'b3']);
     expect(() => openWal(after).wal.removeBefore(4)).toThrow(/current segment/);
   });
 
@@ -149,62 +149,62 @@ describe('Wal', () => {
     put(wal, 'b');
     wal.close();
     expect(fs.list('wal')).toEqual(['1000000.wal', '999999.wal']);
-    expect(recovered(fs)).toEqual(['a', 'b']);
+    expect(recoverTexts(fs)).toEqual(['a', 'b']);
   });
 });
 
 describe('Wal.open() and torn tails', () => {
   test('Wal.open() truncates a tail that is torn at any byte of the last record', () => {
-    const whole = segmentOf([['first', 'second'], ['the last one']]);
+    const whole = buildSegment([['first', 'second'], ['the last one']]);
     const start = whole.length - RECORD_HEADER_BYTES - 'the last one'.length;
     for (let length = start + 1; length < whole.length; length++) {
-      const fs = diskWith({ '000001.wal': whole.slice(0, length) });
+      const fs = createDiskWithSegments({ '000001.wal': whole.slice(0, length) });
       const { wal, records, cut } = openWal(fs);
       expect(texts(records)).toEqual(['first', 'second']);
       const torn = whole.subarray(start, length).findLastIndex((byte) => byte !== 0) + 1;
       expect(cut).toEqual({ segment: 1, offset: start, bytes: torn });
       put(wal, 'next');
       wal.sync();
-      expect(recovered(worst(fs))).toEqual(['first', 'second', 'next']);
+      expect(recoverTexts(crashWorstCase(fs))).toEqual(['first', 'second', 'next']);
     }
   });
 
   test('Wal.open() keeps a prefix of the records when the last segment is truncated at any length', () => {
-    const whole = segmentOf([['a'], ['bb'], ['ccc']]);
+    const whole = buildSegment([['a'], ['bb'], ['ccc']]);
     const ends = [SEGMENT_HEADER_BYTES];
     for (const text of ['a', 'bb', 'ccc']) ends.push((ends.at(-1) ?? 0) + RECORD_HEADER_BYTES + text.length);
     for (let length = 0; length <= whole.length; length++) {
-      const fs = diskWith({ '000001.wal': whole.slice(0, length) });
+      const fs = createDiskWithSegments({ '000001.wal': whole.slice(0, length) });
       const { wal, records, cut } = openWal(fs);
       const kept = ends.filter((end) => end <= length).length - 1;
       expect(texts(records)).toEqual(['a', 'bb', 'ccc'].slice(0, Math.max(0, kept)));
       expect(cut === undefined).toBe(ends.includes(length));
       put(wal, 'next');
       wal.close();
-      expect(recovered(fs)).toEqual([...texts(records), 'next']);
+      expect(recoverTexts(fs)).toEqual([...texts(records), 'next']);
     }
   });
 
   test('Wal.open() truncates at a hole in the unsynced tail although a later record survived (etcd 6378)', () => {
-    const whole = segmentOf([['synced'], ['lost one', 'survivor']]);
+    const whole = buildSegment([['synced'], ['lost one', 'survivor']]);
     const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
     const holed = whole.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
-    const fs = diskWith({ '000001.wal': holed });
+    const fs = createDiskWithSegments({ '000001.wal': holed });
     const { wal, records, cut } = openWal(fs);
     expect(texts(records)).toEqual(['synced']);
     expect(cut).toEqual({ segment: 1, offset: hole, bytes: whole.length - hole });
     // The surviving record must not reappear after a new record that has the length of the lost one.
     put(wal, 'new one!');
     wal.sync();
-    expect(recovered(worst(fs))).toEqual(['synced', 'new one!']);
+    expect(recoverTexts(crashWorstCase(fs))).toEqual(['synced', 'new one!']);
   });
 
   test('Wal.open() reports a hole as damage when a later record proves that it was durable', () => {
-    const whole = segmentOf([['synced'], ['lost one', 'survivor'], ['witness']]);
+    const whole = buildSegment([['synced'], ['lost one', 'survivor'], ['witness']]);
     const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
     const holed = whole.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
     const witness = whole.length - RECORD_HEADER_BYTES - 'witness'.length;
-    const fs = diskWith({ '000001.wal': holed });
+    const fs = createDiskWithSegments({ '000001.wal': holed });
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(() => openWal(fs)).toThrow(
       new RegExp(
@@ -216,7 +216,7 @@ describe('Wal.open() and torn tails', () => {
 
   test('records inside a payload are not taken for log records, even when the outer record is torn', () => {
     // A client stores a copy of a segment whose records claim durability at matching offsets.
-    const inner = segmentOf([['x'], ['y'], ['z']]);
+    const inner = buildSegment([['x'], ['y'], ['z']]);
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'a');
@@ -227,7 +227,7 @@ describe('Wal.open() and torn tails', () => {
     const bytes = fs.peek(FIRST);
     const damaged = bytes.slice();
     damaged[SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 1] = 0; // This damages the length of the outer record.
-    expect(texts(openWal(diskWith({ '000001.wal': damaged })).records)).toEqual(['a']);
+    expect(texts(openWal(createDiskWithSegments({ '000001.wal': damaged })).records)).toEqual(['a']);
   });
 
   test('a segment torn while it was created is removed, and the one before is appended to', () => {
@@ -247,16 +247,16 @@ describe('Wal.open() and torn tails', () => {
         wal.roll();
         put(wal, 'a4');
         wal.close();
-        expect(recovered(worst(disk))).toEqual(['a1', 'b1', 'a2', 'b2', 'a3', 'b3', 'c3', 'a4']);
+        expect(recoverTexts(crashWorstCase(disk))).toEqual(['a1', 'b1', 'a2', 'b2', 'a3', 'b3', 'c3', 'a4']);
       }
     }
   });
 
   test('opening twice changes nothing', () => {
-    const fs = diskWith({ '000001.wal': segmentOf([['a'], ['b']]).slice(0, -1) });
-    expect(recovered(fs)).toEqual(['a']);
+    const fs = createDiskWithSegments({ '000001.wal': buildSegment([['a'], ['b']]).slice(0, -1) });
+    expect(recoverTexts(fs)).toEqual(['a']);
     const image = fs.peek(FIRST);
-    expect(recovered(fs)).toEqual(['a']);
+    expect(recoverTexts(fs)).toEqual(['a']);
     expect(fs.peek(FIRST)).toEqual(image);
     expect(fs.hasPending).toBe(false);
   });
@@ -265,12 +265,12 @@ describe('Wal.open() and torn tails', () => {
 describe('Wal.open() and damage', () => {
   test('every single-bit flip before the last record is corruption, and one in the last record at worst drops that record', () => {
     const all = ['one', 'two', 'three', 'four', 'last'];
-    const whole = segmentOf([['one', 'two'], ['three'], ['four'], ['last']]);
+    const whole = buildSegment([['one', 'two'], ['three'], ['four'], ['last']]);
     const lastStart = whole.length - RECORD_HEADER_BYTES - 'last'.length;
     let refused = 0;
     let cuts = 0;
     for (let bit = 0; bit < whole.length * 8; bit++) {
-      const fs = diskWith({ '000001.wal': flipped(whole, bit) });
+      const fs = createDiskWithSegments({ '000001.wal': flipBit(whole, bit) });
       if (bit >> 3 < lastStart) {
         expect(() => openWal(fs), `bit ${bit}`).toThrow(CorruptionError);
         refused += 1;
@@ -290,12 +290,12 @@ describe('Wal.open() and damage', () => {
     for (const name of names) {
       const whole = fs.peek(`wal/${name}`);
       for (let bit = 0; bit < whole.length * 8; bit++) {
-        fs.poke(`wal/${name}`, flipped(whole, bit));
+        fs.poke(`wal/${name}`, flipBit(whole, bit));
         expect(() => openWal(fs), `${name} bit ${bit}`).toThrow(CorruptionError);
       }
       fs.poke(`wal/${name}`, whole);
     }
-    expect(recovered(fs)).toHaveLength(6);
+    expect(recoverTexts(fs)).toHaveLength(6);
   });
 
   test('a segment that is not the last, cut at any length or made longer, is corruption', () => {
@@ -337,7 +337,7 @@ describe('Wal.open() and damage', () => {
   });
 
   test('a torn header on the only segment is corruption unless it is segment 1, because its predecessor would still exist', () => {
-    const fs = diskWith({ '000005.wal': new Uint8Array(3) });
+    const fs = createDiskWithSegments({ '000005.wal': new Uint8Array(3) });
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(fs.list('wal')).toEqual(['000005.wal']);
   });
@@ -347,21 +347,21 @@ describe('Wal.open() and damage', () => {
     const view = new DataView(header.buffer);
     view.setUint32(8, 2, true);
     view.setUint32(20, crc32(header, 0, 20), true);
-    expect(() => openWal(diskWith({ '000001.wal': header }))).toThrow(
+    expect(() => openWal(createDiskWithSegments({ '000001.wal': header }))).toThrow(
       /its format is 2, this program reads up to 1; start a later version of it$/,
     );
     for (const name of ['000001.wal.bak', '1.wal', '0000001.wal', '000000.wal', 'notes']) {
-      const fs = diskWith({ [name]: new Uint8Array(0) });
+      const fs = createDiskWithSegments({ [name]: new Uint8Array(0) });
       expect(() => openWal(fs), name).toThrow(StorageError);
       expect(fs.list('wal')).toEqual([name]);
     }
-    expect(recovered(diskWith({ '.DS_Store': utf8('x') }))).toEqual([]);
+    expect(recoverTexts(createDiskWithSegments({ '.DS_Store': utf8('x') }))).toEqual([]);
   });
 
   test('garbage in place of the only segment is corruption, and is not touched', () => {
     for (let seed = 1; seed < 50; seed++) {
       const bytes = Uint8Array.from({ length: 24 + seed }, (_, i) => Math.imul(i + seed, 0x9e3779b9) >>> 24);
-      const fs = diskWith({ '000001.wal': bytes });
+      const fs = createDiskWithSegments({ '000001.wal': bytes });
       expect(() => openWal(fs)).toThrow(CorruptionError);
       expect(fs.peek(FIRST)).toEqual(bytes);
     }
@@ -379,7 +379,7 @@ describe('Wal and a failing disk', () => {
     expect(() => wal.sync()).toThrow('Cannot sync "wal/000001.wal": EIO: i/o error');
     fs.intercept = undefined;
     const calls = fs.calls;
-    poisoned(wal);
+    expectFailedLog(wal);
     wal.close();
     expect(fs.calls).toBe(calls);
     expect(fs.openFiles).toBe(0);
@@ -398,7 +398,7 @@ describe('Wal and a failing disk', () => {
     expect(texts(second.records)).toEqual(['durable', 'dropped']);
     put(second.wal, 'later');
     second.wal.sync();
-    expect(recovered(worst(fs))).toEqual(['durable', 'dropped', 'later']);
+    expect(recoverTexts(crashWorstCase(fs))).toEqual(['durable', 'dropped', 'later']);
   });
 
   test('append() on a full disk removes its partial record, and the log continues when there is space', () => {
@@ -415,7 +415,7 @@ describe('Wal and a failing disk', () => {
     }
     expect(() => put(wal, 'does not fit')).toThrow(expect.objectContaining({ isShortage: true }));
     wal.sync();
-    expect(recovered(worst(fs))).toEqual(['synced', 'not synced']);
+    expect(recoverTexts(crashWorstCase(fs))).toEqual(['synced', 'not synced']);
   });
 
   test('an append that is retried after a full disk leaves exactly one record', () => {
@@ -427,7 +427,7 @@ describe('Wal and a failing disk', () => {
     fs.capacityBytes = Infinity;
     put(wal, 'fits now');
     wal.sync();
-    expect(recovered(worst(fs))).toEqual(['fits', 'fits now']);
+    expect(recoverTexts(crashWorstCase(fs))).toEqual(['fits', 'fits now']);
   });
 
   test.each(['append', 'roll', 'close'] as const)(
@@ -446,7 +446,7 @@ describe('Wal and a failing disk', () => {
       if (next === 'roll') wal.roll();
       if (next !== 'close') put(wal, 'c');
       wal.close();
-      expect(recovered(worst(fs))).toEqual(next === 'close' ? ['a'] : ['a', 'c']);
+      expect(recoverTexts(crashWorstCase(fs))).toEqual(next === 'close' ? ['a'] : ['a', 'c']);
     },
   );
 
@@ -458,7 +458,7 @@ describe('Wal and a failing disk', () => {
     expect(() => wal.sync()).toThrow(/ENOSPC/);
     fs.intercept = undefined;
     expect(wal.hasFailed).toBe(true);
-    poisoned(wal);
+    expectFailedLog(wal);
   });
 
   test('roll() on a full disk leaves the log unchanged, and can be retried', () => {
@@ -475,7 +475,7 @@ describe('Wal and a failing disk', () => {
       put(wal, 'c');
       wal.close();
       expect(fs.openFiles).toBe(0);
-      expect(recovered(worst(fs))).toEqual(['a', 'b', 'c']);
+      expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b', 'c']);
     }
   });
 
@@ -494,7 +494,7 @@ describe('Wal and a failing disk', () => {
       fs.intercept = undefined;
       put(wal, 'b');
       wal.sync();
-      expect(recovered(fs.crash(new Random(1), 'best'))).toEqual(['a', 'b']);
+      expect(recoverTexts(fs.crash(new Random(1), 'best'))).toEqual(['a', 'b']);
     },
   );
 
@@ -512,7 +512,7 @@ describe('Wal and a failing disk', () => {
     expect([wal.firstSegment, wal.hasFailed]).toEqual([3, false]);
     put(wal, 'd');
     wal.sync();
-    expect(recovered(worst(fs))).toEqual(['c', 'd']);
+    expect(recoverTexts(crashWorstCase(fs))).toEqual(['c', 'd']);
   });
 
   test('any other failure of roll() is permanent, and the log can be reopened', () => {
@@ -531,7 +531,7 @@ describe('Wal and a failing disk', () => {
       const second = openWal(fs);
       put(second.wal, 'b');
       second.wal.close();
-      expect(recovered(worst(fs))).toEqual(['a', 'b']);
+      expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b']);
     }
   });
 
@@ -547,9 +547,9 @@ describe('Wal and a failing disk', () => {
   });
 
   test('Wal.open() leaves no file open when any call fails, and succeeds later', () => {
-    const whole = segmentOf([['a'], ['b']]).slice(0, -1);
+    const whole = buildSegment([['a'], ['b']]).slice(0, -1);
     for (let n = 1; ; n++) {
-      const fs = diskWith({ '000001.wal': whole });
+      const fs = createDiskWithSegments({ '000001.wal': whole });
       fs.intercept = nthCall(fs.calls + n, { kind: 'error', errno: 'EIO' });
       let opened = false;
       try {
@@ -560,7 +560,7 @@ describe('Wal and a failing disk', () => {
       }
       fs.intercept = undefined;
       expect(fs.openFiles).toBe(0);
-      expect(recovered(fs)).toEqual(['a']);
+      expect(recoverTexts(fs)).toEqual(['a']);
       if (opened) break;
       expect(n).toBeLessThan(20);
     }
