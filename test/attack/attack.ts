@@ -1,9 +1,9 @@
 /** `npm run tool -- attack` tests the storage against power cuts, failing calls and bit rot, and prints tables of the results. */
 import { parseArgs } from 'node:util';
-import { type CrashRow, CRASH_EVERYTHING, attackByCrashes } from './crash-attack.ts';
-import { type FaultRow, attackByFaults } from './fault-attack.ts';
-import { type FlipRow, attackByFlips } from './flip-attack.ts';
-import { flipTargets } from './flip-targets.ts';
+import { type CrashResult, CRASH_EVERYTHING, attackByCrashes } from './crash-attack.ts';
+import { type FaultResult, attackByFaults } from './fault-attack.ts';
+import { type FlipResult, attackByFlips } from './flip-attack.ts';
+import { createFlipTargets } from './flip-targets.ts';
 import { SCENARIOS } from './scenarios.ts';
 
 const HELP = `Usage: npm run tool -- attack [options]
@@ -30,31 +30,31 @@ function print(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
-function line(cells: readonly Cell[]): string {
+function formatLine(cells: readonly Cell[]): string {
   return cells.map((cell, i) => (i === 0 ? String(cell).padEnd(54) : String(cell).padStart(11))).join('');
 }
 
 /** Prints each row of a table as soon as it is available, and the totals at the end. */
-function table<T extends { readonly violations: readonly string[] }>(
+function printTable<T extends { readonly violations: readonly string[] }>(
   titles: readonly string[],
   rows: Iterable<T>,
-  cellsOf: (row: T) => readonly Cell[],
+  getCells: (row: T) => readonly Cell[],
 ): void {
-  print(line([...titles, 'violations']));
+  print(formatLine([...titles, 'violations']));
   const sums: number[] = titles.map(() => 0);
   let bad = 0;
   for (const row of rows) {
-    const cells = cellsOf(row);
+    const cells = getCells(row);
     for (const [i, cell] of cells.entries()) sums[i] = (sums[i] ?? 0) + (typeof cell === 'number' ? cell : 0);
-    print(line([...cells, row.violations.length]));
+    print(formatLine([...cells, row.violations.length]));
     for (const violation of row.violations) print(`    ${violation}`);
     bad += row.violations.length;
   }
-  print(`${line(['all', ...sums.slice(1), bad])}\n`);
+  print(`${formatLine(['all', ...sums.slice(1), bad])}\n`);
   violationsCount += bad;
 }
 
-function* each<A, R>(list: readonly A[], run: (item: A) => R): IterableIterator<R> {
+function* mapLazily<A, R>(list: readonly A[], run: (item: A) => R): IterableIterator<R> {
   for (const item of list) yield run(item);
 }
 
@@ -65,29 +65,29 @@ function isChosen(name: string, part: string): boolean {
 function main(): void {
   const crashed = SCENARIOS.filter(({ name }) => isChosen(name, 'crashes'));
   if (crashed.length > 0)
-    table(
+    printTable(
       ['power cuts', 'calls', 'moments', 'states'],
-      each(crashed, (scenario): CrashRow => attackByCrashes(scenario, CRASH_EVERYTHING)),
+      mapLazily(crashed, (scenario): CrashResult => attackByCrashes(scenario, CRASH_EVERYTHING)),
       ({ scenario, calls, moments, states }) => [scenario, calls, moments, states],
     );
   const failed = SCENARIOS.filter(({ name }) => isChosen(name, 'faults'));
   if (failed.length > 0)
-    table(
+    printTable(
       ['failing calls', 'calls', 'runs', 'survived'],
-      each(failed, (scenario): FaultRow => attackByFaults(scenario, 1)),
+      mapLazily(failed, (scenario): FaultResult => attackByFaults(scenario, 1)),
       ({ scenario, calls, runs, survived }) => [scenario, calls, runs, survived],
     );
-  const rotten = flipTargets().filter(({ name }) => isChosen(name, 'flips'));
-  if (rotten.length > 0)
-    table(
+  const targets = createFlipTargets().filter(({ name }) => isChosen(name, 'flips'));
+  if (targets.length > 0)
+    printTable(
       ['rot', 'bytes', 'flips', 'lengths', 'refused', 'shortened', 'by cut', 'unchanged'],
-      each(rotten, (target): FlipRow => attackByFlips(target, 1)),
-      ({ target, bytes, flips, lengths, refused, shortened, shortenedByCut, unchanged }) => [
+      mapLazily(targets, (target): FlipResult => attackByFlips(target, 1)),
+      ({ target, bytes, flips, lengths, rejected, shortened, shortenedByCut, unchanged }) => [
         target,
         bytes,
         flips,
         lengths,
-        refused,
+        rejected,
         shortened,
         shortenedByCut,
         unchanged,

@@ -4,7 +4,7 @@ import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readFile } from '../../src/storage/files.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import type { FlipTarget } from './flip-attack.ts';
-import { imageOf } from './images.ts';
+import { captureImage } from './images.ts';
 import type { Scenario } from './story.ts';
 
 const PATH = 'note';
@@ -14,12 +14,12 @@ function read(fs: FileSystem): string {
 }
 
 /** Overwrites a file in place, never syncs, and acknowledges the write even if it failed. */
-export const CARELESS: Scenario = {
+export const BROKEN_SCENARIO: Scenario = {
   name: 'careless',
   setUp: (fs) => fs.poke(PATH, utf8('old')),
   recover: read,
   run: (fs, story) => {
-    story.offer('new');
+    story.addCandidate('new');
     try {
       const file = fs.open(PATH, 'readWrite');
       file.write(utf8('new'), 0);
@@ -27,13 +27,20 @@ export const CARELESS: Scenario = {
     } catch {
       // The error is ignored on purpose.
     }
-    story.settle();
+    story.markDurable();
   },
 };
 
 /** Returns a target whose file has no checksum. */
-export function carelessTarget(): FlipTarget {
+export function createBrokenTarget(): FlipTarget {
   const fs = new CrashFileSystem();
-  CARELESS.setUp(fs);
-  return { name: 'careless', image: imageOf(fs), path: PATH, recover: read, afterFlip: [], afterCut: [] };
+  BROKEN_SCENARIO.setUp(fs);
+  return {
+    name: 'careless',
+    image: captureImage(fs),
+    path: PATH,
+    recover: read,
+    afterFlip: [],
+    afterCut: [],
+  };
 }

@@ -8,8 +8,8 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { LSM_OPTIONS, type LsmOptions } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { tidied } from '../support/tidied.ts';
-import { type Scenario, Story, Violation } from './story.ts';
-import { contentsOf, scribble } from './versions.ts';
+import { type Scenario, Oracle, Violation } from './story.ts';
+import { formatContents, writeRound } from './versions.ts';
 
 const DIRECTORY = 'data/checkpoints';
 const STEPS_MAX = 10_000;
@@ -28,7 +28,7 @@ export const TINY: LsmOptions = {
   openTablesMax: 8,
 };
 
-interface Kind {
+interface StoreKind {
   readonly name: string;
   readonly open: (fs: FileSystem) => CheckpointStore;
   /** Describes any files that should not exist right after the store is opened. */
@@ -39,7 +39,7 @@ function count(names: readonly string[], suffix: RegExp): number {
   return names.filter((name) => suffix.test(name)).length;
 }
 
-const MEMORY: Kind = {
+const MEMORY: StoreKind = {
   name: 'memory',
   open: (fs) => new MemoryStore({ fs, directory: DIRECTORY }),
   leftover: (_store, names) => {
@@ -51,7 +51,7 @@ const MEMORY: Kind = {
   },
 };
 
-function tree(manifestEditBytesMax: number): Kind {
+function createTreeKind(manifestEditBytesMax: number): StoreKind {
   return {
     name: 'tree',
     open: (fs) => tidied(new LsmStore({ fs, directory: DIRECTORY, options: TINY, manifestEditBytesMax })),
@@ -70,48 +70,48 @@ function tree(manifestEditBytesMax: number): Kind {
   };
 }
 
-const TREE = tree(100_000);
-const TREE_REWRITING = tree(700);
+const TREE = createTreeKind(100_000);
+const TREE_REWRITING = createTreeKind(700);
 
 function makeDirectory(fs: FileSystem): void {
   fs.makeDirectory(DIRECTORY);
 }
 
-function recoverWith(kind: Kind): (fs: FileSystem) => string {
+function createRecover(kind: StoreKind): (fs: FileSystem) => string {
   return (fs) => {
     const store = kind.open(fs);
     try {
       const leftover = kind.leftover(store, fs.list(DIRECTORY));
       if (leftover !== undefined)
         throw new Violation(`${leftover} left over in ${fs.list(DIRECTORY).join(' ')}`);
-      return contentsOf(store);
+      return formatContents(store);
     } finally {
       store.close();
     }
   };
 }
 
-function bounded(isDone: () => boolean): void {
+function runUntilDone(isDone: () => boolean): void {
   for (let steps = 0; !isDone(); steps++) if (steps > STEPS_MAX) throw new Violation('it never ends');
 }
 
 /** Writes a checkpoint. Like a node, it retries after a failure with what the engine holds at that time. */
-function save(store: CheckpointStore, story: Story, checkpoint: Checkpoint): void {
-  story.offer(contentsOf(store, checkpoint));
-  story.step(() => {
+function save(store: CheckpointStore, oracle: Oracle, checkpoint: Checkpoint): void {
+  oracle.addCandidate(formatContents(store, checkpoint));
+  oracle.runWithRetries(() => {
     const writer = store.begin(checkpoint.meta, checkpoint.state);
     try {
-      bounded(() => writer.advance());
+      runUntilDone(() => writer.advance());
     } catch (error) {
       writer.abort();
       throw error;
     }
   });
-  story.settle();
+  oracle.markDurable();
 }
 
-function workOut(store: CheckpointStore, story: Story): void {
-  story.step(() => bounded(() => !store.engine.work()));
+function finishWork(store: CheckpointStore, oracle: Oracle): void {
+  oracle.runWithRetries(() => runUntilDone(() => !store.engine.work()));
 }
 
 function checkpointAt(index: number, horizon = 0): Checkpoint {
@@ -126,18 +126,18 @@ interface Sender {
   readonly contents: string;
 }
 
-function senderOf(kind: Kind): Sender {
+function createSender(kind: StoreKind): Sender {
   const fs = new CrashFileSystem();
   makeDirectory(fs);
   const store = kind.open(fs);
-  const story = new Story('');
+  const oracle = new Oracle('');
   for (const round of [7, 8, 9]) {
-    scribble(store.engine, round);
-    save(store, story, checkpointAt(round));
-    workOut(store, story);
+    writeRound(store.engine, round);
+    save(store, oracle, checkpointAt(round));
+    finishWork(store, oracle);
   }
   const source = store.openSource();
-  bounded(() => source.check());
+  runUntilDone(() => source.check());
   const parts: (readonly [number, Uint8Array])[] = [];
   // The parts are smaller than those of a real node, so that there are several.
   for (let offset = 0; offset < source.totalBytes;) {
@@ -147,7 +147,7 @@ function senderOf(kind: Kind): Sender {
   }
   const identity = { index: 9, term: 1, totalBytes: source.totalBytes, crc32: source.crc32 };
   source.close();
-  return { identity, parts, contents: contentsOf(store) };
+  return { identity, parts, contents: formatContents(store) };
 }
 
 function receive(
@@ -166,30 +166,35 @@ function receive(
 }
 
 /** Receives and installs the sender's checkpoint, unless the store already has one that is as new. */
-function install(store: CheckpointStore, story: Story, sender: Sender, before: () => void = () => {}): void {
+function install(
+  store: CheckpointStore,
+  oracle: Oracle,
+  sender: Sender,
+  before: () => void = () => {},
+): void {
   if ((store.newest?.meta.index ?? 0) >= sender.identity.index) return;
   before();
-  story.offer(sender.contents);
-  story.step(() =>
+  oracle.addCandidate(sender.contents);
+  oracle.runWithRetries(() =>
     receive(store, sender, (incoming) => {
-      bounded(() => incoming.verify().kind !== 'more');
+      runUntilDone(() => incoming.verify().kind !== 'more');
       if (incoming.verify().kind !== 'whole')
         throw new Violation(`what arrived is ${incoming.verify().kind}`);
       store.install(incoming);
     }),
   );
-  story.settle();
+  oracle.markDurable();
 }
 
 /**
  * Opens a store, runs the scenario's steps on it, and closes it. If a step fails, it checks that the store still reads properly.
  */
-function runWith(kind: Kind, fs: FileSystem, tell: (store: CheckpointStore) => void): void {
+function runWith(kind: StoreKind, fs: FileSystem, runSteps: (store: CheckpointStore) => void): void {
   const store = kind.open(fs);
   try {
-    tell(store);
+    runSteps(store);
   } catch (error) {
-    checkAnswers(store);
+    checkReads(store);
     throw error;
   } finally {
     store.close();
@@ -197,13 +202,13 @@ function runWith(kind: Kind, fs: FileSystem, tell: (store: CheckpointStore) => v
 }
 
 /** After a disk error, reading and sending must either work or throw a StorageError. */
-function checkAnswers(store: CheckpointStore): void {
+function checkReads(store: CheckpointStore): void {
   try {
-    contentsOf(store);
+    formatContents(store);
     if (store.newest === undefined) return;
     const source = store.openSource();
     try {
-      bounded(() => source.check());
+      runUntilDone(() => source.check());
       for (let offset = 0; offset < source.totalBytes;) offset += source.read(offset).length;
     } finally {
       source.close();
@@ -214,74 +219,74 @@ function checkAnswers(store: CheckpointStore): void {
 }
 
 /** Returns a setup function that writes a checkpoint at each of these indexes. */
-function filled(kind: Kind, indexes: readonly number[]): (fs: CrashFileSystem) => void {
+function createSetUp(kind: StoreKind, indexes: readonly number[]): (fs: CrashFileSystem) => void {
   return (fs) => {
     makeDirectory(fs);
     const store = kind.open(fs);
-    const story = new Story('');
+    const oracle = new Oracle('');
     for (const index of indexes) {
-      scribble(store.engine, index);
-      save(store, story, checkpointAt(index));
+      writeRound(store.engine, index);
+      save(store, oracle, checkpointAt(index));
     }
     store.close();
   };
 }
 
-function scenarioOf(
-  kind: Kind,
+function createScenario(
+  kind: StoreKind,
   name: string,
   setUp: (fs: CrashFileSystem) => void,
-  tell: (store: CheckpointStore, story: Story) => void,
+  runSteps: (store: CheckpointStore, oracle: Oracle) => void,
 ): Scenario {
   return {
     name: `${kind.name}: ${name}`,
     setUp,
-    recover: recoverWith(kind),
-    run: (fs, story) => runWith(kind, fs, (store) => tell(store, story)),
+    recover: createRecover(kind),
+    run: (fs, oracle) => runWith(kind, fs, (store) => runSteps(store, oracle)),
   };
 }
 
-/** Puts versions and saves a checkpoint, `rounds` times. If `isHistoryGoing` is set, the last round also compacts history. */
-function saveRounds(store: CheckpointStore, story: Story, rounds: number, isHistoryGoing = false): void {
+/** Puts versions and saves a checkpoint, `rounds` times. If `shouldCompact` is set, the last round also compacts history. */
+function saveRounds(store: CheckpointStore, oracle: Oracle, rounds: number, shouldCompact = false): void {
   for (let round = 1; round <= rounds; round++) {
     const index = (store.newest?.meta.index ?? 0) + 1;
     const before = Number(store.newest?.state[0] ?? 0);
-    const horizon = isHistoryGoing && round === rounds ? (index - 1) * 1000 + 5 : before;
+    const horizon = shouldCompact && round === rounds ? (index - 1) * 1000 + 5 : before;
     if (horizon > before) store.engine.compact(horizon);
-    scribble(store.engine, index);
-    save(store, story, checkpointAt(index, horizon));
+    writeRound(store.engine, index);
+    save(store, oracle, checkpointAt(index, horizon));
   }
 }
 
 /** Creates the scenarios that apply to both stores. */
-function common(kind: Kind): readonly Scenario[] {
+function createCommonScenarios(kind: StoreKind): readonly Scenario[] {
   let sender: Sender | undefined;
-  const from = (): Sender => (sender ??= senderOf(kind));
+  const from = (): Sender => (sender ??= createSender(kind));
   return [
-    scenarioOf(kind, 'creation and first checkpoint', makeDirectory, (store, story) =>
-      saveRounds(store, story, 1),
+    createScenario(kind, 'creation and first checkpoint', makeDirectory, (store, oracle) =>
+      saveRounds(store, oracle, 1),
     ),
-    scenarioOf(kind, 'checkpoints', filled(kind, [1]), (store, story) => {
-      saveRounds(store, story, 2);
-      scribble(store.engine, (store.newest?.meta.index ?? 0) + 1);
+    createScenario(kind, 'checkpoints', createSetUp(kind, [1]), (store, oracle) => {
+      saveRounds(store, oracle, 2);
+      writeRound(store.engine, (store.newest?.meta.index ?? 0) + 1);
     }),
-    scenarioOf(kind, 'receiving and installing', filled(kind, [1, 2]), (store, story) => {
-      install(store, story, from(), () => scribble(store.engine, 3));
-      saveRounds(store, story, 1);
+    createScenario(kind, 'receiving and installing', createSetUp(kind, [1, 2]), (store, oracle) => {
+      install(store, oracle, from(), () => writeRound(store.engine, 3));
+      saveRounds(store, oracle, 1);
     }),
     {
       name: `${kind.name}: receiving again after a restart`,
-      setUp: filled(kind, [1]),
-      recover: recoverWith(kind),
-      run: (fs, story) => {
+      setUp: createSetUp(kind, [1]),
+      recover: createRecover(kind),
+      run: (fs, oracle) => {
         runWith(kind, fs, (store) => {
-          story.step(() => receive(store, from(), () => {}, 2));
+          oracle.runWithRetries(() => receive(store, from(), () => {}, 2));
         });
-        runWith(kind, fs, (store) => install(store, story, from()));
+        runWith(kind, fs, (store) => install(store, oracle, from()));
       },
     },
-    scenarioOf(kind, 'receiving given up for another', filled(kind, [1]), (store, story) => {
-      story.step(() => {
+    createScenario(kind, 'receiving given up for another', createSetUp(kind, [1]), (store, oracle) => {
+      oracle.runWithRetries(() => {
         const other = { ...from(), identity: { ...from().identity, index: 8 } };
         const thenBoth = (incoming: IncomingCheckpoint): void => {
           incoming.close();
@@ -289,27 +294,32 @@ function common(kind: Kind): readonly Scenario[] {
         };
         receive(store, other, thenBoth, 2);
       });
-      install(store, story, from());
+      install(store, oracle, from());
     }),
   ];
 }
 
 export const CHECKPOINT_SCENARIOS: readonly Scenario[] = [
-  ...common(MEMORY),
-  ...common(TREE),
-  scenarioOf(TREE, 'compactions', filled(TREE, [1, 2, 3]), (store, story) => {
-    workOut(store, story);
-    saveRounds(store, story, 2);
-    workOut(store, story);
+  ...createCommonScenarios(MEMORY),
+  ...createCommonScenarios(TREE),
+  createScenario(TREE, 'compactions', createSetUp(TREE, [1, 2, 3]), (store, oracle) => {
+    finishWork(store, oracle);
+    saveRounds(store, oracle, 2);
+    finishWork(store, oracle);
   }),
-  scenarioOf(TREE, 'history goes', filled(TREE, [1, 2, 3]), (store, story) => {
-    saveRounds(store, story, 1, true);
-    workOut(store, story);
-    saveRounds(store, story, 1);
+  createScenario(TREE, 'history goes', createSetUp(TREE, [1, 2, 3]), (store, oracle) => {
+    saveRounds(store, oracle, 1, true);
+    finishWork(store, oracle);
+    saveRounds(store, oracle, 1);
   }),
-  scenarioOf(TREE_REWRITING, 'manifest written anew', filled(TREE_REWRITING, [1, 2]), (store, story) => {
-    saveRounds(store, story, 2);
-    workOut(store, story);
-    saveRounds(store, story, 1);
-  }),
+  createScenario(
+    TREE_REWRITING,
+    'manifest written anew',
+    createSetUp(TREE_REWRITING, [1, 2]),
+    (store, oracle) => {
+      saveRounds(store, oracle, 2);
+      finishWork(store, oracle);
+      saveRounds(store, oracle, 1);
+    },
+  ),
 ];

@@ -4,14 +4,14 @@
  */
 import { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import { crashStates } from './crash-states.ts';
+import { generateCrashStates } from './crash-states.ts';
 import { RecordingFileSystem } from './effects.ts';
-import { type Image, diskOf, hashOf, imageOf } from './images.ts';
-import { bounded, lineOf, restart } from './restart.ts';
-import { type Legal, type Scenario, Story, judge } from './story.ts';
+import { type Image, restoreDisk, hashImage, captureImage } from './images.ts';
+import { limitCalls, formatError, restart } from './restart.ts';
+import { type LegalRange, type Scenario, Oracle, checkContents } from './story.ts';
 
 /** Limits how many crash states are tested. */
-export interface CrashEffort {
+export interface CrashLimits {
   /** The maximum number of states for each effect. */
   readonly perPoint: number;
   /** The approximate maximum number of states for a whole scenario. */
@@ -26,15 +26,20 @@ export interface CrashEffort {
   readonly isNeverSynced?: boolean;
 }
 
-export const CRASH_EVERYTHING: CrashEffort = {
+export const CRASH_EVERYTHING: CrashLimits = {
   perPoint: 1000,
   statesMax: 40_000,
   nestedFactor: 4,
   restartPerPoint: 8,
 };
-export const CRASH_GATE: CrashEffort = { perPoint: 5, statesMax: 300, nestedFactor: 16, restartPerPoint: 1 };
+export const CRASH_SAMPLE: CrashLimits = {
+  perPoint: 5,
+  statesMax: 300,
+  nestedFactor: 16,
+  restartPerPoint: 1,
+};
 
-export interface CrashRow {
+export interface CrashResult {
   readonly scenario: string;
   /** The number of file system calls that the scenario makes. */
   readonly calls: number;
@@ -48,19 +53,19 @@ export interface CrashRow {
 const VIOLATIONS_MAX = 20;
 
 /** Returns the disk image with which a scenario begins. */
-export function preparedImage(scenario: Scenario): Image {
+export function createInitialImage(scenario: Scenario): Image {
   const fs = new CrashFileSystem();
   scenario.setUp(fs);
-  return imageOf(fs);
+  return captureImage(fs);
 }
 
-export function attackByCrashes(scenario: Scenario, effort: CrashEffort): CrashRow {
-  return new CrashAttack(scenario, effort).run();
+export function attackByCrashes(scenario: Scenario, limits: CrashLimits): CrashResult {
+  return new CrashAttack(scenario, limits).run();
 }
 
 class CrashAttack {
   readonly #scenario: Scenario;
-  readonly #effort: CrashEffort;
+  readonly #limits: CrashLimits;
   readonly #random: Random;
   /** Caches the contents that a restart found, by the hash of the disk image. */
   readonly #found: Map<string, string> = new Map();
@@ -69,26 +74,26 @@ class CrashAttack {
   #isNested = false;
   #nextNested = 16;
 
-  constructor(scenario: Scenario, effort: CrashEffort) {
+  constructor(scenario: Scenario, limits: CrashLimits) {
     this.#scenario = scenario;
-    this.#effort = effort;
+    this.#limits = limits;
     this.#random = new Random(scenario.name);
   }
 
-  run(): CrashRow {
+  run(): CrashResult {
     const scenario = this.#scenario;
-    const image = preparedImage(scenario);
-    const fs = diskOf(image);
+    const image = createInitialImage(scenario);
+    const fs = restoreDisk(image);
     const recording = new RecordingFileSystem(fs, image.files.keys());
-    const first = restart(scenario, diskOf(image));
-    const story = new Story(first, (legal) => recording.told(legal));
+    const first = restart(scenario, restoreDisk(image));
+    const oracle = new Oracle(first, (legal) => recording.recordLegalRange(legal));
     const callsBefore = fs.calls;
-    bounded(fs);
-    scenario.run(recording, story);
+    limitCalls(fs);
+    scenario.run(recording, oracle);
     const calls = fs.calls - callsBefore;
-    const { perPoint, statesMax } = this.#effort;
+    const { perPoint, statesMax } = this.#limits;
     const share = Math.ceil(statesMax / recording.effects.length);
-    this.#judgeAll(story, image, recording, Math.min(perPoint, share));
+    this.#checkCrashStates(oracle, image, recording, Math.min(perPoint, share));
     return {
       scenario: scenario.name,
       calls,
@@ -98,65 +103,65 @@ class CrashAttack {
     };
   }
 
-  #judgeAll(story: Story, image: Image, recording: RecordingFileSystem, perPoint: number): void {
+  #checkCrashStates(oracle: Oracle, image: Image, recording: RecordingFileSystem, perPoint: number): void {
     const initial = { image, inodes: recording.initial };
-    const { isNeverSynced = false } = this.#effort;
+    const { isNeverSynced = false } = this.#limits;
     const effects = recording.effects.filter(
       ({ kind }) => !isNeverSynced || (kind !== 'sync' && kind !== 'syncDirectory'),
     );
-    for (const state of crashStates(initial, effects, { random: this.#random, perPoint })) {
+    for (const state of generateCrashStates(initial, effects, { random: this.#random, perPoint })) {
       if (this.#violations.size >= VIOLATIONS_MAX) return;
-      this.#judge(story, state.image, state.legal);
+      this.#checkState(oracle, state.image, state.legal);
     }
   }
 
-  #judge(story: Story, image: Image, legal: Legal): void {
-    const hash = hashOf(image);
+  #checkState(oracle: Oracle, image: Image, legal: LegalRange): void {
+    const hash = hashImage(image);
     if (this.#bad.has(hash)) return;
     let found = this.#found.get(hash);
     if (found === undefined) {
       try {
-        found = restart(this.#scenario, diskOf(image));
+        found = restart(this.#scenario, restoreDisk(image));
       } catch (error) {
         this.#bad.add(hash);
-        this.#report(image, lineOf(error));
+        this.#report(image, formatError(error));
         return;
       }
       this.#found.set(hash, found);
       if (!this.#isNested && this.#found.size >= this.#nextNested) this.#attackNext(image, found);
     }
-    const verdict = judge(story, legal, found);
-    if (verdict !== undefined) this.#report(image, verdict);
+    const problem = checkContents(oracle, legal, found);
+    if (problem !== undefined) this.#report(image, problem);
   }
 
   #attackNext(image: Image, found: string): void {
-    this.#nextNested = this.#found.size * this.#effort.nestedFactor;
+    this.#nextNested = this.#found.size * this.#limits.nestedFactor;
     this.#isNested = true;
     this.#attackRestart(image, found);
-    if (this.#scenario.isRunOnce !== true) this.#attackSecondLife(image, found);
+    if (this.#scenario.isRunOnce !== true) this.#attackSecondRun(image, found);
     this.#isNested = false;
   }
 
   /** Cuts the power during a restart. The next restart must find the same contents that the interrupted one would have found. */
   #attackRestart(image: Image, found: string): void {
-    const recording = new RecordingFileSystem(diskOf(image), image.files.keys());
+    const recording = new RecordingFileSystem(restoreDisk(image), image.files.keys());
     this.#scenario.recover(recording);
-    this.#judgeAll(new Story(found), image, recording, this.#effort.restartPerPoint);
+    this.#checkCrashStates(new Oracle(found), image, recording, this.#limits.restartPerPoint);
   }
 
   /** Runs the scenario again after a power cut, with further power cuts. Nothing that the first cut lost may reappear. */
-  #attackSecondLife(image: Image, found: string): void {
-    const fs = diskOf(image);
+  #attackSecondRun(image: Image, found: string): void {
+    const fs = restoreDisk(image);
     const recording = new RecordingFileSystem(fs, image.files.keys());
-    const story = new Story(found, (legal) => recording.told(legal));
-    bounded(fs);
+    const oracle = new Oracle(found, (legal) => recording.recordLegalRange(legal));
+    limitCalls(fs);
     try {
-      this.#scenario.run(recording, story);
+      this.#scenario.run(recording, oracle);
     } catch (error) {
-      this.#report(image, `a life behind a power cut ends: ${lineOf(error)}`);
+      this.#report(image, `a life behind a power cut ends: ${formatError(error)}`);
       return;
     }
-    this.#judgeAll(story, image, recording, this.#effort.restartPerPoint);
+    this.#checkCrashStates(oracle, image, recording, this.#limits.restartPerPoint);
   }
 
   #report(image: Image, what: string): void {

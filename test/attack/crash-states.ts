@@ -6,8 +6,8 @@
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { Change, Effect } from './effects.ts';
-import { type Image, directoryOf } from './images.ts';
-import type { Legal } from './story.ts';
+import { type Image, getDirectory } from './images.ts';
+import type { LegalRange } from './story.ts';
 
 const NOTHING = new Uint8Array(0);
 const SECTOR_BYTES = [512, 4096];
@@ -18,7 +18,7 @@ const TEARS_MAX = 24;
 const PREFIXES = 12;
 
 /** What a power cut does to a change that was not synced. */
-type Fate = 'lost' | 'kept' | Tear;
+type Outcome = 'lost' | 'kept' | Tear;
 
 interface Tear {
   /** The byte ranges [start, end) of the write that reached the disk. */
@@ -30,7 +30,7 @@ interface Tear {
 /** A disk image after a power cut, with the contents that a restart may find in it. */
 export interface CrashState {
   readonly image: Image;
-  readonly legal: Legal;
+  readonly legal: LegalRange;
 }
 
 /** A disk that keeps changes pending until they are synced. */
@@ -54,21 +54,21 @@ class PendingDisk {
 
   syncDirectory(directory: string): void {
     const isDone = (change: Change): boolean =>
-      change.kind === 'names' && change.changes.some(({ path }) => directoryOf(path) === directory);
+      change.kind === 'names' && change.changes.some(({ path }) => getDirectory(path) === directory);
     for (const change of this.pending) if (isDone(change)) applyNames(this.#names, this.#directories, change);
     this.pending = this.pending.filter((change) => !isDone(change));
   }
 
   /** Builds the image that results when `fates[i]` happens to pending change i. */
-  imageWith(fates: readonly Fate[]): Image {
+  buildImage(outcomes: readonly Outcome[]): Image {
     const directories = new Set(this.#directories);
     const names = new Map(this.#names);
     const contents = new Map(this.#contents);
     for (const [i, change] of this.pending.entries()) {
-      const fate = at(fates, i);
-      if (fate === 'lost') continue;
+      const outcome = at(outcomes, i);
+      if (outcome === 'lost') continue;
       if (change.kind === 'names') applyNames(names, directories, change);
-      else applyTo(contents, change, fate);
+      else applyTo(contents, change, outcome);
     }
     const reachable = new Set([...directories].filter((path) => isReachable(path, directories)));
     const files = new Map<string, Uint8Array>();
@@ -79,7 +79,7 @@ class PendingDisk {
 }
 
 function isReachable(path: string, directories: ReadonlySet<string>): boolean {
-  const parent = directoryOf(path);
+  const parent = getDirectory(path);
   return parent === '' || (directories.has(parent) && isReachable(parent, directories));
 }
 
@@ -92,29 +92,29 @@ function applyNames(names: Map<string, number>, directories: Set<string>, change
   }
 }
 
-function applyTo(contents: Map<number, Uint8Array>, change: Change, fate: 'kept' | Tear): void {
+function applyTo(contents: Map<number, Uint8Array>, change: Change, outcome: 'kept' | Tear): void {
   if (change.kind === 'names') return;
   const before = contents.get(change.inode) ?? NOTHING;
-  contents.set(change.inode, changed(before, change, fate));
+  contents.set(change.inode, applyChange(before, change, outcome));
 }
 
-function changed(
+function applyChange(
   before: Uint8Array,
   change: Exclude<Change, { readonly kind: 'names' }>,
-  fate: 'kept' | Tear,
+  outcome: 'kept' | Tear,
 ): Uint8Array {
-  if (change.kind === 'truncate') return resized(before, change.size);
+  if (change.kind === 'truncate') return resize(before, change.size);
   const { offset, bytes } = change;
-  const pieces = fate === 'kept' ? [[0, bytes.length] as const] : fate.pieces;
+  const pieces = outcome === 'kept' ? [[0, bytes.length] as const] : outcome.pieces;
   let end = before.length;
-  if (fate === 'kept' || fate.isGrown) end = Math.max(end, offset + bytes.length);
+  if (outcome === 'kept' || outcome.isGrown) end = Math.max(end, offset + bytes.length);
   for (const [, stop] of pieces) end = Math.max(end, offset + stop);
-  const after = resized(before, end);
+  const after = resize(before, end);
   for (const [start, stop] of pieces) after.set(bytes.subarray(start, stop), offset + start);
   return after;
 }
 
-function resized(bytes: Uint8Array, size: number): Uint8Array {
+function resize(bytes: Uint8Array, size: number): Uint8Array {
   const after = new Uint8Array(size);
   after.set(bytes.subarray(0, size));
   return after;
@@ -125,13 +125,13 @@ function resized(bytes: Uint8Array, size: number): Uint8Array {
  *
  * @param how.perPoint the maximum number of states for each effect
  */
-export function* crashStates(
+export function* generateCrashStates(
   initial: { readonly image: Image; readonly inodes: ReadonlyMap<string, number> },
   effects: readonly Effect[],
   how: { readonly random: Random; readonly perPoint: number },
 ): IterableIterator<CrashState> {
   const disk = new PendingDisk(initial.image, initial.inodes);
-  let legal: Legal = { from: 0, to: 0 };
+  let legal: LegalRange = { from: 0, to: 0 };
   for (const effect of effects) {
     let isAdded = false;
     if (effect.kind === 'told') ({ legal } = effect);
@@ -142,9 +142,11 @@ export function* crashStates(
       isAdded = true;
     }
     // A state that loses the newest change equals a state of an earlier effect.
-    const fates = fatesOf(disk.pending, how.random).filter((all) => !isAdded || all.at(-1) !== 'lost');
-    for (const chosen of sample(fates, how.perPoint, how.random))
-      yield { image: disk.imageWith(chosen), legal };
+    const outcomes = generateOutcomes(disk.pending, how.random).filter(
+      (all) => !isAdded || all.at(-1) !== 'lost',
+    );
+    for (const chosen of sample(outcomes, how.perPoint, how.random))
+      yield { image: disk.buildImage(chosen), legal };
   }
 }
 
@@ -167,10 +169,10 @@ function sample<T>(list: readonly T[], count: number, random: Random): readonly 
 }
 
 /** Generates combinations of outcomes for the pending changes. The first keeps all changes, and the second loses all. */
-function fatesOf(pending: readonly Change[], random: Random): readonly (readonly Fate[])[] {
+function generateOutcomes(pending: readonly Change[], random: Random): readonly (readonly Outcome[])[] {
   const count = pending.length;
-  const all = (fate: Fate): Fate[] => pending.map(() => fate);
-  const list: Fate[][] = [all('kept'), all('lost')];
+  const all = (outcome: Outcome): Outcome[] => pending.map(() => outcome);
+  const list: Outcome[][] = [all('kept'), all('lost')];
   if (count <= EXHAUSTIVE_MAX) {
     for (let bits = 1; bits < 2 ** count - 1; bits++)
       list.push(pending.map((_, i) => ((bits >> i) & 1 ? 'kept' : 'lost')));
@@ -183,7 +185,7 @@ function fatesOf(pending: readonly Change[], random: Random): readonly (readonly
     for (let i = 0; i < RANDOM_COMBINATIONS; i++)
       list.push(pending.map(() => (random.chance(0.5) ? 'kept' : 'lost')));
   }
-  const tears = pending.map((change) => (change.kind === 'write' ? tearsOf(change.bytes, random) : []));
+  const tears = pending.map((change) => (change.kind === 'write' ? generateTears(change.bytes, random) : []));
   for (const [i, tearsHere] of tears.entries()) {
     for (const tear of tearsHere) {
       list.push(all('kept').with(i, tear), all('lost').with(i, tear));
@@ -192,18 +194,18 @@ function fatesOf(pending: readonly Change[], random: Random): readonly (readonly
     }
   }
   if (tears.filter((tearsHere) => tearsHere.length > 0).length > 1) {
-    for (let i = 0; i < TEARS_MAX; i++) list.push(tears.map((tearsHere) => anyOf(tearsHere, random)));
+    for (let i = 0; i < TEARS_MAX; i++) list.push(tears.map((tearsHere) => pickOutcome(tearsHere, random)));
   }
   return list;
 }
 
-function anyOf(tears: readonly Tear[], random: Random): Fate {
+function pickOutcome(tears: readonly Tear[], random: Random): Outcome {
   if (tears.length === 0 || random.chance(0.4)) return random.chance(0.5) ? 'kept' : 'lost';
   return at(tears, random.int(0, tears.length - 1));
 }
 
 /** Generates ways in which a write can be torn. */
-function tearsOf(bytes: Uint8Array, random: Random): readonly Tear[] {
+function generateTears(bytes: Uint8Array, random: Random): readonly Tear[] {
   const { length } = bytes;
   const lists: (readonly (readonly [number, number])[])[] = [[]];
   const ends = [1, length >> 1, length - 1, 15, 24];

@@ -3,7 +3,7 @@ import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { PeerStore } from '../../src/node/peer-store.ts';
 import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
-import { type Scenario, type Story, Violation } from './story.ts';
+import { type Scenario, type Oracle, Violation } from './story.ts';
 
 const PATH = 'srv/node';
 const LOCK = 'LOCK.7.local.0a1b2c3d.host';
@@ -38,35 +38,35 @@ function recoverDirectory(fs: FileSystem): string {
 }
 
 /** Opens the directory and its peer store, and returns the contents of the peer store. */
-function recoverBook(fs: FileSystem): string {
+function recoverPeerStore(fs: FileSystem): string {
   open(fs);
-  const book = new PeerStore(fs, PATH, [1, 2, 3]);
+  const peerStore = new PeerStore(fs, PATH, [1, 2, 3]);
   checkNames(fs);
-  return contentsOf(book);
+  return formatPeers(peerStore);
 }
 
-function contentsOf(book: PeerStore): string {
-  const pins = [1, 2, 3, 4].map((id) => book.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-');
-  return `${book.founders.join()} ${pins.join()}`;
+function formatPeers(peerStore: PeerStore): string {
+  const pins = [1, 2, 3, 4].map((id) => peerStore.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-');
+  return `${peerStore.founders.join()} ${pins.join()}`;
 }
 
 /** Sets up a directory with this process's lock file and the temporary file of an interrupted creation. */
-function abandoned(fs: CrashFileSystem): void {
+function setUpInterruptedCreation(fs: CrashFileSystem): void {
   fs.makeDirectory(PATH);
   fs.poke(`${PATH}/${LOCK}`, new Uint8Array(0));
   fs.poke(`${PATH}/node.json.tmp`, new Uint8Array(30));
 }
 
-function created(fs: CrashFileSystem): void {
+function setUpDirectory(fs: CrashFileSystem): void {
   open(fs);
 }
 
 /** Creates the directory. Once that has returned, the incarnation must never change. */
-function create(fs: FileSystem, story: Story): void {
-  story.offer('of the first start');
-  story.step(() => {
+function create(fs: FileSystem, oracle: Oracle): void {
+  oracle.addCandidate('of the first start');
+  oracle.runWithRetries(() => {
     open(fs, 'of the first start');
-    story.settle();
+    oracle.markDurable();
   });
 }
 
@@ -80,7 +80,7 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
   },
   {
     name: 'directory: creation among leftovers',
-    setUp: abandoned,
+    setUp: setUpInterruptedCreation,
     recover: recoverDirectory,
     run: create,
     isRunOnce: true,
@@ -88,14 +88,14 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
   {
     name: 'directory: peers.json replaced',
     setUp: (fs) => {
-      created(fs);
-      contentsOf(new PeerStore(fs, PATH, [1, 2, 3]));
+      setUpDirectory(fs);
+      formatPeers(new PeerStore(fs, PATH, [1, 2, 3]));
     },
-    recover: recoverBook,
+    recover: recoverPeerStore,
     isRunOnce: true,
-    run: (fs, story) => {
+    run: (fs, oracle) => {
       open(fs);
-      const book = new PeerStore(fs, PATH, [1, 2, 3]);
+      const peerStore = new PeerStore(fs, PATH, [1, 2, 3]);
       const pins = [
         [1, 0, 'first'],
         [2, 0, 'second'.padEnd(700, '.')],
@@ -104,10 +104,12 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
       let known = ['-', '-', '-', '-'];
       for (const [id, since, incarnation] of pins) {
         known = known.with(id - 1, incarnation);
-        story.offer(`1,2,3 ${known.join()}`);
-        story.step(() => book.record(id, { since, incarnation, generation: 1, age: 0, run: 7 }));
-        story.settle();
-        if (contentsOf(book) !== `1,2,3 ${known.join()}`) throw new Violation('the book forgets');
+        oracle.addCandidate(`1,2,3 ${known.join()}`);
+        oracle.runWithRetries(() =>
+          peerStore.record(id, { since, incarnation, generation: 1, age: 0, run: 7 }),
+        );
+        oracle.markDurable();
+        if (formatPeers(peerStore) !== `1,2,3 ${known.join()}`) throw new Violation('the book forgets');
       }
     },
   },

@@ -1,8 +1,8 @@
 /** Records each effect that a program has on a disk, and which contents a restart may find between the effects. */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
-import { directoryOf, normal } from './images.ts';
-import type { Legal } from './story.ts';
+import { getDirectory, normalizePath } from './images.ts';
+import type { LegalRange } from './story.ts';
 
 /** Points a path at a file or a directory, or removes the path if `node` is undefined. */
 export interface NameChange {
@@ -20,7 +20,7 @@ export type Effect =
   | Change
   | { readonly kind: 'sync'; readonly inode: number }
   | { readonly kind: 'syncDirectory'; readonly directory: string }
-  | { readonly kind: 'told'; readonly legal: Legal };
+  | { readonly kind: 'told'; readonly legal: LegalRange };
 
 /** Passes all calls to a working disk, and records their effects. */
 export class RecordingFileSystem implements FileSystem {
@@ -44,13 +44,13 @@ export class RecordingFileSystem implements FileSystem {
     return this.#fs.calls;
   }
 
-  told(legal: Legal): void {
+  recordLegalRange(legal: LegalRange): void {
     this.effects.push({ kind: 'told', legal });
   }
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     const file = this.#fs.open(path, mode);
-    const at = normal(path);
+    const at = normalizePath(path);
     if (mode === 'create') {
       const inode = this.#nextInode;
       this.#nextInode += 1;
@@ -76,7 +76,8 @@ export class RecordingFileSystem implements FileSystem {
 
   makeDirectory(path: string): void {
     const missing: string[] = [];
-    for (let at = normal(path); at !== '' && !this.#fs.exists(at); at = directoryOf(at)) missing.unshift(at);
+    for (let at = normalizePath(path); at !== '' && !this.#fs.exists(at); at = getDirectory(at))
+      missing.unshift(at);
     this.#fs.makeDirectory(path);
     for (const directory of missing)
       this.effects.push({ kind: 'names', changes: [{ path: directory, node: 'directory' }] });
@@ -84,7 +85,7 @@ export class RecordingFileSystem implements FileSystem {
 
   rename(from: string, to: string): void {
     this.#fs.rename(from, to);
-    const [source, target] = [normal(from), normal(to)];
+    const [source, target] = [normalizePath(from), normalizePath(to)];
     const node = this.#inodes.get(source);
     if (node === undefined) throw new Error(`"${from}" is unknown`);
     this.#inodes.delete(source);
@@ -98,14 +99,14 @@ export class RecordingFileSystem implements FileSystem {
 
   remove(path: string): void {
     this.#fs.remove(path);
-    const at = normal(path);
+    const at = normalizePath(path);
     this.#inodes.delete(at);
     this.effects.push({ kind: 'names', changes: [{ path: at, node: undefined }] });
   }
 
   syncDirectory(path: string): void {
     this.#fs.syncDirectory(path);
-    this.effects.push({ kind: 'syncDirectory', directory: normal(path) });
+    this.effects.push({ kind: 'syncDirectory', directory: normalizePath(path) });
   }
 
   #record(file: File, inode: number): File {

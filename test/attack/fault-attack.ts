@@ -5,28 +5,28 @@
  */
 import { type Call, type CrashFileSystem, type Fault, type Intercept } from '../../src/sim/engine/disk.ts';
 import { Random } from '../../src/lib/random.ts';
-import { preparedImage } from './crash-attack.ts';
-import { type Image, diskOf } from './images.ts';
-import { isTyped, lineOf, restart } from './restart.ts';
-import { type Scenario, Story, Violation, judge } from './story.ts';
+import { createInitialImage } from './crash-attack.ts';
+import { type Image, restoreDisk } from './images.ts';
+import { isExpectedError, formatError, restart } from './restart.ts';
+import { type Scenario, Oracle, Violation, checkContents } from './story.ts';
 
-/** A kind of disk error. `faultOf` returns undefined for a call that cannot fail in this way. */
+/** A kind of disk error. `createFault` returns undefined for a call that cannot fail in this way. */
 interface FaultKind {
   readonly name: string;
-  readonly faultOf: (call: Call) => Fault | undefined;
+  readonly createFault: (call: Call) => Fault | undefined;
 }
 
 const KINDS: readonly FaultKind[] = [
   {
     name: 'EIO',
     // A failed sync drops the pages that it should have written, and the next sync succeeds.
-    faultOf: ({ kind }) =>
+    createFault: ({ kind }) =>
       kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : { kind: 'error', errno: 'EIO' },
   },
-  { name: 'ENOSPC', faultOf: () => ({ kind: 'error', errno: 'ENOSPC' }) },
+  { name: 'ENOSPC', createFault: () => ({ kind: 'error', errno: 'ENOSPC' }) },
   {
     name: 'short write',
-    faultOf: ({ kind, number }) =>
+    createFault: ({ kind, number }) =>
       kind === 'write' ? { kind: 'shortWrite', errno: 'ENOSPC', bytes: 1 + (number % 40) } : undefined,
   },
 ];
@@ -35,7 +35,7 @@ const KINDS: readonly FaultKind[] = [
 const TRIES_MAX = 3;
 const VIOLATIONS_MAX = 20;
 
-export interface FaultRow {
+export interface FaultResult {
   readonly scenario: string;
   readonly calls: number;
   /** The number of runs in which a call failed. */
@@ -46,7 +46,7 @@ export interface FaultRow {
 }
 
 /** @param stride the distance between the calls that are made to fail; 1 tests every call */
-export function attackByFaults(scenario: Scenario, stride: number): FaultRow {
+export function attackByFaults(scenario: Scenario, stride: number): FaultResult {
   return new FaultAttack(scenario).run(stride);
 }
 
@@ -61,21 +61,21 @@ class FaultAttack {
 
   constructor(scenario: Scenario) {
     this.#scenario = scenario;
-    this.#image = preparedImage(scenario);
-    this.#first = restart(scenario, diskOf(this.#image));
+    this.#image = createInitialImage(scenario);
+    this.#first = restart(scenario, restoreDisk(this.#image));
   }
 
-  run(stride: number): FaultRow {
-    const fs = diskOf(this.#image);
+  run(stride: number): FaultResult {
+    const fs = restoreDisk(this.#image);
     const before = fs.calls;
-    this.#scenario.run(fs, new Story(this.#first));
+    this.#scenario.run(fs, new Oracle(this.#first));
     const calls = fs.calls - before;
     this.#callsMax = 20 * calls + 1000;
     let shift = 0;
     for (const kind of KINDS) {
-      for (const isForEver of [false, true]) {
+      for (const isPermanent of [false, true]) {
         // Each pass starts at a different offset, so that a stride above 1 does not always hit the same calls.
-        for (let n = 1 + (shift++ % stride); n <= calls; n += stride) this.#attack(n, kind, isForEver);
+        for (let n = 1 + (shift++ % stride); n <= calls; n += stride) this.#attack(n, kind, isPermanent);
       }
     }
     const { name } = this.#scenario;
@@ -88,39 +88,39 @@ class FaultAttack {
     };
   }
 
-  #attack(n: number, kind: FaultKind, isForEver: boolean): void {
+  #attack(n: number, kind: FaultKind, isPermanent: boolean): void {
     if (this.#violations.length >= VIOLATIONS_MAX) return;
-    const fs = diskOf(this.#image);
-    const faults = new Faults(kind, { first: fs.calls + n, isForEver, callsMax: this.#callsMax });
+    const fs = restoreDisk(this.#image);
+    const faults = new FaultInjector(kind, { first: fs.calls + n, isPermanent, callsMax: this.#callsMax });
     fs.intercept = faults.intercept;
-    const story = new Story(this.#first, undefined, 1 + (n % TRIES_MAX));
+    const oracle = new Oracle(this.#first, undefined, 1 + (n % TRIES_MAX));
     try {
-      const isDone = this.#carryOut(fs, story);
+      const isDone = this.#runScenario(fs, oracle);
       fs.intercept = undefined;
-      if (faults.met === undefined) return;
+      if (faults.firstFailedCall === undefined) return;
       this.#runs += 1;
       if (isDone) this.#survived += 1;
       if (!isDone && fs.openFiles > 0 && this.#scenario.isProcess !== true)
         throw new Violation(`it leaves ${fs.openFiles} files open`);
-      const legal = story.legal;
+      const legal = oracle.legal;
       // Half of the runs also cut the power. In the others, the page cache still shows data that could not be written.
       const after = n % 2 === 0 ? fs.crash(new Random(n), 'worst') : fs;
       const found = restart(this.#scenario, after);
-      const verdict = judge(story, legal, found);
-      if (verdict !== undefined) throw new Violation(verdict);
+      const problem = checkContents(oracle, legal, found);
+      if (problem !== undefined) throw new Violation(problem);
     } catch (error) {
-      const place = `call ${n} (${faults.met}) fails with ${kind.name} ${isForEver ? 'for ever' : 'once'}`;
-      this.#violations.push(`${this.#scenario.name}: ${place}: ${lineOf(error)}`);
+      const place = `call ${n} (${faults.firstFailedCall}) fails with ${kind.name} ${isPermanent ? 'for ever' : 'once'}`;
+      this.#violations.push(`${this.#scenario.name}: ${place}: ${formatError(error)}`);
     }
   }
 
   /** Runs the scenario, and returns whether it finished. Rethrows any error that the storage is not allowed to throw. */
-  #carryOut(fs: CrashFileSystem, story: Story): boolean {
+  #runScenario(fs: CrashFileSystem, oracle: Oracle): boolean {
     try {
-      this.#scenario.run(fs, story);
+      this.#scenario.run(fs, oracle);
       return true;
     } catch (error) {
-      if (!isTyped(error)) throw error;
+      if (!isExpectedError(error)) throw error;
       if (error instanceof Error && error.name === 'CorruptionError')
         throw new Violation(`it calls a refusal damage: ${error.message}`, { cause: error });
       return false;
@@ -129,24 +129,24 @@ class FaultAttack {
 }
 
 /** Injects faults into file system calls. */
-class Faults {
+class FaultInjector {
   /** The first call that failed. */
-  met: string | undefined;
+  firstFailedCall: string | undefined;
   readonly intercept: Intercept;
 
   constructor(
     kind: FaultKind,
     {
       first,
-      isForEver,
+      isPermanent: isForEver,
       callsMax,
-    }: { readonly first: number; readonly isForEver: boolean; readonly callsMax: number },
+    }: { readonly first: number; readonly isPermanent: boolean; readonly callsMax: number },
   ) {
     this.intercept = (call) => {
       if (call.number > first + callsMax) throw new Violation(`more than ${callsMax} calls follow`);
       if (call.number < first || (call.number > first && !isForEver)) return undefined;
-      const fault = kind.faultOf(call);
-      if (fault !== undefined) this.met ??= `${call.kind} ${call.path}`;
+      const fault = kind.createFault(call);
+      if (fault !== undefined) this.firstFailedCall ??= `${call.kind} ${call.path}`;
       return fault;
     };
   }

@@ -1,6 +1,6 @@
 /** Runs a sample of the failing calls of `npm run tool -- attack`, with every kind of error. */
 import { describe, expect, test } from 'vitest';
-import { CARELESS } from './careless.ts';
+import { BROKEN_SCENARIO } from './careless.ts';
 import { attackByFaults } from './fault-attack.ts';
 import { SCENARIOS } from './scenarios.ts';
 
@@ -14,6 +14,6 @@ describe('failing calls', { timeout: 120_000 }, () => {
   });
 
   test('detects a store that ignores disk errors', () => {
-    expect(attackByFaults(CARELESS, 1).violations.join()).toContain('lost what was acknowledged');
+    expect(attackByFaults(BROKEN_SCENARIO, 1).violations.join()).toContain('lost what was acknowledged');
   });
 });

@@ -3,8 +3,8 @@
  * fail with an error, or return what was written. Only a log may end earlier, and only if nothing proves that the rest was
  * durable.
  */
-import { type Image, diskOf } from './images.ts';
-import { isTyped, lineOf } from './restart.ts';
+import { type Image, restoreDisk } from './images.ts';
+import { isExpectedError, formatError } from './restart.ts';
 import { Violation } from './story.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 
@@ -21,13 +21,13 @@ export interface FlipTarget {
   readonly afterCut: readonly string[];
 }
 
-export interface FlipRow {
+export interface FlipResult {
   readonly target: string;
   readonly bytes: number;
   readonly flips: number;
   readonly lengths: number;
   /** The number of flips and truncations that were rejected with an expected error. */
-  readonly refused: number;
+  readonly rejected: number;
   /** The number of flips after which a log ended earlier. */
   readonly shortened: number;
   /** The number of truncations after which a log ended earlier. */
@@ -42,7 +42,7 @@ const VIOLATIONS_MAX = 20;
 /**
  * @param stride 1 tests every bit and every length, and n tests every nth. It must be odd, to reach all bit positions of a byte.
  */
-export function attackByFlips(target: FlipTarget, stride: number): FlipRow {
+export function attackByFlips(target: FlipTarget, stride: number): FlipResult {
   // Tens of thousands of errors are thrown, and capturing their stack traces would take most of the time.
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
@@ -56,9 +56,9 @@ export function attackByFlips(target: FlipTarget, stride: number): FlipRow {
 class FlipAttack {
   readonly #target: FlipTarget;
   readonly #bytes: Uint8Array;
-  readonly #whole: string;
+  readonly #original: string;
   readonly #violations: string[] = [];
-  #refused = 0;
+  #rejected = 0;
   #shortened = 0;
   #shortenedByCut = 0;
   #unchanged = 0;
@@ -66,10 +66,10 @@ class FlipAttack {
   constructor(target: FlipTarget) {
     this.#target = target;
     this.#bytes = target.image.files.get(target.path) ?? new Uint8Array(0);
-    this.#whole = target.recover(diskOf(target.image));
+    this.#original = target.recover(restoreDisk(target.image));
   }
 
-  run(stride: number): FlipRow {
+  run(stride: number): FlipResult {
     const { name, afterFlip, afterCut } = this.#target;
     const { length } = this.#bytes;
     let flips = 0;
@@ -89,7 +89,7 @@ class FlipAttack {
       bytes: length,
       flips,
       lengths,
-      refused: this.#refused,
+      rejected: this.#rejected,
       shortened: this.#shortened,
       shortenedByCut: this.#shortenedByCut,
       unchanged: this.#unchanged,
@@ -99,17 +99,17 @@ class FlipAttack {
 
   #restart(bytes: Uint8Array, legal: readonly string[], what: () => string): void {
     const { image, path, recover, name } = this.#target;
-    const fs = diskOf({ directories: image.directories, files: new Map(image.files).set(path, bytes) });
+    const fs = restoreDisk({ directories: image.directories, files: new Map(image.files).set(path, bytes) });
     try {
       const found = recover(fs);
-      if (found === this.#whole) this.#unchanged += 1;
+      if (found === this.#original) this.#unchanged += 1;
       else if (!legal.includes(found)) throw new Violation(`a wrong answer: ${found.slice(0, 300)}`);
       else if (bytes.length < this.#bytes.length) this.#shortenedByCut += 1;
       else this.#shortened += 1;
     } catch (error) {
-      if (isTyped(error)) this.#refused += 1;
+      if (isExpectedError(error)) this.#rejected += 1;
       else if (this.#violations.length < VIOLATIONS_MAX)
-        this.#violations.push(`${name}: ${what()}: ${lineOf(error)}`);
+        this.#violations.push(`${name}: ${what()}: ${formatError(error)}`);
     }
     if (fs.openFiles > 0 && this.#violations.length < VIOLATIONS_MAX)
       this.#violations.push(`${name}: ${what()}: ${fs.openFiles} files are left open`);

@@ -10,9 +10,9 @@ import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 import type { FlipTarget } from './flip-attack.ts';
-import { imageOf } from './images.ts';
-import { exampleNode } from './node-scenarios.ts';
-import { contentsOf, scribble } from './versions.ts';
+import { captureImage } from './images.ts';
+import { createExampleNode } from './node-scenarios.ts';
+import { formatContents, writeRound } from './versions.ts';
 
 const SIZE = 4096;
 const DIRECTORY = 'data';
@@ -33,7 +33,7 @@ function recoverLog(fs: FileSystem): string {
  * Creates a log of about 4 KiB in which every record but the last two is synced before the next is appended. If `isFinished` is
  * set, another segment follows.
  */
-function log(isFinished: boolean): FlipTarget {
+function createLogTarget(isFinished: boolean): FlipTarget {
   const fs = newDisk();
   const { wal } = Wal.open({ fs, directory: DIRECTORY });
   const texts: string[] = [];
@@ -56,7 +56,7 @@ function log(isFinished: boolean): FlipTarget {
   const cuts = texts.map((_, i) => texts.slice(0, i).join());
   return {
     name: isFinished ? 'log segment, finished' : 'log segment, the last',
-    image: imageOf(fs),
+    image: captureImage(fs),
     path: `${DIRECTORY}/000001.wal`,
     recover: recoverLog,
     afterFlip: isFinished ? [] : cuts.slice(-2),
@@ -70,11 +70,11 @@ function save(store: CheckpointStore, index: number, state: readonly string[]): 
   while (!writer.advance());
 }
 
-function recoverWith(open: (fs: FileSystem) => CheckpointStore): (fs: FileSystem) => string {
+function createRecover(open: (fs: FileSystem) => CheckpointStore): (fs: FileSystem) => string {
   return (fs) => {
     const store = open(fs);
     try {
-      return contentsOf(store);
+      return formatContents(store);
     } finally {
       store.close();
     }
@@ -94,35 +94,35 @@ function stateLines(): readonly string[] {
   return ['0', ...Array.from({ length: 72 }, (_, i) => `{"session":${i},"note":"é${'x'.repeat(30)}"}`)];
 }
 
-function snapshot(): FlipTarget {
+function createSnapshotTarget(): FlipTarget {
   const fs = newDisk();
   const store = openMemory(fs);
-  scribble(store.engine, 1, 47);
+  writeRound(store.engine, 1, 47);
   save(store, 1, ['0', 'state']);
   store.close();
   const path = `${DIRECTORY}/snapshot-00000000000000000001.jsonl`;
-  const recover = recoverWith(openMemory);
-  return { name: 'snapshot', image: imageOf(fs), path, recover, afterFlip: [], afterCut: [] };
+  const recover = createRecover(openMemory);
+  return { name: 'snapshot', image: captureImage(fs), path, recover, afterFlip: [], afterCut: [] };
 }
 
 /** Creates a tree, and targets the first of its files whose name matches `pattern`. */
-function treeFile(name: string, pattern: RegExp, rounds: number, versions: number): FlipTarget {
+function createTreeTarget(name: string, pattern: RegExp, rounds: number, versions: number): FlipTarget {
   const fs = newDisk();
   const store = openTree(fs);
   // Nothing records how many edits a manifest had, so a truncated manifest may look valid. Only the initial, empty state can then
   // be opened, because the files of the other earlier states have been deleted.
-  const begun = contentsOf(store);
+  const begun = formatContents(store);
   for (let round = 1; round <= rounds; round++) {
-    scribble(store.engine, round, versions);
+    writeRound(store.engine, round, versions);
     save(store, round, round === rounds ? stateLines() : ['0']);
   }
   store.close();
   const file = fs.list(DIRECTORY).find((candidate) => pattern.test(candidate));
   return {
     name,
-    image: imageOf(fs),
+    image: captureImage(fs),
     path: `${DIRECTORY}/${file}`,
-    recover: recoverWith(openTree),
+    recover: createRecover(openTree),
     afterFlip: [],
     afterCut: name === 'manifest' ? [begun] : [],
   };
@@ -138,7 +138,7 @@ function openDirectory(fs: FileSystem, cluster: string): DataDirectory {
   });
 }
 
-function identity(): FlipTarget {
+function createIdentityTarget(): FlipTarget {
   const fs = new CrashFileSystem();
   const cluster = 'c'.repeat(SIZE - 84);
   openDirectory(fs, cluster);
@@ -147,15 +147,15 @@ function identity(): FlipTarget {
     return `${directory.cluster} ${directory.incarnation} ${directory.fresh}`;
   };
   const path = `${DIRECTORY}/node.json`;
-  return { name: 'node.json', image: imageOf(fs), path, recover, afterFlip: [], afterCut: [] };
+  return { name: 'node.json', image: captureImage(fs), path, recover, afterFlip: [], afterCut: [] };
 }
 
-function peers(): FlipTarget {
+function createPeersTarget(): FlipTarget {
   const fs = newDisk();
   const ids = Array.from({ length: 71 }, (_, i) => i + 1);
-  const book = new PeerStore(fs, DIRECTORY, [1, 2, 3]);
+  const peerStore = new PeerStore(fs, DIRECTORY, [1, 2, 3]);
   for (const id of ids)
-    book.record(id, {
+    peerStore.record(id, {
       since: id > 3 ? id : 0,
       incarnation: `incarnation ${id}`.padEnd(20, '.'),
       generation: id,
@@ -168,15 +168,15 @@ function peers(): FlipTarget {
     return `${found.founders.join()} ${JSON.stringify(pins)}`;
   };
   const path = `${DIRECTORY}/peers.json`;
-  return { name: 'peers.json', image: imageOf(fs), path, recover, afterFlip: [], afterCut: [] };
+  return { name: 'peers.json', image: captureImage(fs), path, recover, afterFlip: [], afterCut: [] };
 }
 
 /** Targets the log of a whole node, with its terms, votes and entries. */
-function nodeLog(): FlipTarget {
-  const { fs, path, recover, contents } = exampleNode(SIZE);
+function createNodeLogTarget(): FlipTarget {
+  const { fs, path, recover, contents } = createExampleNode(SIZE);
   return {
     name: 'log of a node',
-    image: imageOf(fs),
+    image: captureImage(fs),
     path,
     recover,
     // No later record proves that the last batch was durable.
@@ -185,17 +185,17 @@ function nodeLog(): FlipTarget {
   };
 }
 
-export function flipTargets(): readonly FlipTarget[] {
+export function createFlipTargets(): readonly FlipTarget[] {
   return [
-    log(false),
-    log(true),
-    nodeLog(),
-    snapshot(),
-    treeFile('table', /\.sst$/, 1, 170),
-    treeFile('checkpoint state', /\.state$/, 1, 10),
-    treeFile('manifest', /^MANIFEST-/, 13, 10),
-    treeFile('CURRENT', /^CURRENT$/, 2, 10),
-    identity(),
-    peers(),
+    createLogTarget(false),
+    createLogTarget(true),
+    createNodeLogTarget(),
+    createSnapshotTarget(),
+    createTreeTarget('table', /\.sst$/, 1, 170),
+    createTreeTarget('checkpoint state', /\.state$/, 1, 10),
+    createTreeTarget('manifest', /^MANIFEST-/, 13, 10),
+    createTreeTarget('CURRENT', /^CURRENT$/, 2, 10),
+    createIdentityTarget(),
+    createPeersTarget(),
   ];
 }

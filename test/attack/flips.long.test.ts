@@ -1,21 +1,21 @@
 /** Runs a sample of the bit flips and truncations of `npm run tool -- attack`, for each kind of file. */
 import { describe, expect, test } from 'vitest';
-import { carelessTarget } from './careless.ts';
+import { createBrokenTarget } from './careless.ts';
 import { attackByFlips } from './flip-attack.ts';
-import { flipTargets } from './flip-targets.ts';
+import { createFlipTargets } from './flip-targets.ts';
 
 const STRIDE = 25;
 
 describe('bit rot', { timeout: 120_000 }, () => {
-  test.each(flipTargets())('$name', (target) => {
+  test.each(createFlipTargets())('$name', (target) => {
     const row = attackByFlips(target, STRIDE);
     expect(row.violations).toEqual([]);
-    const { refused, shortened, shortenedByCut, unchanged, flips, lengths } = row;
-    expect(refused + shortened + shortenedByCut + unchanged).toBe(flips + lengths);
+    const { rejected, shortened, shortenedByCut, unchanged, flips, lengths } = row;
+    expect(rejected + shortened + shortenedByCut + unchanged).toBe(flips + lengths);
     expect(shortened + unchanged).toBeLessThan(0.1 * flips + 2);
   });
 
   test('detects a file without a checksum', () => {
-    expect(attackByFlips(carelessTarget(), 1).violations.join()).toContain('a wrong answer');
+    expect(attackByFlips(createBrokenTarget(), 1).violations.join()).toContain('a wrong answer');
   });
 });

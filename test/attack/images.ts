@@ -9,7 +9,7 @@ export interface Image {
 }
 
 /** Normalizes a path, so that `./a//b/` becomes `a/b`. The root is the empty string. */
-export function normal(path: string): string {
+export function normalizePath(path: string): string {
   return path
     .split('/')
     .filter((name) => name !== '' && name !== '.')
@@ -17,30 +17,30 @@ export function normal(path: string): string {
 }
 
 /** Returns the parent directory of a path. The root is the empty string. */
-export function directoryOf(path: string): string {
+export function getDirectory(path: string): string {
   return path.slice(0, Math.max(0, path.lastIndexOf('/')));
 }
 
 /** Creates a disk on which all files of the image are durable. */
-export function diskOf(image: Image): CrashFileSystem {
+export function restoreDisk(image: Image): CrashFileSystem {
   const fs = new CrashFileSystem();
   // Parents sort before their children.
   for (const directory of [...image.directories].toSorted()) {
     fs.makeDirectory(directory);
-    fs.syncDirectory(directoryOf(directory));
+    fs.syncDirectory(getDirectory(directory));
   }
   for (const [path, bytes] of image.files) fs.poke(path, bytes);
   return fs;
 }
 
 /** Captures what reads of the disk return now, including unsynced data. */
-export function imageOf(fs: CrashFileSystem): Image {
+export function captureImage(fs: CrashFileSystem): Image {
   const directories = new Set<string>();
   const files = new Map<string, Uint8Array>();
   const walk = (directory: string): void => {
     for (const name of fs.list(directory)) {
       const path = directory === '' ? name : `${directory}/${name}`;
-      const bytes = bytesAt(fs, path);
+      const bytes = peekFile(fs, path);
       if (bytes !== undefined) files.set(path, bytes);
       else {
         directories.add(path);
@@ -52,7 +52,7 @@ export function imageOf(fs: CrashFileSystem): Image {
   return { directories, files };
 }
 
-function bytesAt(fs: CrashFileSystem, path: string): Uint8Array | undefined {
+function peekFile(fs: CrashFileSystem, path: string): Uint8Array | undefined {
   try {
     return fs.peek(path);
   } catch {
@@ -62,7 +62,7 @@ function bytesAt(fs: CrashFileSystem, path: string): Uint8Array | undefined {
 
 const hashes: WeakMap<Uint8Array, string> = new WeakMap();
 
-export function hashOf(image: Image): string {
+export function hashImage(image: Image): string {
   const whole = createHash('sha1');
   for (const directory of [...image.directories].toSorted()) whole.update(`${directory}/\n`);
   for (const path of [...image.files.keys()].toSorted()) {

@@ -3,7 +3,7 @@ import { utf8 } from '../../src/lib/bytes.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
-import { type Scenario, type Story, Violation } from './story.ts';
+import { type Scenario, type Oracle, Violation } from './story.ts';
 
 const DIRECTORY = 'wal';
 
@@ -11,12 +11,12 @@ function makeDirectory(fs: CrashFileSystem): void {
   fs.makeDirectory(DIRECTORY);
 }
 
-interface Told {
+interface TextRecord {
   readonly segment: number;
   readonly text: string;
 }
 
-function open(fs: FileSystem): { readonly wal: Wal; readonly records: readonly Told[] } {
+function open(fs: FileSystem): { readonly wal: Wal; readonly records: readonly TextRecord[] } {
   const { wal, records } = Wal.open({ fs, directory: DIRECTORY });
   return {
     wal,
@@ -25,7 +25,7 @@ function open(fs: FileSystem): { readonly wal: Wal; readonly records: readonly T
 }
 
 /** Formats records as the contents to compare, with long texts abbreviated. */
-function shown(records: readonly Told[]): string {
+function formatRecords(records: readonly TextRecord[]): string {
   return JSON.stringify(
     records.map(({ text }) => (text.length > 20 ? `${text.slice(0, 20)}+${text.length}` : text)),
   );
@@ -38,35 +38,35 @@ function recover(fs: FileSystem): string {
   const files = fs.list(DIRECTORY).length;
   if (files !== segment - firstSegment + 1)
     throw new Violation(`${files} files lie where segments ${firstSegment} to ${segment} should`);
-  return shown(records);
+  return formatRecords(records);
 }
 
 /** Performs operations on a log, and records which contents a restart may find. */
-class Teller {
+class LogDriver {
   readonly #wal: Wal;
-  readonly #story: Story;
-  #records: readonly Told[];
+  readonly #oracle: Oracle;
+  #records: readonly TextRecord[];
 
-  constructor(wal: Wal, story: Story, records: readonly Told[]) {
+  constructor(wal: Wal, oracle: Oracle, records: readonly TextRecord[]) {
     this.#wal = wal;
-    this.#story = story;
+    this.#oracle = oracle;
     this.#records = records;
   }
 
   put(text: string): void {
     this.#records = [...this.#records, { segment: this.#wal.segment, text }];
     this.#offer();
-    this.#story.step(() => this.#wal.append(1, 0, [utf8(text)]));
+    this.#oracle.runWithRetries(() => this.#wal.append(1, 0, [utf8(text)]));
   }
 
   sync(): void {
-    this.#story.step(() => this.#wal.sync());
-    this.#story.settle();
+    this.#oracle.runWithRetries(() => this.#wal.sync());
+    this.#oracle.markDurable();
   }
 
   roll(): void {
-    this.#story.step(() => this.#wal.roll());
-    this.#story.settle();
+    this.#oracle.runWithRetries(() => this.#wal.roll());
+    this.#oracle.markDurable();
   }
 
   /** Removes all segments before the current one. */
@@ -76,34 +76,38 @@ class Teller {
       this.#records = this.#records.filter((record) => record.segment > first);
       this.#offer();
     }
-    this.#story.step(() => this.#wal.removeBefore(segment));
-    this.#story.settle();
+    this.#oracle.runWithRetries(() => this.#wal.removeBefore(segment));
+    this.#oracle.markDurable();
   }
 
   #offer(): void {
-    this.#story.offer(shown(this.#records));
+    this.#oracle.addCandidate(formatRecords(this.#records));
   }
 }
 
-function scenario(name: string, setUp: (fs: CrashFileSystem) => void, tell: (log: Teller) => void): Scenario {
+function createScenario(
+  name: string,
+  setUp: (fs: CrashFileSystem) => void,
+  runSteps: (log: LogDriver) => void,
+): Scenario {
   return {
     name: `log: ${name}`,
     setUp,
     recover,
-    run: (fs, story) => {
+    run: (fs, oracle) => {
       const { wal, records } = open(fs);
       try {
-        tell(new Teller(wal, story, records));
+        runSteps(new LogDriver(wal, oracle, records));
       } finally {
         wal.close();
       }
-      story.settle();
+      oracle.markDurable();
     },
   };
 }
 
 /** Writes `count` segments with one record each. */
-function segments(fs: CrashFileSystem, count: number): void {
+function writeSegments(fs: CrashFileSystem, count: number): void {
   makeDirectory(fs);
   const { wal } = open(fs);
   for (let i = 1; i < count; i++) {
@@ -115,8 +119,8 @@ function segments(fs: CrashFileSystem, count: number): void {
 }
 
 /** Writes a log whose last record is torn. */
-function torn(fs: CrashFileSystem): void {
-  segments(fs, 2);
+function writeTornLog(fs: CrashFileSystem): void {
+  writeSegments(fs, 2);
   const path = `${DIRECTORY}/000002.wal`;
   const whole = fs.peek(path);
   const longer = new Uint8Array(whole.length + 700);
@@ -126,13 +130,13 @@ function torn(fs: CrashFileSystem): void {
 }
 
 export const LOG_SCENARIOS: readonly Scenario[] = [
-  scenario('creation', makeDirectory, (log) => {
+  createScenario('creation', makeDirectory, (log) => {
     log.put('a');
     log.sync();
   }),
-  scenario(
+  createScenario(
     'append and sync',
-    (fs) => segments(fs, 1),
+    (fs) => writeSegments(fs, 1),
     (log) => {
       for (const bytes of [5, 700, 30]) log.put(`a${bytes}`.padEnd(bytes, 'a'));
       log.sync();
@@ -144,21 +148,21 @@ export const LOG_SCENARIOS: readonly Scenario[] = [
       log.put('e');
     },
   ),
-  scenario('batches', makeDirectory, (log) => {
+  createScenario('batches', makeDirectory, (log) => {
     for (const batch of [0, 1, 2, 3]) {
       for (let i = 0; i < 7; i++)
         log.put(`${batch}.${i}:`.padEnd(20 + ((i * 397 + batch * 811) % 1100), 'r'));
       log.sync();
     }
   }),
-  scenario('a torn tail, and behind it', torn, (log) => {
+  createScenario('a torn tail, and behind it', writeTornLog, (log) => {
     log.put('x'.padEnd(400, 'x'));
     log.put('y'.padEnd(700, 'y'));
     log.sync();
   }),
-  scenario(
+  createScenario(
     'roll',
-    (fs) => segments(fs, 2),
+    (fs) => writeSegments(fs, 2),
     (log) => {
       for (let i = 0; i < 3; i++) {
         log.put(`a${i}`.padEnd(i * 600, 'a'));
@@ -169,9 +173,9 @@ export const LOG_SCENARIOS: readonly Scenario[] = [
       log.put('d'.padEnd(800, 'd'));
     },
   ),
-  scenario(
+  createScenario(
     'roll, restate and remove',
-    (fs) => segments(fs, 4),
+    (fs) => writeSegments(fs, 4),
     (log) => {
       log.put('a'.padEnd(700, 'a'));
       log.roll();

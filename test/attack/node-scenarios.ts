@@ -12,7 +12,7 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { Solo } from '../node/solo.ts';
 import { TINY } from './checkpoint-scenarios.ts';
-import { type Scenario, type Story, Violation } from './story.ts';
+import { type Scenario, type Oracle, Violation } from './story.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { READ_ALL, rowsIn } from '../support/all-rows.ts';
 
@@ -20,12 +20,12 @@ const SNAPSHOT_ENTRIES = 5;
 const SEGMENT_BYTES = 400;
 const TURNS_MAX = 200;
 /** This is longer than any election timeout. */
-const PATIENCE_MS = 10_000;
+const WAIT_MS_MAX = 10_000;
 /** This limit allows for checkpoints or tables, files whose removal was not yet synced, and segments that restarts add. */
 const FILES_MAX = 20;
 
 /** The storage configuration of a node. */
-interface Kind {
+interface StoreKind {
   readonly name: string;
   readonly openStore: NodeEnv['openStore'];
   /** The directory of the checkpoints. */
@@ -34,13 +34,13 @@ interface Kind {
   readonly isLarge?: boolean;
 }
 
-export const MEMORY: Kind = {
+export const MEMORY: StoreKind = {
   name: 'node in memory',
   openStore: (fs, path) => new MemoryStore({ fs, directory: `${path}/snapshots` }),
   directory: 'data/snapshots',
 };
 
-export const TREE: Kind = {
+export const TREE: StoreKind = {
   name: 'node with a tree',
   openStore: (fs, path) =>
     new LsmStore({ fs, directory: `${path}/lsm`, options: TINY, manifestEditBytesMax: 1500 }),
@@ -48,10 +48,10 @@ export const TREE: Kind = {
 };
 
 /** Drives a node that is the only member of its cluster. */
-class Alone {
+class SingleNode {
   readonly #solo: Solo;
 
-  constructor(kind: Kind, fs: FileSystem) {
+  constructor(kind: StoreKind, fs: FileSystem) {
     this.#solo = new Solo({
       through: fs,
       openStore: kind.openStore,
@@ -68,23 +68,23 @@ class Alone {
     const replies = requests.map((request) => this.#solo.ask(request));
     for (let turns = 0; replies.some(({ length }) => length === 0); turns++) {
       if (turns > TURNS_MAX) throw new Violation('a request has no answer');
-      this.#solo.turn(turns === 0 ? 1 : PATIENCE_MS / TURNS_MAX);
+      this.#solo.turn(turns === 0 ? 1 : WAIT_MS_MAX / TURNS_MAX);
     }
     return replies.flat();
   }
 
   /** Advances time until the node has elected itself leader. */
-  lead(): void {
+  becomeLeader(): void {
     for (let turns = 0; this.#solo.node.status().raft.role !== 'leader'; turns++) {
       if (this.#solo.node.status().storage !== 'ok') throw new OxideError('storage_failed', 'It never leads');
       if (turns > TURNS_MAX) throw new Violation('a lone node never leads');
-      this.#solo.turn(PATIENCE_MS / 10);
+      this.#solo.turn(WAIT_MS_MAX / 10);
     }
   }
 
   /** Returns all key-values, formatted as one line. */
   rows(): string {
-    return shown(this.scan());
+    return formatKeyValues(this.scan());
   }
 
   scan(): ReadonlyMap<string, string> {
@@ -100,17 +100,17 @@ class Alone {
   }
 }
 
-function shown(rows: Iterable<readonly [string, string]>): string {
+function formatKeyValues(rows: Iterable<readonly [string, string]>): string {
   return Array.from(rows, ([key, value]) => `${key}=${value.slice(0, 12)}+${value.length}`)
     .toSorted()
     .join(' ');
 }
 
-function recoverWith(kind: Kind): (fs: FileSystem) => string {
+function createRecover(kind: StoreKind): (fs: FileSystem) => string {
   return (fs) => {
-    const node = new Alone(kind, fs);
+    const node = new SingleNode(kind, fs);
     try {
-      node.lead();
+      node.becomeLeader();
       const found = node.rows();
       const files = [...fs.list('data/wal'), ...fs.list(kind.directory)];
       if (files.length > FILES_MAX) throw new Violation(`files pile up: ${files.join(' ')}`);
@@ -123,34 +123,34 @@ function recoverWith(kind: Kind): (fs: FileSystem) => string {
 
 /** A client that tracks the key-values that the node should have. */
 class Client {
-  readonly #node: Alone;
-  readonly #story: Story;
-  readonly #rows: Map<string, string>;
+  readonly #node: SingleNode;
+  readonly #oracle: Oracle;
+  readonly #keyValues: Map<string, string>;
 
-  constructor(node: Alone, story: Story) {
+  constructor(node: SingleNode, oracle: Oracle) {
     this.#node = node;
-    this.#story = story;
-    this.#rows = new Map(node.scan());
+    this.#oracle = oracle;
+    this.#keyValues = new Map(node.scan());
   }
 
   /** Writes several keys at once, and then checks all key-values. Throws the first error that the node replies with. */
   put(...pairs: readonly (readonly [string, string])[]): void {
     for (const [key, value] of pairs) {
-      this.#rows.set(key, value);
-      this.#story.offer(shown(this.#rows));
+      this.#keyValues.set(key, value);
+      this.#oracle.addCandidate(formatKeyValues(this.#keyValues));
     }
     const replies = this.#node.ask(pairs.map(([key, value]) => writeOf(putOf(key, value))));
     for (const reply of replies) {
       if (reply.kind === 'done') continue;
       if (reply.kind !== 'error') throw new Violation(`a write is answered with ${reply.kind}`);
       // Every error code except `unknown` guarantees that the write had no effect.
-      if (pairs.length === 1 && reply.code !== 'unknown') this.#story.withdraw();
+      if (pairs.length === 1 && reply.code !== 'unknown') this.#oracle.dropCandidate();
       throw new OxideError(reply.code, reply.message);
     }
-    this.#story.settle();
+    this.#oracle.markDurable();
     const found = this.#node.rows();
-    if (found !== shown(this.#rows))
-      throw new Violation(`a read finds ${found}, expected ${shown(this.#rows)}`);
+    if (found !== formatKeyValues(this.#keyValues))
+      throw new Violation(`a read finds ${found}, expected ${formatKeyValues(this.#keyValues)}`);
   }
 }
 
@@ -164,29 +164,34 @@ const BEFORE: ReadonlyMap<string, string> = new Map([
  * Prepares a data directory by writing the initial keys `rounds` times, which can create checkpoints. With 0 rounds it stays
  * empty.
  */
-function prepare(kind: Kind, fs: CrashFileSystem, rounds: number): void {
+function prepare(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
   fs.makeDirectory('data/wal');
   fs.makeDirectory('data/snapshots');
   if (rounds === 0) return;
-  const node = new Alone(kind, fs);
-  node.lead();
+  const node = new SingleNode(kind, fs);
+  node.becomeLeader();
   for (let round = 0; round < rounds; round++)
     for (const [key, value] of BEFORE)
       node.ask([writeOf(putOf(key, round === rounds - 1 ? value : 'older'))]);
   node.stop();
 }
 
-function scenario(kind: Kind, name: string, rounds: number, tell: (client: Client) => void): Scenario {
+function createScenario(
+  kind: StoreKind,
+  name: string,
+  rounds: number,
+  runSteps: (client: Client) => void,
+): Scenario {
   return {
     name: `${kind.name}: ${name}`,
     setUp: (fs) => prepare(kind, fs, rounds),
-    recover: recoverWith(kind),
+    recover: createRecover(kind),
     isProcess: true,
-    run: (fs, story) => {
-      const node = new Alone(kind, fs);
+    run: (fs, oracle) => {
+      const node = new SingleNode(kind, fs);
       try {
-        node.lead();
-        tell(new Client(node, story));
+        node.becomeLeader();
+        runSteps(new Client(node, oracle));
       } finally {
         node.stop();
       }
@@ -194,16 +199,16 @@ function scenario(kind: Kind, name: string, rounds: number, tell: (client: Clien
   };
 }
 
-function scenariosOf(kind: Kind): readonly Scenario[] {
+function createScenarios(kind: StoreKind): readonly Scenario[] {
   return [
-    scenario(kind, 'first start and first writes', 0, (client) => {
+    createScenario(kind, 'first start and first writes', 0, (client) => {
       client.put(['a', '1']);
       client.put(['b', '2'], ['a', '3'.padEnd(600, '3')], ['c', '4']);
     }),
-    scenario(kind, 'writes one by one', 1, (client) => {
+    createScenario(kind, 'writes one by one', 1, (client) => {
       for (let i = 0; i < 4; i++) client.put([`k${i % 3}`, `${i}`.padEnd(i * 90, '.')]);
     }),
-    scenario(kind, 'checkpoints and segments that go', 4, (client) => {
+    createScenario(kind, 'checkpoints and segments that go', 4, (client) => {
       for (let i = 0; i < 14; i++) client.put([`k${i % 3}`, `${i}`.padEnd(i * 13, '.')]);
     }),
   ];
@@ -212,7 +217,7 @@ function scenariosOf(kind: Kind): readonly Scenario[] {
 /**
  * Creates a node whose log is one segment of about `bytes`. `contents` lists its key-values at the start and after each write.
  */
-export function exampleNode(bytes: number): {
+export function createExampleNode(bytes: number): {
   readonly fs: CrashFileSystem;
   readonly path: string;
   readonly recover: (fs: FileSystem) => string;
@@ -221,8 +226,8 @@ export function exampleNode(bytes: number): {
   const fs = new CrashFileSystem();
   prepare(MEMORY, fs, 0);
   const kind = { ...MEMORY, isLarge: true };
-  const node = new Alone(kind, fs);
-  node.lead();
+  const node = new SingleNode(kind, fs);
+  node.becomeLeader();
   const contents = [node.rows()];
   const path = 'data/wal/000001.wal';
   for (let i = 0; fs.peek(path).length < bytes; i++) {
@@ -230,7 +235,7 @@ export function exampleNode(bytes: number): {
     contents.push(node.rows());
   }
   node.stop();
-  return { fs, path, recover: recoverWith(kind), contents };
+  return { fs, path, recover: createRecover(kind), contents };
 }
 
-export const NODE_SCENARIOS: readonly Scenario[] = [...scenariosOf(MEMORY), ...scenariosOf(TREE)];
+export const NODE_SCENARIOS: readonly Scenario[] = [...createScenarios(MEMORY), ...createScenarios(TREE)];

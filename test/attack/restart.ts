@@ -4,25 +4,25 @@
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import { hashOf, imageOf } from './images.ts';
+import { hashImage, captureImage } from './images.ts';
 import { type Scenario, Violation } from './story.ts';
 
 /** Opening a few small files needs far fewer calls, so a program that makes more is in an endless loop. */
 const CALLS_MAX = 20_000;
 
 /** Returns whether the storage is allowed to throw this error after a disk fault. */
-export function isTyped(error: unknown): boolean {
+export function isExpectedError(error: unknown): boolean {
   return error instanceof StorageError || error instanceof CorruptionError || error instanceof OxideError;
 }
 
-export function lineOf(error: unknown): string {
+export function formatError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  const place = isTyped(error) ? '' : ` (${error.stack?.split('\n')[1]?.trim() ?? ''})`;
+  const place = isExpectedError(error) ? '' : ` (${error.stack?.split('\n')[1]?.trim() ?? ''})`;
   return `${error.name}: ${error.message}${place}`;
 }
 
 /** Makes the disk throw a violation after `callsMax` further calls. */
-export function bounded(fs: CrashFileSystem, callsMax: number = CALLS_MAX): void {
+export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): void {
   const last = fs.calls + callsMax;
   fs.intercept = ({ number }) => {
     if (number > last) throw new Violation(`it makes more than ${callsMax} calls and never ends`);
@@ -37,22 +37,22 @@ export function bounded(fs: CrashFileSystem, callsMax: number = CALLS_MAX): void
  * @throws Violation if a recovery finds different contents, fails, or leaves files open
  */
 export function restart(scenario: Scenario, fs: CrashFileSystem): string {
-  const found = look(scenario, fs, 'a restart');
+  const found = recoverOnce(scenario, fs, 'a restart');
   const cut = fs.crash(new Random(0), 'worst');
-  const again = look(scenario, cut, 'a restart behind a restart and a power cut');
+  const again = recoverOnce(scenario, cut, 'a restart behind a restart and a power cut');
   if (again !== found)
     throw new Violation(`behind a restart a power cut changes what is there: ${found} to ${again}`);
-  const before = hashOf(imageOf(cut));
-  const third = look(scenario, cut, 'a third restart');
+  const before = hashImage(captureImage(cut));
+  const third = recoverOnce(scenario, cut, 'a third restart');
   if (third !== found) throw new Violation(`a third restart changes what is there: ${found} to ${third}`);
-  if (scenario.isProcess !== true && hashOf(imageOf(cut)) !== before)
+  if (scenario.isProcess !== true && hashImage(captureImage(cut)) !== before)
     throw new Violation('a third restart changes files');
   return found;
 }
 
 /** Runs one recovery, which must succeed and close all of its files. */
-function look(scenario: Scenario, fs: CrashFileSystem, what: string): string {
-  bounded(fs);
+function recoverOnce(scenario: Scenario, fs: CrashFileSystem, what: string): string {
+  limitCalls(fs);
   const openBefore = fs.openFiles;
   try {
     const found = scenario.recover(fs);
@@ -61,7 +61,7 @@ function look(scenario: Scenario, fs: CrashFileSystem, what: string): string {
     return found;
   } catch (error) {
     if (error instanceof Violation) throw error;
-    throw new Violation(`${what} fails: ${lineOf(error)}`, { cause: error });
+    throw new Violation(`${what} fails: ${formatError(error)}`, { cause: error });
   } finally {
     fs.intercept = undefined;
   }

@@ -15,7 +15,7 @@ import { MEMORY, TREE } from './node-scenarios.ts';
 import { Violation } from './story.ts';
 
 /** Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync is always permanent. */
-const SHORTAGES: readonly (readonly [Errno, readonly CallKind[]])[] = [
+const EXHAUSTION_ERRORS: readonly (readonly [Errno, readonly CallKind[]])[] = [
   ['ENOSPC', ['create', 'makeDirectory', 'rename', 'write']],
   ['EMFILE', ['create', 'open', 'list', 'syncDirectory']],
   ['ENOMEM', ['create', 'open', 'list', 'read', 'write', 'rename', 'remove', 'truncate']],
@@ -23,7 +23,7 @@ const SHORTAGES: readonly (readonly [Errno, readonly CallKind[]])[] = [
 
 /** The typical number of file system calls in one run. */
 const CALLS = 200;
-const LIVES_MAX = 4;
+const RUNS_MAX = 4;
 /** This is longer than any election timeout. */
 const SILENCE_MS = 4000;
 /** A healthy node catches up within this many turns. */
@@ -32,19 +32,19 @@ const TURNS_MAX = 200;
 /**
  * The attack is deterministic for a seed. It throws a Violation if acknowledged state is lost or the node stops making progress.
  */
-export function attackByShortages(seed: number | string): void {
-  const attack = new ShortageAttack(new Random(seed));
-  attack.liveOften();
+export function attackByExhaustion(seed: number | string): void {
+  const attack = new ExhaustionAttack(new Random(seed));
+  attack.runWithCrashes();
   attack.recover();
 }
 
-class ShortageAttack {
+class ExhaustionAttack {
   readonly #random: Random;
   readonly #kind: typeof MEMORY;
   #fs: CrashFileSystem = newDisk();
   #solo: Solo | undefined;
   /** The state that the node has acknowledged: its last term, its vote in that term, and its last log index. */
-  #promised = { term: 0, vote: 0, match: 0 };
+  #acknowledged = { term: 0, vote: 0, match: 0 };
   /* These fields describe the current leader, whose log has every entry. */
   #leader = 2;
   #term = 0;
@@ -59,14 +59,14 @@ class ShortageAttack {
     this.#kind = random.pick([MEMORY, TREE]);
   }
 
-  liveOften(): void {
-    for (let lives = this.#random.int(2, LIVES_MAX); lives > 0; lives--) {
-      const isPowerCut = this.#endanger();
+  runWithCrashes(): void {
+    for (let runs = this.#random.int(2, RUNS_MAX); runs > 0; runs--) {
+      const isPowerCut = this.#scheduleFaults();
       try {
         this.#start();
         // In half of the runs the node compacts its log before it writes anything.
         if (this.#random.chance(0.5)) this.#compact();
-        for (let acts = this.#random.pick([0, 40]); acts > 0; acts--) this.#act();
+        for (let actions = this.#random.pick([0, 40]); actions > 0; actions--) this.#runRandomAction();
       } catch (error) {
         if (!(error instanceof PowerCut)) throw error;
       }
@@ -84,18 +84,20 @@ class ShortageAttack {
   }
 
   /** Schedules the faults of one run. Returns whether the run ends with a power cut rather than a process crash. */
-  #endanger(): boolean {
+  #scheduleFaults(): boolean {
     const random = this.#random;
-    const [errno, refused] = random.pick(SHORTAGES);
+    const [errno, failingCalls] = random.pick(EXHAUSTION_ERRORS);
     const begin = this.#fs.calls + random.int(1, CALLS);
     const end = begin + random.pick([1, 25, Infinity]);
-    let death = this.#fs.calls + random.int(1, 2 * CALLS);
+    let crashAt = this.#fs.calls + random.int(1, 2 * CALLS);
     this.#fs.intercept = ({ number, kind }) => {
       // A crashed process makes no more calls.
-      if (number >= death) throw new PowerCut();
+      if (number >= crashAt) throw new PowerCut();
       // Crashes often follow the creation of a file, because the file is incomplete at that point.
-      if (kind === 'create' && random.chance(0.2)) death = number + random.int(1, 8);
-      return number >= begin && number < end && refused.includes(kind) ? { kind: 'error', errno } : undefined;
+      if (kind === 'create' && random.chance(0.2)) crashAt = number + random.int(1, 8);
+      return number >= begin && number < end && failingCalls.includes(kind)
+        ? { kind: 'error', errno }
+        : undefined;
     };
     return random.chance(0.5);
   }
@@ -117,21 +119,21 @@ class ShortageAttack {
       this.#solo = start();
     }
     const { raft, isAbstaining } = this.#solo.node.observe();
-    const { term, vote, match } = this.#promised;
+    const { term, vote, match } = this.#acknowledged;
     const isKept = raft.term > term || (raft.term === term && (vote === 0 || raft.vote === vote));
     if (!isKept || raft.last.index < match || isAbstaining)
       throw new Violation(
-        `it promised ${JSON.stringify(this.#promised)}, and begins with ${JSON.stringify(raft)}`,
+        `it promised ${JSON.stringify(this.#acknowledged)}, and begins with ${JSON.stringify(raft)}`,
       );
     this.#solo.completeHandshakes();
   }
 
-  #act(): void {
+  #runRandomAction(): void {
     const random = this.#random;
-    const draw = random.ratio();
-    if (this.#term === 0 || draw < 0.4) this.#elect();
-    else if (draw < 0.5) this.#compact();
-    else if (draw < 0.6) this.#sendSnapshot();
+    const roll = random.ratio();
+    if (this.#term === 0 || roll < 0.4) this.#elect();
+    else if (roll < 0.5) this.#compact();
+    else if (roll < 0.6) this.#sendSnapshot();
     else this.#append(random.pick([0, 0, 1, 3]));
     this.#turn(random.pick([1, 1, 250]));
   }
@@ -146,7 +148,7 @@ class ShortageAttack {
     this.#turn(SILENCE_MS);
     this.#leader = 5 - this.#leader;
     this.#term += 1;
-    this.#say({ kind: 'vote', pre: false, term: this.#term, last: this.#positionAt(this.#log.length) });
+    this.#send({ kind: 'vote', pre: false, term: this.#term, last: this.#positionAt(this.#log.length) });
     this.#turn(1);
   }
 
@@ -156,7 +158,7 @@ class ShortageAttack {
     this.#commit = Math.max(this.#commit, this.#log.length - this.#random.int(0, 1));
     const prev = this.#positionAt(this.#known);
     const entries = this.#log.slice(prev.index, prev.index + 4);
-    this.#say({ kind: 'append', term: this.#term, prev, entries, commit: this.#commit, round: 1 });
+    this.#send({ kind: 'append', term: this.#term, prev, entries, commit: this.#commit, round: 1 });
     this.#turn(1);
   }
 
@@ -179,28 +181,28 @@ class ShortageAttack {
     return { index, term: index === 0 ? 0 : at(this.#log, index - 1).term };
   }
 
-  #say(body: MessageBody): void {
+  #send(body: MessageBody): void {
     this.#solo?.deliverRaft(this.#leader, body);
   }
 
   /** Runs one turn of the node, and records what it acknowledges. */
   #turn(afterMs: number): void {
-    for (const { to, envelope } of this.#solo?.turn(afterMs) ?? []) this.#hear(to, envelope);
+    for (const { to, envelope } of this.#solo?.turn(afterMs) ?? []) this.#handleMessage(to, envelope);
     if (this.#solo?.node.mustRestart === true) return this.#start();
     if (this.#solo?.node.observe().storage === 'failed') throw new Violation('a shortage stops it for good');
   }
 
-  #hear(to: number, envelope: Envelope): void {
+  #handleMessage(to: number, envelope: Envelope): void {
     if (envelope.kind !== 'raft') return;
     const { message } = envelope;
-    const { term, vote, match } = this.#promised;
+    const { term, vote, match } = this.#acknowledged;
     if (message.kind === 'voteReply' && message.granted && !message.pre) {
       if (message.term < term || (message.term === term && vote !== 0 && vote !== to))
         throw new Violation(`it votes for n${to} in term ${message.term}, after n${vote} in term ${term}`);
-      this.#promised = { term: message.term, vote: to, match };
+      this.#acknowledged = { term: message.term, vote: to, match };
     } else if (message.kind === 'appendReply') {
       this.#known = message.match;
-      this.#promised = {
+      this.#acknowledged = {
         term: message.term,
         vote: message.term > term ? 0 : vote,
         match: Math.max(match, message.match),

@@ -1,6 +1,6 @@
 /** Runs the resource exhaustion attack with random seeds. `npm test` runs it with fixed seeds. */
 import { test } from 'vitest';
-import { attackByShortages } from './shortage-attack.ts';
+import { attackByExhaustion } from './shortage-attack.ts';
 
 const FRESH = Math.floor(Math.random() * 2 ** 32);
 const COUNT = process.env['EVERYTHING'] === '1' ? 3000 : 1000;
@@ -9,6 +9,6 @@ test(
   `a follower keeps the votes and entries that it acknowledged: ${COUNT} seeds from ${FRESH} on`,
   { timeout: 120_000 },
   () => {
-    for (let seed = FRESH; seed < FRESH + COUNT; seed++) attackByShortages(seed);
+    for (let seed = FRESH; seed < FRESH + COUNT; seed++) attackByExhaustion(seed);
   },
 );

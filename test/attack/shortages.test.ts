@@ -1,6 +1,6 @@
 /** Runs the resource exhaustion attack with fixed seeds. `shortages.long.test.ts` runs it with more, random seeds. */
 import { test } from 'vitest';
-import { attackByShortages } from './shortage-attack.ts';
+import { attackByExhaustion } from './shortage-attack.ts';
 
 const COUNT = 120;
 
@@ -8,6 +8,6 @@ test(
   'a follower keeps the votes and entries that it acknowledged across resource exhaustion and crashes',
   { timeout: 60_000 },
   () => {
-    for (let seed = 1; seed <= COUNT; seed++) attackByShortages(seed);
+    for (let seed = 1; seed <= COUNT; seed++) attackByExhaustion(seed);
   },
 );

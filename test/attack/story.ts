@@ -16,8 +16,8 @@ export interface Scenario {
   readonly name: string;
   /** Writes the initial files to an empty disk. They count as durable. */
   readonly setUp: (fs: CrashFileSystem) => void;
-  /** Opens the storage, uses it, and closes it even after an error. It records the expected contents in `story`. */
-  readonly run: (fs: FileSystem, story: Story) => void;
+  /** Opens the storage, uses it, and closes it even after an error. It records the expected contents in `oracle`. */
+  readonly run: (fs: FileSystem, oracle: Oracle) => void;
   /** Opens the storage as a restart does, reads everything, checks that no files are left over, and closes it. */
   readonly recover: (fs: FileSystem) => string;
   /** Whether the scenario needs its initial state, and so cannot run again on the disk that it has left. */
@@ -26,60 +26,60 @@ export interface Scenario {
   readonly isProcess?: boolean;
 }
 
-/** The inclusive range of indexes into `Story.offers` that a restart may find. */
-export interface Legal {
+/** The inclusive range of indexes into `Oracle.candidates` that a restart may find. */
+export interface LegalRange {
   readonly from: number;
   readonly to: number;
 }
 
-export class Story {
-  readonly offers: string[];
+export class Oracle {
+  readonly candidates: string[];
   #from = 0;
-  readonly #onTold: (legal: Legal) => void;
+  readonly #onChange: (legal: LegalRange) => void;
   readonly #triesMax: number;
 
   /**
    * @param first the initial contents
-   * @param onTold called whenever {@link legal} changes
+   * @param onChange called whenever {@link legal} changes
    * @param triesMax the maximum number of attempts for a step that fails with a disk error
    */
-  constructor(first: string, onTold: (legal: Legal) => void = () => {}, triesMax = 1) {
-    this.offers = [first];
-    this.#onTold = onTold;
+  constructor(first: string, onChange: (legal: LegalRange) => void = () => {}, triesMax = 1) {
+    this.candidates = [first];
+    this.#onChange = onChange;
     this.#triesMax = triesMax;
-    onTold(this.legal);
+    onChange(this.legal);
   }
 
-  get legal(): Legal {
-    return { from: this.#from, to: this.offers.length - 1 };
+  get legal(): LegalRange {
+    return { from: this.#from, to: this.candidates.length - 1 };
   }
 
   /** Allows a restart to find these contents from now on. */
-  offer(contents: string): void {
-    if (this.offers.at(-1) === contents) return;
-    this.offers.push(contents);
-    this.#onTold(this.legal);
+  addCandidate(contents: string): void {
+    if (this.candidates.at(-1) === contents) return;
+    this.candidates.push(contents);
+    this.#onChange(this.legal);
   }
 
   /** Disallows the latest contents again, because their write was rejected and certainly had no effect. */
-  withdraw(): void {
-    if (this.offers.length - 1 === this.#from) return;
-    this.offers.pop();
-    this.#onTold(this.legal);
+  dropCandidate(): void {
+    if (this.candidates.length - 1 === this.#from) return;
+    this.candidates.pop();
+    this.#onChange(this.legal);
   }
 
   /** Marks the latest contents as durable, so that a restart must not find older ones. */
-  settle(): void {
-    this.#from = this.offers.length - 1;
-    this.#onTold(this.legal);
+  markDurable(): void {
+    this.#from = this.candidates.length - 1;
+    this.#onChange(this.legal);
   }
 
-  allows(contents: string, { from, to }: Legal = this.legal): boolean {
-    return this.offers.slice(from, to + 1).includes(contents);
+  allows(contents: string, { from, to }: LegalRange = this.legal): boolean {
+    return this.candidates.slice(from, to + 1).includes(contents);
   }
 
   /** Runs an operation, and retries it after a StorageError until `triesMax` attempts have failed. */
-  step(run: () => void): void {
+  runWithRetries(run: () => void): void {
     for (let tries = 1; ; tries++) {
       try {
         run();
@@ -92,9 +92,9 @@ export class Story {
 }
 
 /** Describes what is wrong with the recovered contents, or returns undefined if they are legal. */
-export function judge(story: Story, legal: Legal, found: string): string | undefined {
-  if (story.allows(found, legal)) return undefined;
-  const place = story.offers.lastIndexOf(found);
+export function checkContents(oracle: Oracle, legal: LegalRange, found: string): string | undefined {
+  if (oracle.allows(found, legal)) return undefined;
+  const place = oracle.candidates.lastIndexOf(found);
   const shown = found.length > 300 ? `${found.slice(0, 300)}…` : found;
   if (place < 0) return `found what never was: ${shown}`;
   return place < legal.from

@@ -7,26 +7,29 @@ import type { Version, VersionEngine } from '../../src/storage/version-engine.ts
 
 const ALL = { start: '', end: undefined };
 
-function shown({ key, revision, sub, created, version, lease, value }: Version): string {
+function describeVersion({ key, revision, sub, created, version, lease, value }: Version): string {
   return `${key}@${revision}.${sub}/${created}.${version}.${lease}=${value.length}:${crc32(fromLatin1(value))}`;
 }
 
 /** Formats the results of all reads at or above `horizon`. */
-export function answersOf(engine: VersionEngine, horizon: number): string {
-  const rows = Array.from(engine.scan(ALL, Math.max(horizon, 0)), shown);
-  const changes = Array.from(engine.changes(ALL, horizon, Number.MAX_SAFE_INTEGER), shown);
-  const now = Array.from(engine.scan(ALL, Number.MAX_SAFE_INTEGER), shown);
+export function formatReads(engine: VersionEngine, horizon: number): string {
+  const rows = Array.from(engine.scan(ALL, Math.max(horizon, 0)), describeVersion);
+  const changes = Array.from(engine.changes(ALL, horizon, Number.MAX_SAFE_INTEGER), describeVersion);
+  const now = Array.from(engine.scan(ALL, Number.MAX_SAFE_INTEGER), describeVersion);
   return [...rows, '|', ...changes, '|', ...now].join(' ');
 }
 
 /** Formats the contents of a store whose newest checkpoint is `newest`. The checkpoint's first state line holds the horizon. */
-export function contentsOf(store: CheckpointStore, newest: Checkpoint | undefined = store.newest): string {
+export function formatContents(
+  store: CheckpointStore,
+  newest: Checkpoint | undefined = store.newest,
+): string {
   const horizon = Number(newest?.state[0] ?? '0');
-  return `${JSON.stringify(newest ?? 'nothing')} ${answersOf(store.engine, horizon)}`;
+  return `${JSON.stringify(newest ?? 'nothing')} ${formatReads(store.engine, horizon)}`;
 }
 
 /** Writes one round of random versions, whose revisions are above those of all earlier rounds. */
-export function scribble(engine: VersionEngine, round: number, count = 12): void {
+export function writeRound(engine: VersionEngine, round: number, count = 12): void {
   const random = new Random(`round ${round}`);
   const alive = new Map<string, { readonly created: number; readonly version: number }>();
   for (let i = 1; i <= count; i++) {
