@@ -40,7 +40,7 @@ const REPLACED = 'This node installed a snapshot from the leader during the back
 export interface BackupContext extends ExclusionContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases'>;
-  readonly raft: Pick<Raft, 'log' | 'term' | 'lossObstacle'>;
+  readonly raft: Pick<Raft, 'log' | 'term' | 'abstainReason'>;
   /** Stops the node after an error of its storage, and rethrows any other error. */
   failStorage(error: unknown): void;
 }
@@ -78,7 +78,7 @@ export class Backups {
     if (this.#closed !== undefined) return this.#closed;
     // Without a leader, a node backs up the state that it has, as etcd does, because that may be the last copy. A node that has
     // lost data has no such state.
-    const why = findExclusionReason(this.#node) ?? raft.lossObstacle;
+    const why = findExclusionReason(this.#node) ?? raft.abstainReason;
     if (why !== undefined) return failed('unavailable', why);
     if (this.#open.size < BACKUPS_MAX) return undefined;
     return failed('overloaded', `${BACKUPS_MAX} backups are already in progress`);

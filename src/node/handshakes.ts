@@ -10,7 +10,7 @@
  */
 import type { EngineKind, EnvelopeOf, Life } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
-import { type Config, bootstrapConfig, isVoter, membersOf } from '../raft/membership.ts';
+import { type Config, bootstrapConfig, isVoter, listMembers } from '../raft/membership.ts';
 import { majority } from '../raft/quorum.ts';
 import { defined } from '../lib/assert.ts';
 import type { FileSystem } from '../storage/fs.ts';
@@ -134,7 +134,7 @@ export class Handshakes {
     this.#config = config;
     this.#configIndex = index;
     this.#isCommitted = isCommitted;
-    const members = membersOf(config).filter((id) => id !== this.#options.id);
+    const members = listMembers(config).filter((id) => id !== this.#options.id);
     for (const id of members) {
       const since = config.since.get(id) ?? 0;
       // A node that was removed and added again is a new member, and late messages from the old one must not count (openraft,

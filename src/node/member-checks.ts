@@ -3,7 +3,7 @@
  * to take part.
  */
 import { addressOf, addressText } from '../net/address.ts';
-import { type MemberChange, membersOf } from '../raft/membership.ts';
+import { type MemberChange, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
@@ -47,7 +47,7 @@ function findAdditionConflict(
   { node, address }: Addition,
   additions: readonly Addition[],
 ): string | undefined {
-  const members = membersOf(raft.log.config);
+  const members = listMembers(raft.log.config);
   if (members.includes(node)) return undefined;
   const rejection = handshakes.getRejectReason(node);
   if (rejection !== undefined) return rejection;

@@ -5,7 +5,7 @@
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Envelope, EnvelopeOf, LeaderHint } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';
-import { type Config, membersOf } from '../raft/membership.ts';
+import { type Config, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { Contact, NodeOptions } from './env.ts';
 import type { DiskQuota } from './disk-quota.ts';
@@ -49,7 +49,7 @@ export class Peers {
     this.corruptionCheck = new CorruptionCheck({
       id: node.options.id,
       machine: node.machine,
-      members: () => membersOf(this.config),
+      members: () => listMembers(this.config),
       send: (to, corruptionCheck) => node.outbox.add(to, corruptionCheck),
       report: (text) => node.logEvent(1, 'corruptionCheck', text),
     });

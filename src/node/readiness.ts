@@ -1,7 +1,7 @@
 /** The readiness check, which tells scripts, health checks and load balancers whether a node can serve clients. */
 import type { StateMachine } from '../kv/state-machine.ts';
 import { type ErrorReply, type Reply, failed } from '../net/protocol.ts';
-import { membersOf } from '../raft/membership.ts';
+import { listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
@@ -18,7 +18,7 @@ export interface ExclusionContext {
 }
 
 export interface ReadinessContext extends ExclusionContext {
-  readonly raft: Pick<Raft, 'log' | 'leader' | 'lossObstacle'>;
+  readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
   readonly quota: Pick<DiskQuota, 'isWaiting' | 'problem'>;
 }
 
@@ -54,7 +54,7 @@ function findObstacle(node: ReadinessContext): string | undefined {
   const { raft, quota } = node;
   const exclusion = findExclusionReason(node);
   if (exclusion !== undefined) return exclusion;
-  if (raft.lossObstacle !== undefined) return `It does not take part in elections: ${raft.lossObstacle}`;
+  if (raft.abstainReason !== undefined) return `It does not take part in elections: ${raft.abstainReason}`;
   if (quota.isWaiting) return quota.problem;
   return raft.leader === 0 ? (node.handshakes.peerRejection ?? 'It knows no leader') : undefined;
 }
@@ -66,5 +66,5 @@ export function findExclusionReason({ raft, handshakes, options }: ExclusionCont
   const { config } = raft.log;
   if (config.voters.length === 0) return handshakes.peerRejection ?? 'It waits to be added to a cluster';
   if (handshakes.rejection !== undefined) return handshakes.rejection;
-  return membersOf(config).includes(options.id) ? undefined : 'It is no longer a member of the cluster';
+  return listMembers(config).includes(options.id) ? undefined : 'It is no longer a member of the cluster';
 }

@@ -11,7 +11,7 @@ import {
   describeConfig,
   isJoint,
   isVoter,
-  membersOf,
+  listMembers,
 } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { DiskQuota } from './disk-quota.ts';
@@ -31,7 +31,7 @@ export interface StatusContext {
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
   readonly store: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get'>;
-  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'lossObstacle' | 'tail'>;
+  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'tail'>;
   readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failure' | 'problem'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
   /** Stops the node after an error of its storage, and rethrows any other error. */
@@ -93,7 +93,7 @@ function buildLogCells(node: StatusContext): readonly LogEntrySummary[] {
 function listProblems({ raft, quota, peers, env }: StatusContext): readonly string[] {
   const stop = quota.failure === undefined ? [] : [`It has stopped: ${quota.failure}`];
   const lacking = quota.problem === undefined ? [] : [quota.problem];
-  const obstacle = isVoter(raft.log.config, raft.status.id) ? raft.lossObstacle : undefined;
+  const obstacle = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
   const lost = obstacle === undefined ? [] : [`It does not take part in elections: ${obstacle}`];
   return [...stop, ...lacking, ...lost, ...peers.listProblems(env.nowMs()), ...(env.problems?.() ?? [])];
 }
@@ -114,7 +114,7 @@ function readRecentKeys(node: StatusContext): Required<NodeStatus>['local']['rec
 
 function listMembers({ raft, peers }: StatusContext): readonly MemberStatus[] {
   const { config } = raft.log;
-  return membersOf(config).map((id) => ({
+  return listMembers(config).map((id) => ({
     id,
     role: getMemberRole(config, id),
     address: config.addresses.get(id) ?? '',

@@ -51,7 +51,7 @@ export class Candidate implements RoleState {
   receive(message: RoleMessage): void {
     switch (message.kind) {
       case 'voteReply':
-        return this.#count(message);
+        return this.#countVote(message);
       case 'append':
       case 'heartbeat':
       case 'appendReply':
@@ -67,7 +67,7 @@ export class Candidate implements RoleState {
     }
   }
 
-  deadlinePassed(): void {
+  onTimeout(): void {
     if (this.kind === 'preCandidate') this.#reportVotes();
     this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'splitVote', term: this.#term });
   }
@@ -85,7 +85,7 @@ export class Candidate implements RoleState {
     this.#core.event({ kind: 'noQuorum', by, needed, why: counts.join(' and ') });
   }
 
-  #count(message: MessageOf<'voteReply'>): void {
+  #countVote(message: MessageOf<'voteReply'>): void {
     const core = this.#core;
     const isPre = this.kind === 'preCandidate';
     if (message.pre !== isPre) return core.drop(message, 'reply to another round of voting');
@@ -98,10 +98,10 @@ export class Candidate implements RoleState {
     this.#votes.push({ from: message.from, granted: message.granted });
     const result = core.rules.electionResult(core.quorums, this.#votes);
     const term = this.#term;
-    const tally = { term, votes: this.granted, voterCounts: core.quorums.map((voters) => voters.length) };
+    const election = { term, votes: this.granted, voterCounts: core.quorums.map((voters) => voters.length) };
     if (result === 'won' && isPre)
-      return this.#transitions.becomeCandidate(false, { kind: 'preVoteWon', ...tally });
-    if (result === 'won') return this.#transitions.becomeLeader({ kind: 'electionWon', ...tally });
+      return this.#transitions.becomeCandidate(false, { kind: 'preVoteWon', ...election });
+    if (result === 'won') return this.#transitions.becomeLeader({ kind: 'electionWon', ...election });
     // In the paper, a rejected candidate stays a candidate until it hears from a leader or times out (§5.2).
     if (result === 'lost' && core.config.preVote)
       this.#transitions.becomeFollower(core.term, 0, { kind: 'electionLost', term });

@@ -102,7 +102,7 @@ export const RAFT_CONFIG: RaftConfig = {
 };
 
 /** Completes the chosen settings with defaults. */
-export function raftConfigOf(chosen: Partial<RaftConfig>): RaftConfig {
+export function resolveRaftConfig(chosen: Partial<RaftConfig>): RaftConfig {
   const electionMs = chosen.electionMs ?? RAFT_CONFIG.electionMs;
   return { ...RAFT_CONFIG, storageStallMs: 2 * electionMs, ...chosen };
 }

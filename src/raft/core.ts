@@ -6,10 +6,10 @@ import { assert, unreachable } from '../lib/assert.ts';
 import type { DelaySource, IdSource } from '../lib/random.ts';
 import { LeaderStickiness } from './leader-stickiness.ts';
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
-import { type RaftConfig, type RaftOptions, raftConfigOf } from './config.ts';
+import { type RaftConfig, type RaftOptions, resolveRaftConfig } from './config.ts';
 import { HeldMessages } from './held-messages.ts';
 import { RaftLog } from './log.ts';
-import { type Config, type Quorums, bootstrapConfig, isVoter, membersOf } from './membership.ts';
+import { type Config, type Quorums, bootstrapConfig, isVoter, listMembers } from './membership.ts';
 import type {
   Event,
   HardState,
@@ -21,7 +21,7 @@ import type {
   Message,
   RequestOutcome,
   Output,
-  Refusal,
+  Rejection,
   Role,
   Write,
 } from './messages.ts';
@@ -29,9 +29,9 @@ import type { RoleCause } from './role-cause.ts';
 import { RULES, type Rules } from './rules.ts';
 
 /** For this many election timeouts, a node with a slow disk lets other nodes campaign first. */
-const STAND_BACK_ELECTIONS = 10;
+const BACKOFF_ELECTIONS = 10;
 /** During that time, the node's own election timeout is longer by this many times `electionMs`. */
-const STAND_BACK_PATIENCE = 2;
+const BACKOFF_TIMEOUT_OFFSET = 2;
 
 const NO_ENTRIES: readonly Entry[] = [];
 /** A position that is greater than any position in a log. */
@@ -69,7 +69,7 @@ export interface RoleState {
   /** Handles a message of the current term. */
   receive(message: RoleMessage): void;
   /** Called when the election timer or the heartbeat timer fires. */
-  deadlinePassed(): void;
+  onTimeout(): void;
   /** Ends quiescence and restarts the timer of this replica. */
   wake(why: string): void;
   /** Sends pending messages. It is called before the host takes the output. */
@@ -86,9 +86,11 @@ export class Core {
   readonly stickiness: LeaderStickiness;
   /**
    * The pending request to transfer leadership. It outlives the leader role, because this node learns whether the target has won
-   * only after it has stepped down, at `leftMs`.
+   * only after it has stepped down, at `steppedDownMs`.
    */
-  handover: { readonly id: number; readonly to: NodeId; leftMs: number | undefined } | undefined;
+  pendingTransfer:
+    | { readonly id: number; readonly to: NodeId; steppedDownMs: number | undefined }
+    | undefined;
   readonly #random: DelaySource;
   readonly #ids: IdSource;
 
@@ -101,20 +103,20 @@ export class Core {
   /** Whether a write has failed. After a failure this replica never votes or acknowledges again. */
   failed = false;
   /** Whether the replica is quiesced. No timer runs then, and `deadlineMs` is Infinity until an input ends quiescence. */
-  isAsleep = false;
+  isQuiesced = false;
   /** Whether this node cannot write because it has run out of disk space, file descriptors or memory. */
-  isShort = false;
+  isExhausted = false;
   /** Whether a request at this node waits for entries to be applied. */
   isAwaited = false;
-  /** When the host last reported {@link isShort}. */
-  #shortReportedMs = -Infinity;
+  /** When the host last reported {@link isExhausted}. */
+  #exhaustionReportedMs = -Infinity;
   /** Until this time the node lets other nodes campaign first, because its disk is slow. */
-  #standBackUntilMs = -Infinity;
+  #backoffUntilMs = -Infinity;
 
   /** The part of the log that the disk has lost, as long as rule `mustAbstain` applies to it. */
   #lost: LostLog | undefined;
   /** Whether the next write must persist `#lost`. */
-  #isLossNews = false;
+  #isLossUnsaved = false;
 
   #term: Term;
   #vote: NodeId;
@@ -129,7 +131,7 @@ export class Core {
     readonly seq: number;
     readonly mark: LogMark;
     readonly hard: HardState;
-    readonly givenMs: number;
+    readonly issuedMs: number;
   }[] = [];
   /** The hard state on disk. */
   durable: HardState;
@@ -143,7 +145,7 @@ export class Core {
 
   constructor(options: RaftOptions) {
     const { id, voters, hard, base, entries, rules = RULES } = options;
-    this.config = raftConfigOf(options.config ?? {});
+    this.config = resolveRaftConfig(options.config ?? {});
     const { heartbeatMs, electionMs, leaseDrift } = this.config;
     assert(heartbeatMs * 2 <= electionMs, 'Heartbeats must be well below the election timeout');
     assert(leaseDrift >= 0 && leaseDrift < 1, 'A lease drift is a part of an election timeout');
@@ -159,7 +161,7 @@ export class Core {
     this.#ids = options.ids;
     this.nowMs = options.nowMs;
     this.#lost = options.abstainBelow;
-    if (this.log.config.voters.length === 0) this.disown();
+    if (this.log.config.voters.length === 0) this.markNotInitialMember();
     this.durable = hard;
     this.#term = hard.term;
     this.#vote = rules.voteAfterRestart(hard.vote);
@@ -182,12 +184,12 @@ export class Core {
   get isOnlyVoter(): boolean {
     const { last, commit, configIndex } = this.log;
     const isAlone = this.quorums.every((voters) => voters.length === 1 && voters[0] === this.id);
-    return isAlone && last.index > 0 && configIndex <= commit && this.lossObstacle === undefined;
+    return isAlone && last.index > 0 && configIndex <= commit && this.abstainReason === undefined;
   }
 
   /** The other members, including learners. */
   get peers(): readonly NodeId[] {
-    return membersOf(this.log.config).filter((id) => id !== this.id);
+    return listMembers(this.log.config).filter((id) => id !== this.id);
   }
 
   get term(): Term {
@@ -208,7 +210,7 @@ export class Core {
   }
 
   /** Why this replica abstains from elections, if it may have lost votes or acknowledged entries. */
-  get lossObstacle(): string | undefined {
+  get abstainReason(): string | undefined {
     const lost = this.#lost;
     const { last } = this.log;
     if (lost === undefined || !this.rules.mustAbstain(lost, last)) return undefined;
@@ -220,17 +222,17 @@ export class Core {
   }
 
   /** Makes this node abstain from elections if its log is empty, because it may be a former member that lost its disk. */
-  disown(): void {
+  markNotInitialMember(): void {
     if (this.log.last.index === 0) this.#lost ??= this.rules.lostBeforeJoining(AFTER_EVERY_LOG);
   }
 
   /** Records, for the next write, where a leader begins to replicate to this empty log (rule `lostBeforeJoining`). */
-  join(position: LogPosition): void {
+  recordJoin(position: LogPosition): void {
     const lost = this.#lost;
     if (lost === undefined || this.log.last.index > 0) return;
     if (lost.term < Infinity && !this.rules.mustAbstain(position, lost)) return;
     this.#lost = this.rules.lostBeforeJoining(position);
-    this.#isLossNews = true;
+    this.#isLossUnsaved = true;
   }
 
   /**
@@ -238,17 +240,17 @@ export class Core {
    *
    * @returns false if the loss was already known
    */
-  lose({ index, term }: LostLog): boolean {
+  recordLoss({ index, term }: LostLog): boolean {
     const before = this.#lost ?? { index: 0, term: 0 };
     if (index <= before.index && term <= before.term) return false;
     this.#lost = { index: Math.max(index, before.index), term: Math.max(term, before.term) };
-    this.#isLossNews = true;
+    this.#isLossUnsaved = true;
     return true;
   }
 
   /** Lets this node vote again once its log is as up to date as the lost one. */
-  #settleLoss(): void {
-    if (this.lossObstacle !== undefined) return;
+  #clearRestoredLoss(): void {
+    if (this.abstainReason !== undefined) return;
     this.#lost = undefined;
     if (!isVoter(this.log.config, this.id)) return;
     this.#events.push({
@@ -261,9 +263,9 @@ export class Core {
   resetElectionTimer(): void {
     const { electionMs, timeoutOffset, timeoutSpread } = this.config;
     // The offset and a slow disk change only how long a node waits, never whether it may win.
-    let patience = timeoutOffset;
-    if (this.isShort || this.nowMs < this.#standBackUntilMs) patience += STAND_BACK_PATIENCE;
-    this.deadlineMs = this.nowMs + electionMs * (1 + patience + timeoutSpread * this.#random.ratio());
+    let offset = timeoutOffset;
+    if (this.isExhausted || this.nowMs < this.#backoffUntilMs) offset += BACKOFF_TIMEOUT_OFFSET;
+    this.deadlineMs = this.nowMs + electionMs * (1 + offset + timeoutSpread * this.#random.ratio());
   }
 
   /** Returns a random 32-bit id. The chance that this node chose the same id before a restart is one in four billion. */
@@ -272,9 +274,9 @@ export class Core {
   }
 
   /** Records whether the host has run out of a resource. Waiting for the resource does not count as disk latency. */
-  setShort(isShort: boolean): void {
-    this.isShort = isShort;
-    this.#shortReportedMs = this.nowMs;
+  setExhausted(isExhausted: boolean): void {
+    this.isExhausted = isExhausted;
+    this.#exhaustionReportedMs = this.nowMs;
   }
 
   /** The age of the oldest write that is not durable yet, or 0 if there is none. */
@@ -283,8 +285,8 @@ export class Core {
     return oldest === undefined ? 0 : this.#ageMs(oldest);
   }
 
-  #ageMs({ givenMs }: { readonly givenMs: number }): number {
-    return this.nowMs - Math.max(givenMs, this.#shortReportedMs);
+  #ageMs({ issuedMs: givenMs }: { readonly issuedMs: number }): number {
+    return this.nowMs - Math.max(givenMs, this.#exhaustionReportedMs);
   }
 
   /** Whether a leader whose write takes this long should step down. */
@@ -293,14 +295,14 @@ export class Core {
   }
 
   /**
-   * Lets other nodes campaign first, for {@link STAND_BACK_ELECTIONS} election timeouts.
+   * Lets other nodes campaign first, for {@link BACKOFF_ELECTIONS} election timeouts.
    *
    * @returns false if this node was already doing so
    */
-  standBack(): boolean {
-    const isNews = this.nowMs >= this.#standBackUntilMs;
-    this.#standBackUntilMs = this.nowMs + STAND_BACK_ELECTIONS * this.config.electionMs;
-    return isNews;
+  backOff(): boolean {
+    const isNew = this.nowMs >= this.#backoffUntilMs;
+    this.#backoffUntilMs = this.nowMs + BACKOFF_ELECTIONS * this.config.electionMs;
+    return isNew;
   }
 
   /** Sends a message that depends on no write. */
@@ -312,7 +314,7 @@ export class Core {
    * Replies to a leader, whose lease may depend on the reply. With lease reads, a new node waits until its first write is
    * durable. Otherwise it would look new again after a crash, and break its promise not to vote.
    */
-  answer(to: NodeId, body: MessageBody): void {
+  replyToLeader(to: NodeId, body: MessageBody): void {
     if (this.config.leaseReads && this.#isFresh && this.#persistedSeq === 0) this.sendWhenDurable(to, body);
     else this.send(to, body);
   }
@@ -325,11 +327,11 @@ export class Core {
     this.#held.hold(withHeader(body, this.id, to, term));
   }
 
-  outcome(outcome: RequestOutcome): void {
-    this.#outcomes.push(outcome);
+  reportOutcome(reportOutcome: RequestOutcome): void {
+    this.#outcomes.push(reportOutcome);
   }
 
-  refuse(ids: readonly number[], reason: Refusal): void {
+  reject(ids: readonly number[], reason: Rejection): void {
     for (const id of ids) this.#outcomes.push({ id, ok: false, reason });
   }
 
@@ -351,33 +353,34 @@ export class Core {
     // The log on disk may differ from the log in memory: the entries that match the snapshot may not have been given to the host
     // yet, or the next write may already contain a snapshot that discards the log. In both cases the log on disk must be
     // discarded.
-    const keepsDisk = keepLog && this.log.isGiven(position.index + 1) && this.#snapshot?.keepLog !== false;
+    const keepsDisk =
+      keepLog && this.log.isWriteIssued(position.index + 1) && this.#snapshot?.keepLog !== false;
     this.log.reset(position, config, keepLog, this.#term);
     this.applying = position.index;
     this.#snapshot = { position, keepLog: keepsDisk };
   }
 
   /** Records that every write up to `seq` is durable. @returns how long the slowest of them took, in milliseconds */
-  persisted(seq: number): number {
+  markPersisted(seq: number): number {
     assert(seq <= this.#seq, 'A write was reported as durable before it was drained');
     this.#persistedSeq = Math.max(this.#persistedSeq, seq);
     let done = 0;
     let tookMs = 0;
     for (const written of this.#writing) {
       if (written.seq > seq) break;
-      this.log.persisted(written.mark);
+      this.log.markPersisted(written.mark);
       this.durable = written.hard;
       tookMs = Math.max(tookMs, this.#ageMs(written));
       done += 1;
     }
     if (done > 0) this.#writing.splice(0, done);
-    if (this.#writing.length === 0 && this.#snapshot === undefined) this.log.settled();
+    if (this.#writing.length === 0 && this.#snapshot === undefined) this.log.markAllPersisted();
     this.#release();
     return tookMs;
   }
 
   /** Stops this replica and keeps its data, because the log of `leader` shows that acknowledged writes are lost. */
-  contradict(leader: NodeId, why: string): void {
+  stopOnDivergence(leader: NodeId, why: string): void {
     this.event({ kind: 'corruption', leader, why });
     this.fail();
   }
@@ -392,10 +395,10 @@ export class Core {
 
   /** Takes all output since the last call, except {@link toSelf}. Returns undefined if there is none. */
   take(): Output | undefined {
-    if (this.#lost !== undefined) this.#settleLoss();
+    if (this.#lost !== undefined) this.#clearRestoredLoss();
     const write = this.#takeWrite();
     if (!this.#held.isEmpty) {
-      this.#held.number(this.#seq, this.rules.mayLeave(this.#seq, this.#persistedSeq));
+      this.#held.assignWrite(this.#seq, this.rules.canSendReply(this.#seq, this.#persistedSeq));
       this.#release();
     }
     const apply = this.#takeCommitted();
@@ -426,16 +429,16 @@ export class Core {
     if (this.failed) return undefined;
     const append = this.log.takeUnsaved();
     const snapshot = this.#snapshot;
-    const lost = this.#isLossNews ? this.#lost : undefined;
+    const lost = this.#isLossUnsaved ? this.#lost : undefined;
     const isSame = append === undefined && snapshot === undefined && lost === undefined;
     if (isSame && !this.#hardChanged) return undefined;
     this.#seq += 1;
     this.#hardChanged = false;
-    this.#isLossNews = false;
+    this.#isLossUnsaved = false;
     this.#snapshot = undefined;
     const mark = this.log.mark;
     const hard = { term: this.#term, vote: this.#vote, commit: this.log.commit };
-    this.#writing.push({ seq: this.#seq, mark, hard, givenMs: this.nowMs });
+    this.#writing.push({ seq: this.#seq, mark, hard, issuedMs: this.nowMs });
     return { seq: this.#seq, mark, snapshot, hard, lost, append };
   }
 
@@ -449,7 +452,7 @@ export class Core {
 
   /** Sends the messages whose writes are durable now. */
   #release(): void {
-    const mayLeave = (seq: number): boolean => this.rules.mayLeave(seq, this.#persistedSeq);
+    const mayLeave = (seq: number): boolean => this.rules.canSendReply(seq, this.#persistedSeq);
     for (const message of this.#held.release(this.#term, mayLeave)) {
       if (message.to === this.id) this.toSelf.push(message);
       else this.#send.push(message);

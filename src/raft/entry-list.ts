@@ -3,7 +3,7 @@
  * demand. A node keeps hundreds of thousands of entries, and the garbage collector would have to move every object twice.
  */
 import { at } from '../lib/assert.ts';
-import { type Entry, type Term, entryAt, sizeOfEntry, termOfEntry } from './entry.ts';
+import { type Entry, type Term, readEntry, readEntrySize, readEntryTerm } from './entry.ts';
 
 /** Behaves like an array of entries, indexed from 0. It keeps the chunks of its entries alive. */
 export class EntryList {
@@ -20,12 +20,12 @@ export class EntryList {
 
   termAt(position: number): Term | undefined {
     const chunk = this.#chunks[position];
-    return chunk === undefined ? undefined : termOfEntry(chunk, at(this.#starts, position));
+    return chunk === undefined ? undefined : readEntryTerm(chunk, at(this.#starts, position));
   }
 
   /** Returns the size in bytes of an entry, which must exist. */
   sizeAt(position: number): number {
-    return sizeOfEntry(at(this.#chunks, position), at(this.#starts, position));
+    return readEntrySize(at(this.#chunks, position), at(this.#starts, position));
   }
 
   push({ chunk, start }: Entry): void {
@@ -35,7 +35,7 @@ export class EntryList {
 
   slice(from: number, to: number = this.length): readonly Entry[] {
     const entries: Entry[] = [];
-    for (let i = from; i < to; i++) entries.push(entryAt(at(this.#chunks, i), at(this.#starts, i)));
+    for (let i = from; i < to; i++) entries.push(readEntry(at(this.#chunks, i), at(this.#starts, i)));
     return entries;
   }
 

@@ -111,20 +111,20 @@ function write(
 }
 
 /** Reads the size in bytes of the valid entry that begins at `chunk[start]`. */
-export function sizeOfEntry(chunk: Uint8Array, start: number): number {
+export function readEntrySize(chunk: Uint8Array, start: number): number {
   return ENTRY_HEADER_BYTES + readUint32At(chunk, start);
 }
 
 /** Reads the term of the valid entry that begins at `chunk[start]`. */
-export function termOfEntry(chunk: Uint8Array, start: number): Term {
+export function readEntryTerm(chunk: Uint8Array, start: number): Term {
   return readUint64At(chunk, start + 5);
 }
 
 /** Reads the valid entry that begins at `chunk[start]`. */
-export function entryAt(chunk: Uint8Array, start: number): Entry {
-  const end = start + sizeOfEntry(chunk, start);
+export function readEntry(chunk: Uint8Array, start: number): Entry {
+  const end = start + readEntrySize(chunk, start);
   const kind = at(KINDS, at(chunk, start + 4));
-  return new Entry(termOfEntry(chunk, start), readUint64At(chunk, start + 13), kind, chunk, start, end);
+  return new Entry(readEntryTerm(chunk, start), readUint64At(chunk, start + 13), kind, chunk, start, end);
 }
 
 /**

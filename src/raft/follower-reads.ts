@@ -43,23 +43,23 @@ export class FollowerReads {
     this.#checkLeader();
     this.#leader = leader;
     this.#term = term;
-    const room = Math.max(0, READS_MAX - this.waiting);
-    for (const id of ids.slice(0, room)) this.#queued.push(id);
-    this.waiting += Math.min(room, ids.length);
-    this.#core.refuse(ids.slice(room), { kind: 'tooManyReads', readsMax: READS_MAX });
+    const capacity = Math.max(0, READS_MAX - this.waiting);
+    for (const id of ids.slice(0, capacity)) this.#queued.push(id);
+    this.waiting += Math.min(capacity, ids.length);
+    this.#core.reject(ids.slice(capacity), { kind: 'tooManyReads', readsMax: READS_MAX });
   }
 
   /** Handles the leader's reply. A duplicate is ignored. */
-  answered({ id, index }: MessageOf<'readReply'>): void {
+  handleReply({ id, index }: MessageOf<'readReply'>): void {
     const request = this.#requests.get(id);
     if (request === undefined) return;
     this.#requests.delete(id);
     this.waiting -= request.ids.length;
-    for (const read of request.ids) this.#core.outcome({ id: read, ok: true, kind: 'readable', index });
+    for (const read of request.ids) this.#core.reportOutcome({ id: read, ok: true, kind: 'readable', index });
   }
 
   /** Resends pending requests when a heartbeat arrives, since a request or its reply may have been lost. */
-  repeat(): void {
+  resendRequests(): void {
     const { nowMs, config } = this.#core;
     for (const [id, request] of this.#requests) {
       if (nowMs - request.sentMs < config.heartbeatMs) continue;
@@ -87,6 +87,6 @@ export class FollowerReads {
     this.#requests = new InFlight();
     this.#queued = [];
     this.waiting = 0;
-    this.#core.refuse(ids, { kind: 'notLeader', leader });
+    this.#core.reject(ids, { kind: 'notLeader', leader });
   }
 }

@@ -3,10 +3,10 @@ import { unreachable } from '../lib/assert.ts';
 import type { Core, MessageOf, RoleMessage, RoleState, Transitions } from './core.ts';
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 import type { FollowerReads } from './follower-reads.ts';
-import { decodeConfig, describeConfig, membersOf } from './membership.ts';
-import type { Round, SnapshotArrival } from './messages.ts';
+import { decodeConfig, describeConfig, listMembers } from './membership.ts';
+import type { Round, ReceivedSnapshot } from './messages.ts';
 
-const NO_ORDER = 'the entries do not follow one another';
+const NOT_CONSECUTIVE = 'the entries do not follow one another';
 
 export class Follower implements RoleState {
   readonly kind = 'follower';
@@ -15,7 +15,7 @@ export class Follower implements RoleState {
   readonly #reads: FollowerReads;
   #heardMs: number = -Infinity;
   /** The heartbeat round in which the leader allowed this follower to quiesce. */
-  #sleepRound: Round = 0;
+  #quiesceRound: Round = 0;
 
   /** @param reads the pending reads of this replica, which outlive the role */
   constructor(core: Core, transitions: Transitions, reads: FollowerReads) {
@@ -26,22 +26,22 @@ export class Follower implements RoleState {
 
   /** When this follower last heard from a leader, or -Infinity if it never did. During quiescence the leader counts as alive. */
   get heardMs(): number {
-    return this.#core.isAsleep ? this.#core.nowMs : this.#heardMs;
+    return this.#core.isQuiesced ? this.#core.nowMs : this.#heardMs;
   }
 
   receive(message: RoleMessage): void {
     switch (message.kind) {
       case 'append':
-        this.hear(message.from, message.round);
-        return this.#append(message);
+        this.recordLeaderContact(message.from, message.round);
+        return this.#handleAppend(message);
       case 'heartbeat':
-        return this.#heartbeat(message);
+        return this.#handleHeartbeat(message);
       case 'lossNotice':
-        return this.#noteLoss(message);
+        return this.#handleLossNotice(message);
       case 'timeoutNow':
-        return this.#takeOver(message);
+        return this.#handleTimeoutNow(message);
       case 'readReply':
-        return this.#reads.answered(message);
+        return this.#reads.handleReply(message);
       case 'voteReply':
       case 'appendReply':
       case 'appendReject':
@@ -54,13 +54,13 @@ export class Follower implements RoleState {
   }
 
   /** Installs a whole snapshot from the leader of the current term (§7). */
-  receiveSnapshot(snapshot: SnapshotArrival): void {
-    this.hear(snapshot.from, 0);
+  receiveSnapshot(snapshot: ReceivedSnapshot): void {
+    this.recordLeaderContact(snapshot.from, 0);
     const core = this.#core;
     const { position } = snapshot;
-    core.join(position);
-    if (core.rules.wantsSnapshot(position.index, core.log.commit)) {
-      const keepLog = core.rules.keepsLogBehindSnapshot(core.log.term(position.index), position.term);
+    core.recordJoin(position);
+    if (core.rules.shouldInstallSnapshot(position.index, core.log.commit)) {
+      const keepLog = core.rules.shouldKeepLogAfterSnapshot(core.log.term(position.index), position.term);
       core.installSnapshot(position, snapshot.config, keepLog);
       core.event({
         kind: 'snapshot',
@@ -75,14 +75,14 @@ export class Follower implements RoleState {
     this.#acknowledge(snapshot.from, core.log.commit, 0);
   }
 
-  deadlinePassed(): void {
+  onTimeout(): void {
     const since = Math.round(this.#core.nowMs - this.#heardMs);
     const silentMs = Number.isFinite(since) ? since : undefined;
     this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'electionTimeout', silentMs });
   }
 
   wake(why: string): void {
-    this.#core.isAsleep = false;
+    this.#core.isQuiesced = false;
     this.#heardMs = this.#core.nowMs;
     this.#core.resetElectionTimer();
     this.#core.event({ kind: 'quiesce', isQuiesced: false, why });
@@ -93,46 +93,46 @@ export class Follower implements RoleState {
    *
    * @param round 0 for a message that belongs to no heartbeat round, such as a snapshot
    */
-  hear(leader: NodeId, round: Round): void {
+  recordLeaderContact(leader: NodeId, round: Round): void {
     const core = this.#core;
     core.leader = leader;
     this.#heardMs = core.nowMs;
-    core.stickiness.hear(core.term, round, core.nowMs);
+    core.stickiness.recordLeaderContact(core.term, round, core.nowMs);
     // A message that the leader sent before it quiesced does not end quiescence.
-    if (core.isAsleep && round <= this.#sleepRound) return;
-    core.isAsleep = false;
+    if (core.isQuiesced && round <= this.#quiesceRound) return;
+    core.isQuiesced = false;
     core.resetElectionTimer();
   }
 
-  #heartbeat(message: MessageOf<'heartbeat'>): void {
+  #handleHeartbeat(message: MessageOf<'heartbeat'>): void {
     const core = this.#core;
     const { from, round, commit } = message;
     // Only the leader of the current term sends heartbeats. While it is alive, there is no reason to start an election (§5.2).
-    this.hear(from, round);
+    this.recordLeaderContact(from, round);
     // Commit only entries that an append from this leader has verified, because later entries may be from an old leader.
     this.#commitTo(core.rules.heartbeatCommit(commit, core.log.mark, core.term));
     if (round === 0) return;
     // A reply would wake the leader, so it is sent only if this follower cannot quiesce.
-    if (message.quiesce === true && this.#maySleep(commit)) return this.#sleep(round);
+    if (message.quiesce === true && this.#canQuiesce(commit)) return this.#quiesce(round);
     // Replies from a majority prove that no other leader had been elected when this round began. Reads rely on that (thesis
     // §6.4).
     const reply = { kind: 'heartbeatReply', round } as const;
-    core.answer(from, core.isShort ? { ...reply, short: true } : reply);
+    core.replyToLeader(from, core.isExhausted ? { ...reply, short: true } : reply);
     // The leader is alive, so this is a good time to resend read requests that may have been lost.
-    this.#reads.repeat();
+    this.#reads.resendRequests();
   }
 
-  #maySleep(commit: LogIndex): boolean {
+  #canQuiesce(commit: LogIndex): boolean {
     const { log, config } = this.#core;
-    const isLevel = log.commit === commit && log.last.index === commit && log.durable === commit;
-    return isLevel && !config.leaseReads && this.#reads.waiting === 0 && !this.#core.isShort;
+    const isCaughtUp = log.commit === commit && log.last.index === commit && log.durable === commit;
+    return isCaughtUp && !config.leaseReads && this.#reads.waiting === 0 && !this.#core.isExhausted;
   }
 
-  #sleep(round: Round): void {
+  #quiesce(round: Round): void {
     const core = this.#core;
-    this.#sleepRound = round;
-    if (core.isAsleep) return;
-    core.isAsleep = true;
+    this.#quiesceRound = round;
+    if (core.isQuiesced) return;
+    core.isQuiesced = true;
     core.deadlineMs = Infinity;
     core.event({ kind: 'quiesce', isQuiesced: true, why: 'the cluster is idle' });
   }
@@ -141,34 +141,34 @@ export class Follower implements RoleState {
    * Starts an election because the leader transfers leadership to this node (thesis §3.10). It skips the pre-vote, which voters
    * that still hear from the leader would reject.
    */
-  #takeOver(message: MessageOf<'timeoutNow'>): void {
+  #handleTimeoutNow(message: MessageOf<'timeoutNow'>): void {
     const core = this.#core;
     const { from, term, round } = message;
     const transfer = { term, round };
-    if (core.lossObstacle !== undefined) return core.drop(message, core.lossObstacle);
-    const obstacle = core.stickiness.obstacle(this.heardMs, term + 1, transfer);
-    if (obstacle !== undefined) return core.drop(message, obstacle);
+    if (core.abstainReason !== undefined) return core.drop(message, core.abstainReason);
+    const reason = core.stickiness.findReasonNotToVote(this.heardMs, term + 1, transfer);
+    if (reason !== undefined) return core.drop(message, reason);
     this.#transitions.becomeCandidate(false, { kind: 'transfer', from }, transfer);
   }
 
   /** Implements steps 2 to 5 of the AppendEntries receiver in Figure 2. */
-  #append(message: MessageOf<'append'>): void {
+  #handleAppend(message: MessageOf<'append'>): void {
     const { log, rules } = this.#core;
     const { prev, entries, from, round } = message;
     // A leader's log has no gaps, and its terms never decrease. Anything else is a bug in the sender, and must not reach the
     // disk.
-    const problem = this.#problemOf(message);
+    const problem = this.#validateAppend(message);
     if (problem !== undefined) return this.#core.drop(message, problem);
     // Committed entries never change (§5.4.3). If the leader has different ones, some node has lost data, so this node stops and
     // keeps its own.
-    const contradiction = this.#contradiction(entries);
+    const contradiction = this.#findCommittedConflict(entries);
     if (contradiction !== undefined) return this.#stop(from, contradiction);
-    this.#core.join(prev);
+    this.#core.recordJoin(prev);
     // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3). Entries before
     // our base are committed, so the leader has the same ones (Leader Completeness, §5.4.3).
     const isBehindBase = prev.index < log.base.index;
     if (!isBehindBase && !rules.matchesPrevious(log.term(prev.index), prev.term)) {
-      const hint = log.conflictHint(Math.min(prev.index, log.last.index), prev.term);
+      const hint = log.findConflictHint(Math.min(prev.index, log.last.index), prev.term);
       const own = log.term(prev.index);
       const why =
         own === undefined
@@ -177,7 +177,7 @@ export class Follower implements RoleState {
       this.#core.event({ kind: 'reject', peer: from, why });
       const reject = { kind: 'appendReject', rejected: prev.index, hint, round } as const;
       // After this reply the leader no longer counts the lost entries as acknowledged, so the loss must be durable first.
-      if (this.#core.lossObstacle === undefined) return this.#core.answer(from, reject);
+      if (this.#core.abstainReason === undefined) return this.#core.replyToLeader(from, reject);
       return this.#core.sendWhenDurable(from, { ...reject, lost: true });
     }
     // Steps 3 and 4. Matching entries are kept, because a delayed append must not truncate entries that later appends have added.
@@ -202,13 +202,13 @@ export class Follower implements RoleState {
    * Handles the leader's notice that this node's disk has lost acknowledged entries up to `index`. The node then abstains from
    * elections (rule `mustAbstain`), and its next rejection makes the leader send the entries again.
    */
-  #noteLoss(message: MessageOf<'lossNotice'>): void {
+  #handleLossNotice(message: MessageOf<'lossNotice'>): void {
     const core = this.#core;
     const { from, index, round, term } = message;
-    this.hear(from, round);
+    this.recordLeaderContact(from, round);
     const { accTerm, index: verified } = core.log.mark;
     if (accTerm === term && verified >= index) return core.drop(message, 'it has these entries again');
-    if (core.lose({ index, term }))
+    if (core.recordLoss({ index, term }))
       core.event({
         kind: 'logLoss',
         node: core.id,
@@ -218,19 +218,19 @@ export class Follower implements RoleState {
   }
 
   /** Returns why an append is malformed, regardless of the log, or undefined if it is well-formed. */
-  #problemOf({ prev, entries, term }: MessageOf<'append'>): string | undefined {
+  #validateAppend({ prev, entries, term }: MessageOf<'append'>): string | undefined {
     let last = prev;
     for (const entry of entries) {
-      if (entry.index !== last.index + 1 || entry.term < last.term) return NO_ORDER;
+      if (entry.index !== last.index + 1 || entry.term < last.term) return NOT_CONSECUTIVE;
       if (entry.kind === 'config' && decodeConfig(entry.payload) === undefined)
         return 'it contains a malformed configuration';
       last = entry;
     }
-    return last.term > term ? NO_ORDER : undefined;
+    return last.term > term ? NOT_CONSECUTIVE : undefined;
   }
 
   /** Returns the first of these entries that differs from a committed entry. */
-  #contradiction(entries: readonly Entry[]): Entry | undefined {
+  #findCommittedConflict(entries: readonly Entry[]): Entry | undefined {
     const { log } = this.#core;
     // Terms never decrease in a log, so no committed entry has a later term than the last one. This check also covers compacted
     // entries.
@@ -244,18 +244,18 @@ export class Follower implements RoleState {
     const own = this.#core.log.term(index);
     const here = own === undefined ? 'another one' : `one of term ${own}`;
     const why = `entry ${index} of term ${term} in the log of n${leader} stands where ${here} is committed here`;
-    this.#core.contradict(leader, why);
+    this.#core.stopOnDivergence(leader, why);
   }
 
   /** A configuration is in effect from when it is appended until it is truncated (§6). */
   #reportConfig(leader: NodeId, indexBefore: LogIndex): void {
     const { log } = this.#core;
     const { config, configIndex } = log;
-    const isBack = configIndex < indexBefore;
-    const why = isBack
+    const isRolledBack = configIndex < indexBefore;
+    const why = isRolledBack
       ? `entry ${indexBefore} was cut, so the members are again ${describeConfig(config)}`
       : `received from n${leader}: ${describeConfig(config)}`;
-    const phase = isBack ? 'rolledBack' : 'appended';
+    const phase = isRolledBack ? 'rolledBack' : 'appended';
     this.#core.event({ kind: 'config', index: configIndex, config, phase, why });
   }
 
@@ -280,11 +280,11 @@ export class Follower implements RoleState {
     const { log } = this.#core;
     if (commit <= log.commit || commit > log.last.index) return;
     const { config, configIndex } = log;
-    const isNews = configIndex > log.commit && configIndex <= commit;
+    const commitsConfig = configIndex > log.commit && configIndex <= commit;
     log.commitTo(commit);
-    if (!isNews) return;
-    const isOut = !membersOf(config).includes(this.#core.id);
-    const why = isOut ? 'this node is no longer a member' : `the members are ${describeConfig(config)}`;
+    if (!commitsConfig) return;
+    const isRemoved = !listMembers(config).includes(this.#core.id);
+    const why = isRemoved ? 'this node is no longer a member' : `the members are ${describeConfig(config)}`;
     this.#core.event({ kind: 'config', index: configIndex, config, phase: 'committed', why });
   }
 }

@@ -39,13 +39,16 @@ export class HeldMessages {
    * Makes the messages held since the last call wait for write `seq`. If that write is not durable yet, each of them replaces an
    * earlier message with the same purpose.
    */
-  number(seq: number, isDurable: boolean): void {
+  assignWrite(seq: number, isDurable: boolean): void {
     const first = this.#held.findIndex((held) => held.seq === undefined);
     if (first === -1) return;
     for (const { message } of this.#held.splice(first)) {
       const replaced = isDurable ? -1 : this.#indexOfReplaced(message, seq);
       const [earlier] = replaced === -1 ? [] : this.#held.splice(replaced, 1);
-      this.#held.push({ message: earlier === undefined ? message : joined(earlier.message, message), seq });
+      this.#held.push({
+        message: earlier === undefined ? message : mergeMessages(earlier.message, message),
+        seq,
+      });
     }
   }
 
@@ -53,13 +56,13 @@ export class HeldMessages {
    * Takes the messages that may be sent now, in order. Drops messages of a term before `term`, which the receiver would ignore,
    * except replies to pre-votes.
    */
-  release(term: Term, mayLeave: (seq: number) => boolean): readonly Message[] {
+  release(term: Term, canSend: (seq: number) => boolean): readonly Message[] {
     const waiting: Held[] = [];
     const leaving: Message[] = [];
     for (const held of this.#held) {
       const { message, seq } = held;
       if (message.term < term && !(message.kind === 'voteReply' && message.pre)) continue;
-      if (seq === undefined || !mayLeave(seq)) waiting.push(held);
+      if (seq === undefined || !canSend(seq)) waiting.push(held);
       else leaving.push(message);
     }
     this.#held = waiting;
@@ -79,13 +82,13 @@ export class HeldMessages {
   }
 }
 
-function addressed(a: { readonly to: NodeId; readonly term: Term }, b: typeof a): boolean {
+function hasSameRecipientAndTerm(a: { readonly to: NodeId; readonly term: Term }, b: typeof a): boolean {
   return a.to === b.to && a.term === b.term;
 }
 
 /** Whether the later of two messages replaces the earlier one, when both would be sent at the same moment. */
 function replaces(later: Message, earlier: Message): boolean {
-  if (earlier.kind !== later.kind || !addressed(earlier, later)) return false;
+  if (earlier.kind !== later.kind || !hasSameRecipientAndTerm(earlier, later)) return false;
   if (earlier.kind === 'voteReply' && later.kind === 'voteReply')
     return earlier.pre === later.pre && earlier.granted === later.granted;
   if (earlier.kind === 'vote' && later.kind === 'vote') return earlier.pre === later.pre;
@@ -93,7 +96,7 @@ function replaces(later: Message, earlier: Message): boolean {
 }
 
 /** Merges two messages with the same purpose. Appends may have arrived out of order, so the highest index and round are kept. */
-function joined(earlier: Message, later: Message): Message {
+function mergeMessages(earlier: Message, later: Message): Message {
   if (earlier.kind === 'appendReply' && later.kind === 'appendReply') {
     const match = Math.max(earlier.match, later.match);
     return { ...later, match, round: Math.max(earlier.round, later.round) };

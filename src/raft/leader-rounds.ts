@@ -7,7 +7,7 @@ import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 import { READS_MAX } from './follower-reads.ts';
 import type { ReadMode, Round } from './messages.ts';
-import { type Progress, progressOf } from './progress.ts';
+import { type Progress, getProgress } from './progress.ts';
 
 /** The maximum number of rounds that no majority has acknowledged yet. Above it, reads wait for the next heartbeat. */
 const ROUNDS_OPEN_MAX = 64;
@@ -31,7 +31,7 @@ export class LeaderRounds {
   /** The send time of the newest round that a majority has acknowledged. This node was certainly the leader at that time. */
   quorumSentMs: number;
   /** Until this time, check-quorum does not count silent followers as lost. */
-  #excusedMs = -Infinity;
+  #graceUntilMs = -Infinity;
   /** When the lease expires, or -Infinity if there is no lease. */
   leaseUntilMs: number = -Infinity;
   /** Whether `timeoutNow` was sent to the target of a transfer. No new round begins while this is set. */
@@ -61,36 +61,36 @@ export class LeaderRounds {
    * nothing, that must not count against the followers. So the result is at most one heartbeat interval before the oldest
    * unacknowledged round.
    */
-  get provedMs(): number {
+  get quorumContactMs(): number {
     const { nowMs, config } = this.#core;
     const sentMs = (this.#open[0]?.sentMs ?? nowMs) - config.heartbeatMs;
-    return Math.max(this.quorumSentMs, sentMs, this.#excusedMs);
+    return Math.max(this.quorumSentMs, sentMs, this.#graceUntilMs);
   }
 
   /** Tells check-quorum not to expect replies before `untilMs`. See the input `busy`. */
-  excuse(untilMs: number): void {
-    this.#excusedMs = untilMs;
+  extendGracePeriod(untilMs: number): void {
+    this.#graceUntilMs = untilMs;
   }
 
   /** Begins a round. @param quiesce whether this is the last round before quiescence */
   start(quiesce = false): void {
     const { stickiness, term, nowMs, config } = this.#core;
     this.newest += 1;
-    stickiness.begin(term, this.newest);
+    stickiness.recordRound(term, this.newest);
     // Without check-quorum, an isolated leader begins rounds forever. Reads do not need the old rounds, and there is no lease.
     if (!config.checkQuorum && this.#open.length >= ROUNDS_OPEN_MAX) this.#open.shift();
     this.#open.push({ round: this.newest, sentMs: nowMs });
-    for (const progress of this.#progress.values()) this.heartbeat(progress, quiesce);
+    for (const progress of this.#progress.values()) this.sendHeartbeat(progress, quiesce);
     // A leader may be a majority by itself.
     this.confirm();
   }
 
   /** Sends the newest round once more. */
-  repeat(): void {
-    for (const progress of this.#progress.values()) this.heartbeat(progress);
+  resendRound(): void {
+    for (const progress of this.#progress.values()) this.sendHeartbeat(progress);
   }
 
-  heartbeat(progress: Progress, quiesce = false): void {
+  sendHeartbeat(progress: Progress, quiesce = false): void {
     this.#send(progress, this.newest, quiesce);
   }
 
@@ -107,10 +107,10 @@ export class LeaderRounds {
   }
 
   /** Records that a follower has acknowledged `round`. */
-  answered(progress: Progress, round: Round): void {
+  recordAck(progress: Progress, round: Round): void {
     progress.heardMs = this.#core.nowMs;
-    if (round <= progress.answered) return;
-    progress.answered = round;
+    if (round <= progress.ackedRound) return;
+    progress.ackedRound = round;
     this.confirm();
   }
 
@@ -119,16 +119,16 @@ export class LeaderRounds {
     const { nowMs } = this.#core;
     const validUntilMs = this.leaseUntilMs;
     if (mode === 'index' || nowMs >= validUntilMs) {
-      const room = Math.max(0, READS_MAX - this.#reads.length);
-      for (const id of ids.slice(0, room)) this.#add(0, id);
-      return this.#core.refuse(ids.slice(room), { kind: 'tooManyReads', readsMax: READS_MAX });
+      const capacity = Math.max(0, READS_MAX - this.#reads.length);
+      for (const id of ids.slice(0, capacity)) this.#add(0, id);
+      return this.#core.reject(ids.slice(capacity), { kind: 'tooManyReads', readsMax: READS_MAX });
     }
     const index = this.#readIndex;
-    for (const id of ids) this.#core.outcome({ id, ok: true, kind: 'readable', index, validUntilMs });
+    for (const id of ids) this.#core.reportOutcome({ id, ok: true, kind: 'readable', index, validUntilMs });
   }
 
   /** Handles a follower's request for a read index. A repeated request is ignored. */
-  readFor(from: NodeId, id: number): void {
+  handleReadRequest(from: NodeId, id: number): void {
     const request = `${from}/${id}`;
     if (this.#requests.size >= REQUESTS_MAX || this.#requests.has(request)) return;
     this.#requests.add(request);
@@ -136,25 +136,26 @@ export class LeaderRounds {
   }
 
   /**
-   * Called when `timeoutNow` is sent to the target of a transfer. No round begins until {@link thaw}, since voters that heard a
+   * Called when `timeoutNow` is sent to the target of a transfer. No round begins until {@link unfreeze}, since voters that heard a
    * later round would reject the target. The rounds so far no longer support a lease, for the reason given in
    * leader-stickiness.ts.
    */
   freeze(): void {
     this.isFrozen = true;
     this.#transferRound = this.newest;
-    if (!this.#core.rules.mayLeaseOn(this.newest, this.#transferRound)) this.leaseUntilMs = -Infinity;
+    if (!this.#core.rules.canBaseLeaseOnRound(this.newest, this.#transferRound))
+      this.leaseUntilMs = -Infinity;
   }
 
   /** Resumes rounds after an aborted transfer or quiescence. No round was sent meanwhile, so missing replies do not count. */
-  thaw(): void {
+  unfreeze(): void {
     const { nowMs, config } = this.#core;
     this.isFrozen = false;
     this.quorumSentMs = Math.max(this.quorumSentMs, nowMs - config.heartbeatMs);
   }
 
   /** Drops the open rounds when the cluster quiesces, since followers will not reply to them. */
-  sleep(): void {
+  dropOpenRounds(): void {
     this.#open = [];
   }
 
@@ -168,7 +169,7 @@ export class LeaderRounds {
   /** Rejects this node's own reads when leadership ends. Followers reject theirs when they notice the change. */
   leave(): void {
     const own = this.#reads.filter(({ from }) => from === 0).map(({ id }) => id);
-    this.#core.refuse(own, { kind: 'lostLeadership', mayCommit: false });
+    this.#core.reject(own, { kind: 'lostLeadership', mayCommit: false });
     this.#reads = [];
   }
 
@@ -177,28 +178,28 @@ export class LeaderRounds {
     const { rules, quorums, id, nowMs, config } = this.#core;
     if (this.#open.length === 0 && this.#reads.length === 0) return;
     const confirmed = rules.confirmedRound(quorums, (voter) =>
-      voter === id ? this.newest : progressOf(this.#progress, voter).answered,
+      voter === id ? this.newest : getProgress(this.#progress, voter).ackedRound,
     );
     let done = 0;
     for (const { round, sentMs } of this.#open) {
       if (round > confirmed) break;
       this.quorumSentMs = sentMs;
-      if (config.leaseReads && rules.mayLeaseOn(round, this.#transferRound)) {
+      if (config.leaseReads && rules.canBaseLeaseOnRound(round, this.#transferRound)) {
         const { electionMs, leaseDrift: drift } = config;
         this.leaseUntilMs = rules.leaseExpiry({ sentMs, answeredMs: nowMs, electionMs, drift });
       }
       done += 1;
     }
     if (done > 0) this.#open.splice(0, done);
-    this.#settleReads(confirmed);
+    this.#completeReads(confirmed);
   }
 
-  #settleReads(confirmed: Round): void {
+  #completeReads(confirmed: Round): void {
     let done = 0;
     for (const { from, id, index, round } of this.#reads) {
       if (round > confirmed) break;
       done += 1;
-      if (from === 0) this.#core.outcome({ id, ok: true, kind: 'readable', index });
+      if (from === 0) this.#core.reportOutcome({ id, ok: true, kind: 'readable', index });
       else {
         this.#requests.delete(`${from}/${id}`);
         this.#core.send(from, { kind: 'readReply', id, index });

@@ -4,17 +4,17 @@
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
-import { successorsIn } from './membership.ts';
+import { listSuccessors } from './membership.ts';
 import type { Progress } from './progress.ts';
 import { isMajority } from './quorum.ts';
 
-export class LeaderShortages {
+export class ExhaustionTracker {
   readonly #core: Core;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   readonly #beganMs: number;
   /** The index of the oldest pending proposal, and the time since which no majority has been able to write it. */
   #stuck: { readonly index: LogIndex; readonly sinceMs: number } | undefined;
-  #outdoneSinceMs = Infinity;
+  #othersCanWriteSinceMs = Infinity;
 
   constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>) {
     this.#core = core;
@@ -24,10 +24,11 @@ export class LeaderShortages {
 
   /** Whether no majority can write, so that an entry appended now would not be committed. */
   get lacksWriteQuorum(): boolean {
-    const { id, isShort, quorums } = this.#core;
-    const isAnybodyShort = isShort || [...this.#progress.values()].some((progress) => progress.isShort);
-    const canWrite = (voter: NodeId): boolean => (voter === id ? !isShort : this.#canWrite(voter));
-    return isAnybodyShort && !isMajority(quorums, canWrite);
+    const { id, isExhausted, quorums } = this.#core;
+    const isAnyExhausted =
+      isExhausted || [...this.#progress.values()].some((progress) => progress.isExhausted);
+    const canWrite = (voter: NodeId): boolean => (voter === id ? !isExhausted : this.#canWrite(voter));
+    return isAnyExhausted && !isMajority(quorums, canWrite);
   }
 
   /**
@@ -35,16 +36,17 @@ export class LeaderShortages {
    * must be called at each heartbeat. Only a lasting difference matters, because nodes that share a disk notice at different
    * times that it has space again.
    */
-  outdoneMs(): number {
-    const { isShort, nowMs } = this.#core;
-    this.#outdoneSinceMs = isShort && this.#isOutdone ? Math.min(this.#outdoneSinceMs, nowMs) : Infinity;
-    return Math.max(0, nowMs - this.#outdoneSinceMs);
+  measureLoneExhaustionMs(): number {
+    const { isExhausted, nowMs } = this.#core;
+    this.#othersCanWriteSinceMs =
+      isExhausted && this.#canOthersWrite ? Math.min(this.#othersCanWriteSinceMs, nowMs) : Infinity;
+    return Math.max(0, nowMs - this.#othersCanWriteSinceMs);
   }
 
-  get #isOutdone(): boolean {
+  get #canOthersWrite(): boolean {
     const { id, log, quorums, rules } = this.#core;
     const canWrite = (voter: NodeId): boolean => voter !== id && this.#canWrite(voter);
-    return rules.isOutdone(quorums, canWrite) && successorsIn(log.config, id).length > 0;
+    return rules.canOthersFormWriteQuorum(quorums, canWrite) && listSuccessors(log.config, id).length > 0;
   }
 
   /**
@@ -54,7 +56,7 @@ export class LeaderShortages {
    * @returns true if no majority has been able to write that proposal for an election timeout, so the waiting proposals should
    * fail
    */
-  heartbeat(oldest: LogIndex | undefined): boolean {
+  checkStalledProposal(oldest: LogIndex | undefined): boolean {
     const { nowMs, config } = this.#core;
     if (oldest === undefined || !this.lacksWriteQuorum) this.#stuck = undefined;
     else if (this.#stuck?.index !== oldest) this.#stuck = { index: oldest, sinceMs: nowMs };
@@ -64,7 +66,7 @@ export class LeaderShortages {
   #canWrite(voter: NodeId): boolean {
     const { nowMs, config } = this.#core;
     const progress = this.#progress.get(voter);
-    if (progress === undefined || progress.isShort) return false;
+    if (progress === undefined || progress.isExhausted) return false;
     // A new leader has no replies yet, and assumes that all voters can write.
     return nowMs - Math.max(progress.heardMs, this.#beganMs) < config.electionMs;
   }

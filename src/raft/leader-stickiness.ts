@@ -36,7 +36,7 @@ export class LeaderStickiness {
   #heardMs = -Infinity;
   readonly #startedMs: number;
   /** Until this time, a promise not to vote from before the restart may still be in force. */
-  readonly #forgottenUntilMs: number;
+  readonly #noVoteUntilMs: number;
 
   /** @param isFresh whether this node has never run before */
   constructor(core: StickinessContext, isFresh: boolean) {
@@ -44,19 +44,19 @@ export class LeaderStickiness {
     const { electionMs, leaseReads } = config;
     this.#core = core;
     this.#startedMs = nowMs;
-    this.#forgottenUntilMs = leaseReads
-      ? rules.promiseAfterRestart({ isFresh, nowMs, electionMs })
+    this.#noVoteUntilMs = leaseReads
+      ? rules.noVoteUntilAfterRestart({ isFresh, nowMs, electionMs })
       : -Infinity;
   }
 
   /** Records a message that the leader of `term` sent in `round`. */
-  hear(term: Term, round: Round, nowMs: number): void {
-    this.begin(term, round);
+  recordLeaderContact(term: Term, round: Round, nowMs: number): void {
+    this.recordRound(term, round);
     this.#heardMs = nowMs;
   }
 
   /** Records that this replica, as the leader of `term`, has begun `round`. This is not a promise to withhold its vote. */
-  begin(term: Term, round: Round): void {
+  recordRound(term: Term, round: Round): void {
     if (term < this.#term) return;
     this.#round = term > this.#term ? round : Math.max(this.#round, round);
     this.#term = term;
@@ -69,14 +69,14 @@ export class LeaderStickiness {
    * @param term the term of the election
    * @param transfer the round in which the leader chose the candidate as its successor; undefined after an election timeout
    */
-  obstacle(roleMs: number, term: Term, transfer: LeaderRound | undefined): string | undefined {
+  findReasonNotToVote(roleMs: number, term: Term, transfer: LeaderRound | undefined): string | undefined {
     const { rules, nowMs, config } = this.#core;
     const { electionMs, leaseReads } = config;
-    if (nowMs < this.#forgottenUntilMs) {
+    if (nowMs < this.#noVoteUntilMs) {
       return `restarted ${Math.round(nowMs - this.#startedMs)} ms ago and may have promised its vote before`;
     }
     const heard = { term: this.#term, round: this.#round };
-    if (transfer !== undefined && rules.mayBypassLease({ term, transfer, heard })) return undefined;
+    if (transfer !== undefined && rules.canBypassLease({ term, transfer, heard })) return undefined;
     const heardMs = leaseReads ? rules.promisedMs({ roleMs, everMs: this.#heardMs }) : roleMs;
     if (!rules.hasLiveLeader({ nowMs, heardMs, electionMs })) return undefined;
     return `heard from the leader ${Math.round(nowMs - heardMs)} ms ago`;

@@ -6,11 +6,11 @@
 import { assert } from '../lib/assert.ts';
 import type { Core } from './core.ts';
 import type { NodeId } from './entry.ts';
-import type { LeaderShortages } from './leader-shortages.ts';
+import type { ExhaustionTracker } from './leader-shortages.ts';
 import type { LeaderRounds } from './leader-rounds.ts';
-import type { Refusal, Role, TransferProblem } from './messages.ts';
-import { membersOf, successorsIn } from './membership.ts';
-import { type Progress, progressOf } from './progress.ts';
+import type { Rejection, Role, TransferProblem } from './messages.ts';
+import { listMembers, listSuccessors } from './membership.ts';
+import { type Progress, getProgress } from './progress.ts';
 
 /** After it has stepped down, the old leader waits this many election timeouts for a message from the next leader. */
 const WAIT_ELECTIONS = 2;
@@ -19,7 +19,7 @@ export class LeaderTransfer {
   readonly #core: Core;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   readonly #rounds: Readonly<LeaderRounds>;
-  readonly #shortages: LeaderShortages;
+  readonly #exhaustion: ExhaustionTracker;
   /** The target, or 0 without a transfer. During a transfer the leader rejects proposals, so that the target can catch up. */
   to: NodeId = 0;
   /** When the transfer is aborted, or Infinity if there is no transfer. */
@@ -29,29 +29,29 @@ export class LeaderTransfer {
     core: Core,
     progress: ReadonlyMap<NodeId, Progress>,
     rounds: Readonly<LeaderRounds>,
-    shortages: LeaderShortages,
+    exhaustion: ExhaustionTracker,
   ) {
     this.#core = core;
     this.#progress = progress;
     this.#rounds = rounds;
-    this.#shortages = shortages;
+    this.#exhaustion = exhaustion;
   }
 
   /** Begins a transfer, or rejects it with a reason. If `to` is 0, the target is the most up-to-date voter. */
   begin(id: number, to: NodeId): void {
     const { nowMs, config, log } = this.#core;
-    const refuse = (reason: Refusal): void => this.#core.refuse([id], reason);
-    if (this.to !== 0) return refuse({ kind: 'transferring', to: this.to });
-    const target = to === 0 ? this.#best() : to;
-    const problem = this.#problemOf(target);
-    if (problem !== undefined) return refuse({ kind: 'invalidTarget', problem, node: target });
+    const reject = (reason: Rejection): void => this.#core.reject([id], reason);
+    if (this.to !== 0) return reject({ kind: 'transferring', to: this.to });
+    const target = to === 0 ? this.#chooseSuccessor() : to;
+    const problem = this.#validateTarget(target);
+    if (problem !== undefined) return reject({ kind: 'invalidTarget', problem, node: target });
     // An election cannot succeed unless the target and a majority can persist their votes.
-    if (this.#shortages.lacksWriteQuorum || this.#progress.get(target)?.isShort === true)
-      return refuse({ kind: 'shortage', mayCommit: false });
+    if (this.#exhaustion.lacksWriteQuorum || this.#progress.get(target)?.isExhausted === true)
+      return reject({ kind: 'shortage', mayCommit: false });
     this.to = target;
     this.deadlineMs = nowMs + config.electionMs;
-    assert(this.#core.handover === undefined, 'Leadership is handed to one node at a time');
-    this.#core.handover = { id, to: target, leftMs: undefined };
+    assert(this.#core.pendingTransfer === undefined, 'Leadership is handed to one node at a time');
+    this.#core.pendingTransfer = { id, to: target, steppedDownMs: undefined };
     const match = this.#progress.get(target)?.match ?? 0;
     const why = `requested; it holds ${match} of ${log.last.index} entries`;
     this.#core.event({ kind: 'transfer', to: target, phase: 'started', why });
@@ -61,7 +61,7 @@ export class LeaderTransfer {
   flush(): void {
     if (this.#rounds.isFrozen) return;
     const { log } = this.#core;
-    if (this.#problemOf(this.to) !== undefined) return this.#giveUp('it is no longer a voter');
+    if (this.#validateTarget(this.to) !== undefined) return this.#abort('it is no longer a voter');
     // The log must also be committed, so that no client's write ends with an unknown outcome.
     const isReady = this.#progress.get(this.to)?.match === log.last.index && log.commit === log.last.index;
     if (!isReady) return;
@@ -70,16 +70,16 @@ export class LeaderTransfer {
   }
 
   /** Aborts an overdue transfer or resends `timeoutNow`. It is called when a heartbeat is due. */
-  heartbeat(): void {
+  onHeartbeatDue(): void {
     const { nowMs, config } = this.#core;
     if (this.to === 0) return;
-    if (nowMs >= this.deadlineMs) return this.#giveUp(`it did not take over within ${config.electionMs} ms`);
+    if (nowMs >= this.deadlineMs) return this.#abort(`it did not take over within ${config.electionMs} ms`);
     if (this.#rounds.isFrozen) this.#sendTimeoutNow(this.to);
   }
 
   /** Sends `timeoutNow` to a successor when this leader steps down, so that the cluster need not wait for a timeout. */
   notifySuccessor(): void {
-    const to = this.to === 0 ? this.#best() : this.to;
+    const to = this.to === 0 ? this.#chooseSuccessor() : this.to;
     if (to !== 0) this.#sendTimeoutNow(to);
   }
 
@@ -87,32 +87,33 @@ export class LeaderTransfer {
     this.#core.send(to, { kind: 'timeoutNow', round: this.#rounds.newest });
   }
 
-  #giveUp(why: string): void {
+  #abort(why: string): void {
     this.#core.event({ kind: 'transfer', to: this.to, phase: 'aborted', why: `given up: ${why}` });
     this.to = 0;
     this.deadlineMs = Infinity;
-    if (this.#rounds.isFrozen) this.#rounds.thaw();
-    abortHandover(this.#core);
+    if (this.#rounds.isFrozen) this.#rounds.unfreeze();
+    failTransferRequest(this.#core);
   }
 
-  #problemOf(target: NodeId): TransferProblem | undefined {
+  #validateTarget(target: NodeId): TransferProblem | undefined {
     const { log, id } = this.#core;
     if (target === 0) return 'no_other_voter';
     if (target === id) return 'leads_already';
     if (log.config.voters.includes(target)) return undefined;
-    return membersOf(log.config).includes(target) ? 'not_voter' : 'not_member';
+    return listMembers(log.config).includes(target) ? 'not_voter' : 'not_member';
   }
 
   /** Returns the other voter with the highest match index, preferably one that is reachable and can write, or 0. */
-  #best(): NodeId {
+  #chooseSuccessor(): NodeId {
     const { log, id, nowMs, config } = this.#core;
-    const answers = (one: Progress): boolean => !one.isShort && one.hasAnswered(nowMs, config.electionMs);
+    const isHealthy = (one: Progress): boolean =>
+      !one.isExhausted && one.isRecentlyActive(nowMs, config.electionMs);
     let best: Progress | undefined;
-    for (const voter of successorsIn(log.config, id)) {
-      const progress = progressOf(this.#progress, voter);
+    for (const voter of listSuccessors(log.config, id)) {
+      const progress = getProgress(this.#progress, voter);
       const isBetter =
         best === undefined ||
-        (answers(progress) === answers(best) ? progress.match > best.match : answers(progress));
+        (isHealthy(progress) === isHealthy(best) ? progress.match > best.match : isHealthy(progress));
       if (isBetter) best = progress;
     }
     return best?.id ?? 0;
@@ -120,22 +121,26 @@ export class LeaderTransfer {
 }
 
 /** Ends the request for a transfer once its outcome is known. */
-export function settleHandover(core: Core, handover: NonNullable<Core['handover']>, role: Role): void {
-  if (role === 'leader' && handover.leftMs === undefined) return;
-  const { id, to } = handover;
-  handover.leftMs ??= core.nowMs;
-  const isLate = core.nowMs - handover.leftMs >= WAIT_ELECTIONS * core.config.electionMs;
+export function settleTransfer(
+  core: Core,
+  pendingTransfer: NonNullable<Core['pendingTransfer']>,
+  role: Role,
+): void {
+  if (role === 'leader' && pendingTransfer.steppedDownMs === undefined) return;
+  const { id, to } = pendingTransfer;
+  pendingTransfer.steppedDownMs ??= core.nowMs;
+  const isLate = core.nowMs - pendingTransfer.steppedDownMs >= WAIT_ELECTIONS * core.config.electionMs;
   if (core.leader === to) {
-    core.handover = undefined;
-    return core.outcome({ id, ok: true, kind: 'transferred', leader: to });
+    core.pendingTransfer = undefined;
+    return core.reportOutcome({ id, ok: true, kind: 'transferred', leader: to });
   }
   // The transfer has failed if another node leads, if this node campaigns or has failed, or if no leader appears in time.
-  if (core.leader !== 0 || role !== 'follower' || core.failed || isLate) abortHandover(core);
+  if (core.leader !== 0 || role !== 'follower' || core.failed || isLate) failTransferRequest(core);
 }
 
-function abortHandover(core: Core): void {
-  if (core.handover === undefined) return;
-  const { id, to } = core.handover;
-  core.handover = undefined;
-  core.refuse([id], { kind: 'transferAborted', to });
+function failTransferRequest(core: Core): void {
+  if (core.pendingTransfer === undefined) return;
+  const { id, to } = core.pendingTransfer;
+  core.pendingTransfer = undefined;
+  core.reject([id], { kind: 'transferAborted', to });
 }

@@ -70,8 +70,8 @@ export function bootstrapConfig(
   addresses: ReadonlyMap<NodeId, string> = new Map(),
 ): Config {
   const none: readonly NodeId[] = [];
-  const config = { voters: sorted(voters), outgoing: none, learners: none, promoting: none };
-  return ofMembers({ ...config, addresses, since: new Map() });
+  const config = { voters: sortIds(voters), outgoing: none, learners: none, promoting: none };
+  return dropNonMembers({ ...config, addresses, since: new Map() });
 }
 
 /** Whether majorities of both the old and the new voters must agree. */
@@ -80,8 +80,8 @@ export function isJoint(config: Config): boolean {
 }
 
 /** Returns all nodes that receive the log, sorted. */
-export function membersOf(config: Config): readonly NodeId[] {
-  return sorted([...config.voters, ...config.outgoing, ...config.learners]);
+export function listMembers(config: Config): readonly NodeId[] {
+  return sortIds([...config.voters, ...config.outgoing, ...config.learners]);
 }
 
 /** Whether a node is among the voters, or among the old voters of a joint configuration. */
@@ -102,7 +102,7 @@ export function isAddition(
  * @param index the index of the entry that will hold the new configuration
  * @returns the problem and the node concerned if a change is invalid
  */
-export function configAfter(
+export function applyMemberChanges(
   config: Config,
   changes: readonly MemberChange[],
   index: LogIndex,
@@ -145,24 +145,24 @@ export function configAfter(
   }
   const isSame = voters.size === config.voters.length && config.voters.every((id) => voters.has(id));
   const next: Config = {
-    voters: sorted(voters),
+    voters: sortIds(voters),
     outgoing: isSame ? [] : config.voters,
-    learners: sorted(learners),
-    promoting: sorted(promoting),
+    learners: sortIds(learners),
+    promoting: sortIds(promoting),
     addresses,
     since,
   };
-  return { ok: true, config: ofMembers(next) };
+  return { ok: true, config: dropNonMembers(next) };
 }
 
 /** Returns the configuration that leaves joint consensus, which has only the new voters. */
-export function configAfterJoint(joint: Config): Config {
-  return ofMembers({ ...joint, outgoing: [] });
+export function leaveJointConfig(joint: Config): Config {
+  return dropNonMembers({ ...joint, outgoing: [] });
 }
 
 /** Drops the data of nodes that are not members. */
-function ofMembers(config: Config): Config {
-  const members = membersOf(config);
+function dropNonMembers(config: Config): Config {
+  const members = listMembers(config);
   return {
     ...config,
     addresses: new Map([...config.addresses].filter(([id]) => members.includes(id))),
@@ -172,19 +172,19 @@ function ofMembers(config: Config): Config {
 
 /** Formats a configuration for people, such as `n1 n2 n3` or `joint: n1 n2 n3 → n1 n2 n4 learning: n5`. */
 export function describeConfig(config: Config): string {
-  const parts = [names(config.voters)];
-  if (isJoint(config)) parts.unshift(`joint: ${names(config.outgoing)} →`);
-  if (config.learners.length > 0) parts.push(`learning: ${names(config.learners)}`);
+  const parts = [formatNodeIds(config.voters)];
+  if (isJoint(config)) parts.unshift(`joint: ${formatNodeIds(config.outgoing)} →`);
+  if (config.learners.length > 0) parts.push(`learning: ${formatNodeIds(config.learners)}`);
   return parts.join(' ');
 }
 
-function names(ids: readonly NodeId[]): string {
+function formatNodeIds(ids: readonly NodeId[]): string {
   return ids.map((id) => `n${id}`).join(' ');
 }
 
 /** Encodes the payload of a config entry. It is JSON, so that people can read it in the log. */
 export function encodeConfig(config: Config): Uint8Array {
-  return utf8(JSON.stringify(plainConfig(config)));
+  return utf8(JSON.stringify(toPlainConfig(config)));
 }
 
 /** The inverse of {@link encodeConfig}. @returns undefined for an invalid payload */
@@ -196,11 +196,11 @@ const IDS: Validator<readonly NodeId[]> = mapValidator(expectList(expectNatural(
   ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined,
 );
 
-function mapOf<T>(shape: Validator<T>): Validator<ReadonlyMap<NodeId, T>> {
+function nodeMap<T>(shape: Validator<T>): Validator<ReadonlyMap<NodeId, T>> {
   return mapValidator(expectList(expectPair(expectNatural(1), shape)), (pairs) => new Map(pairs));
 }
 
-/** Validates and reads the result of {@link plainConfig}. */
+/** Validates and reads the result of {@link toPlainConfig}. */
 export const CONFIG: Validator<Config> = mapValidator(
   expectFields({
     voters: IDS,
@@ -210,12 +210,12 @@ export const CONFIG: Validator<Config> = mapValidator(
     // This field is ignored. An old log may have configurations from before its last witness was removed
     // (cluster/witness-check.ts).
     witnesses: allowMissing(IDS),
-    addresses: mapOf(expectText(ADDRESS)),
-    since: mapOf(expectNatural(1)),
+    addresses: nodeMap(expectText(ADDRESS)),
+    since: nodeMap(expectNatural(1)),
   }),
   ({ voters, outgoing, learners, promoting, addresses, since }) => {
     const config = { voters, outgoing, learners, promoting, addresses, since };
-    const members = membersOf(config);
+    const members = listMembers(config);
     const isPossible =
       (voters.length > 0 || members.length === 0) &&
       !learners.some((id) => voters.includes(id)) &&
@@ -225,16 +225,16 @@ export const CONFIG: Validator<Config> = mapValidator(
 );
 
 /** Converts a configuration to plain data for JSON, which {@link CONFIG} reads. */
-export function plainConfig(config: Config): unknown {
+export function toPlainConfig(config: Config): unknown {
   return { ...config, addresses: [...config.addresses], since: [...config.since] };
 }
 
-function sorted(ids: Iterable<NodeId>): readonly NodeId[] {
+function sortIds(ids: Iterable<NodeId>): readonly NodeId[] {
   return [...new Set(ids)].toSorted((a, b) => a - b);
 }
 
 /** Returns the voters other than this node, which may succeed it as leader. */
-export function successorsIn({ voters }: Config, own: NodeId): readonly NodeId[] {
+export function listSuccessors({ voters }: Config, own: NodeId): readonly NodeId[] {
   return voters.filter((id) => id !== own);
 }
 

@@ -116,7 +116,7 @@ export type Message = Header &
   );
 
 /** A leader's snapshot that the follower's host has received and verified. */
-export interface SnapshotArrival {
+export interface ReceivedSnapshot {
   readonly from: NodeId;
   /** The leader's term when it sent the snapshot. */
   readonly term: Term;
@@ -190,7 +190,7 @@ export type Input =
   /** The leader of `term` has sent a part of a snapshot. It counts as a heartbeat, since heartbeats may be queued behind it (§7). */
   | { readonly kind: 'snapshotPart'; readonly from: NodeId; readonly term: Term }
   /** A whole snapshot has arrived from the leader. If the core accepts it, the next {@link Write} contains it. */
-  | { readonly kind: 'snapshotArrived'; readonly snapshot: SnapshotArrival }
+  | { readonly kind: 'snapshotArrived'; readonly snapshot: ReceivedSnapshot }
   /** The host has sent a whole snapshot to `peer`, or has given up. */
   | { readonly kind: 'snapshotSent'; readonly peer: NodeId; readonly ok: boolean }
   /** The connection to a peer broke, and the messages in flight are lost. */
@@ -241,12 +241,12 @@ export type RequestOutcome =
       readonly validUntilMs?: number;
     }
   | { readonly id: number; readonly ok: true; readonly kind: 'transferred'; readonly leader: NodeId }
-  | { readonly id: number; readonly ok: false; readonly reason: Refusal };
+  | { readonly id: number; readonly ok: false; readonly reason: Rejection };
 
 /** Why leadership cannot be transferred to a node. */
 export type TransferProblem = 'leads_already' | 'not_voter' | 'not_member' | 'no_other_voter';
 
-export type Refusal =
+export type Rejection =
   | { readonly kind: 'notLeader'; readonly leader: NodeId }
   | { readonly kind: 'overloaded'; readonly uncommittedBytes: number }
   | { readonly kind: 'storageFailed' }

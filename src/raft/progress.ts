@@ -28,13 +28,13 @@ export class Progress {
   /** The next index to send (`nextIndex` in the paper). It is always above `match`. */
   next: LogIndex;
   /** The highest heartbeat round that the follower has acknowledged. */
-  answered: Round = 0;
+  ackedRound: Round = 0;
   /** Whether the follower has lost acknowledged entries and has not confirmed the loss yet. */
   hasLost = false;
   /** In probe mode, whether the leader waits for the reply to an append. */
   paused = false;
   /** In probe mode, the number of appends that got no reply. Only the first of them carries entries. */
-  unanswered = 0;
+  pendingProbes = 0;
   /** When the follower last acknowledged something new, or streaming began. */
   advancedMs: number;
   /** When the follower last replied. */
@@ -44,7 +44,7 @@ export class Progress {
   /** Whether a request at the follower waits for the entries that it acknowledged last. */
   isAwaited = false;
   /** Whether the follower last reported that it cannot write because it has run out of a resource. */
-  isShort = false;
+  isExhausted = false;
   #inflight: Inflight[] = [];
   #inflightBytes = 0;
 
@@ -71,12 +71,12 @@ export class Progress {
   }
 
   /** Whether the follower has replied within the last `ms` milliseconds. */
-  hasAnswered(nowMs: number, ms: number): boolean {
+  isRecentlyActive(nowMs: number, ms: number): boolean {
     return nowMs - this.heardMs < ms;
   }
 
   /** Records an append in flight that ends at `last`. */
-  sent(last: LogIndex, bytes: number, nowMs: number): void {
+  recordSent(last: LogIndex, bytes: number, nowMs: number): void {
     assert(this.mode === 'replicate', 'Only a streaming follower has messages in flight');
     if (this.#inflight.length === 0) this.advancedMs = nowMs;
     this.#inflight.push({ last, bytes });
@@ -90,13 +90,13 @@ export class Progress {
    * @param leader the base of the leader's log, and the leader's newest round
    * @returns whether `match` has grown
    */
-  acknowledged(
+  recordAck(
     match: LogIndex,
     leader: { readonly base: LogIndex; readonly round: Round },
     nowMs: number,
   ): boolean {
-    const isNews = match > this.match;
-    if (isNews) this.matchRound = leader.round;
+    const hasAdvanced = match > this.match;
+    if (hasAdvanced) this.matchRound = leader.round;
     this.match = match;
     this.next = Math.max(this.next, match + 1);
     let done = 0;
@@ -106,21 +106,21 @@ export class Progress {
       done += 1;
     }
     if (done > 0) this.#inflight.splice(0, done);
-    if (isNews) this.advancedMs = nowMs;
+    if (hasAdvanced) this.advancedMs = nowMs;
     // Replication can continue after any snapshot at or after the base of the leader's log (etcd-io/raft #84, #110).
     if (this.mode === 'probe' || (this.mode === 'snapshot' && match >= leader.base)) {
       // The last common entry is known now. Until now `next` may have been a guess, for example after a snapshot.
       this.next = match + 1;
       this.#become('replicate', nowMs);
     }
-    return isNews;
+    return hasAdvanced;
   }
 
   /**
    * Lowers the match index after the follower has confirmed that it lost acknowledged entries. Entries committed with its help
    * stay committed, because it abstains from elections until it has them again.
    */
-  forget(match: LogIndex): void {
+  lowerMatch(match: LogIndex): void {
     this.hasLost = false;
     this.match = match;
   }
@@ -138,7 +138,7 @@ export class Progress {
   #become(mode: ProgressMode, nowMs: number): void {
     this.mode = mode;
     this.paused = false;
-    this.unanswered = 0;
+    this.pendingProbes = 0;
     this.advancedMs = nowMs;
     this.#inflight = [];
     this.#inflightBytes = 0;
@@ -146,6 +146,6 @@ export class Progress {
 }
 
 /** Returns the progress of a member other than the leader. */
-export function progressOf(progress: ReadonlyMap<NodeId, Progress>, voter: NodeId): Progress {
+export function getProgress(progress: ReadonlyMap<NodeId, Progress>, voter: NodeId): Progress {
   return defined(progress.get(voter), 'progress of a member');
 }

@@ -31,30 +31,30 @@ export class Quiescence {
     const { config, log, nowMs } = this.#core;
     if (config.quiesceAfterMs === 0 || config.leaseReads) return false;
     const { last } = log;
-    if (!this.#isLevel(last.index)) this.#idle = undefined;
+    if (!this.#isCaughtUp(last.index)) this.#idle = undefined;
     else if (this.#idle?.last !== last.index)
       this.#idle = { last: last.index, round: nextRound, sinceMs: nowMs };
     const idle = this.#idle;
     if (idle === undefined || nowMs - idle.sinceMs < config.quiesceAfterMs) return false;
     // Heartbeats carry the commit index, so a follower that has replied to one since then knows that the whole log is committed.
-    for (const progress of this.#progress.values()) if (progress.answered < idle.round) return false;
+    for (const progress of this.#progress.values()) if (progress.ackedRound < idle.round) return false;
     return true;
   }
 
-  #isLevel(last: LogIndex): boolean {
+  #isCaughtUp(last: LogIndex): boolean {
     const { log } = this.#core;
     if (log.commit < last || log.durable < last || isJoint(log.config) || log.config.promoting.length > 0)
       return false;
     // Only replies to heartbeats report that a node can write again, so heartbeats must continue while any node cannot.
-    if (this.#core.isShort) return false;
+    if (this.#core.isExhausted) return false;
     for (const progress of this.#progress.values())
-      if (progress.match < last || progress.isShort) return false;
+      if (progress.match < last || progress.isExhausted) return false;
     return true;
   }
 }
 
 /** Returns why an input other than a message ends quiescence, or undefined if it does not. */
-export function reasonToWake(input: Input, isLeader: boolean, leader: NodeId): string | undefined {
+export function findReasonToWake(input: Input, isLeader: boolean, leader: NodeId): string | undefined {
   switch (input.kind) {
     case 'propose':
     case 'read':

@@ -14,7 +14,7 @@ export function majority(voterCount: number): number {
  *
  * @param reached returns the highest value of a voter
  */
-export function quorumValue(quorums: Quorums, reached: (voter: NodeId) => number): number {
+export function computeQuorumValue(quorums: Quorums, reached: (voter: NodeId) => number): number {
   assert(quorums.length > 0, 'A quorum needs voters');
   let least = Infinity;
   for (const voters of quorums) {
@@ -28,19 +28,19 @@ export function quorumValue(quorums: Quorums, reached: (voter: NodeId) => number
 
 /** Whether `includes` holds for a majority of every group. */
 export function isMajority(quorums: Quorums, includes: (voter: NodeId) => boolean): boolean {
-  return quorumValue(quorums, (voter) => (includes(voter) ? 1 : 0)) === 1;
+  return computeQuorumValue(quorums, (voter) => (includes(voter) ? 1 : 0)) === 1;
 }
 
 /** An election is `won` with a majority in every group, and `lost` once rejections rule out a majority in any group. */
-export function voteResult(
+export function computeVoteResult(
   quorums: Quorums,
   votes: readonly { readonly from: NodeId; readonly granted: boolean }[],
 ): 'won' | 'lost' | 'pending' {
-  const hasAnswered = (granted: boolean) => (id: NodeId) =>
+  const hasReplied = (granted: boolean) => (id: NodeId) =>
     votes.some((vote) => vote.from === id && vote.granted === granted);
   const isLost = quorums.some(
-    (voters) => voters.filter(hasAnswered(false)).length > voters.length - majority(voters.length),
+    (voters) => voters.filter(hasReplied(false)).length > voters.length - majority(voters.length),
   );
   if (isLost) return 'lost';
-  return isMajority(quorums, hasAnswered(true)) ? 'won' : 'pending';
+  return isMajority(quorums, hasReplied(true)) ? 'won' : 'pending';
 }

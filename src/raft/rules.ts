@@ -8,11 +8,11 @@
 import type { LogIndex, NodeId, Term } from './entry.ts';
 import type { Config, Quorums } from './membership.ts';
 import type { LeaderRound, LogMark, LogPosition, LostLog, Round } from './messages.ts';
-import { isMajority, quorumValue, voteResult } from './quorum.ts';
+import { isMajority, computeQuorumValue, computeVoteResult } from './quorum.ts';
 
 export interface Rules {
   /** A node has one vote per term. It votes for the first candidate that asks, and repeats that vote if asked again (§5.2). */
-  mayVoteFor(vote: NodeId, candidate: NodeId): boolean;
+  canGrantVote(vote: NodeId, candidate: NodeId): boolean;
 
   /** A voter rejects a candidate whose log is less up-to-date. The later last term wins, then the longer log (§5.4.1). */
   isUpToDate(candidate: LogPosition, own: LogPosition): boolean;
@@ -34,7 +34,7 @@ export interface Rules {
    * A leader makes one membership change at a time, and none before an entry of its own term is committed (§6; Ongaro, raft-dev,
    * July 2015).
    */
-  mayChangeConfig(state: {
+  canChangeConfig(state: {
     readonly commit: LogIndex;
     readonly noop: LogIndex;
     readonly configIndex: LogIndex;
@@ -69,7 +69,7 @@ export interface Rules {
   followerCommit(leaderCommit: LogIndex, verified: LogIndex, ownLast: LogIndex): LogIndex;
 
   /** A reply is sent only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8). */
-  mayLeave(neededSeq: number, persistedSeq: number): boolean;
+  canSendReply(neededSeq: number, persistedSeq: number): boolean;
 
   /** A leader counts its own copy only as far as it is durable (thesis §10.2.1). */
   ownMatch(durable: LogIndex, last: LogIndex): LogIndex;
@@ -91,7 +91,7 @@ export interface Rules {
   replicatedIndex(quorums: Quorums, match: (voter: NodeId) => LogIndex): LogIndex;
 
   /** Only entries of the leader's own term are committed by counting copies, and older ones with them (§5.4.2, Figure 8). */
-  mayCommitByCounting(entryTerm: Term, currentTerm: Term): boolean;
+  canCommitByCounting(entryTerm: Term, currentTerm: Term): boolean;
 
   /**
    * A heartbeat does not compare logs, so it commits only entries that the follower itself knows to be those of the leader of
@@ -129,7 +129,7 @@ export interface Rules {
    * A leader that has run out of a resource steps down only if a majority of other nodes can write. An election needs writes, and
    * without a leader there would be no reads either.
    */
-  isOutdone(quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean;
+  canOthersFormWriteQuorum(quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean;
 
   /**
    * A voter that hears from a live leader may still vote for the target of that leader's transfer, unless it has heard a later
@@ -138,7 +138,7 @@ export interface Rules {
    *
    * @param state its `term` is the term of the election
    */
-  mayBypassLease(state: {
+  canBypassLease(state: {
     readonly term: Term;
     readonly transfer: LeaderRound;
     readonly heard: LeaderRound;
@@ -152,7 +152,7 @@ export interface Rules {
   promisedMs(state: { readonly roleMs: number; readonly everMs: number }): number;
 
   /** A lease is based only on rounds that began after the last transfer of leadership. */
-  mayLeaseOn(round: Round, transferRound: Round): boolean;
+  canBaseLeaseOnRound(round: Round, transferRound: Round): boolean;
 
   /**
    * Returns when a lease expires. Each voter withholds its vote for an election timeout by its own clock, starting when it heard
@@ -168,7 +168,7 @@ export interface Rules {
   }): number;
 
   /** Returns when a restarted node may vote. It waits an election timeout, since its promises not to vote are not on disk. */
-  promiseAfterRestart(state: {
+  noVoteUntilAfterRestart(state: {
     /** Whether the node has never run before. */
     readonly isFresh: boolean;
     readonly nowMs: number;
@@ -211,52 +211,52 @@ export interface Rules {
   lostBeforeJoining(joined: LogPosition): LostLog;
 
   /** A snapshot is ignored unless it ends after the commit index (§7). */
-  wantsSnapshot(snapshotIndex: LogIndex, commit: LogIndex): boolean;
+  shouldInstallSnapshot(snapshotIndex: LogIndex, commit: LogIndex): boolean;
 
   /** Entries after an installed snapshot stay only if the log has the snapshot's last entry (§7). */
-  keepsLogBehindSnapshot(ownTerm: Term | undefined, snapshotTerm: Term): boolean;
+  shouldKeepLogAfterSnapshot(ownTerm: Term | undefined, snapshotTerm: Term): boolean;
 }
 
 /** The correct rules. */
 export const RULES: Rules = {
-  mayVoteFor: (vote, candidate) => vote === 0 || vote === candidate,
+  canGrantVote: (vote, candidate) => vote === 0 || vote === candidate,
   isUpToDate: (candidate, own) =>
     candidate.term > own.term || (candidate.term === own.term && candidate.index >= own.index),
   hasLiveLeader: ({ nowMs, heardMs, electionMs }) => nowMs - heardMs < electionMs,
   quorums: ({ voters, outgoing }) => (outgoing.length === 0 ? [voters] : [outgoing, voters]),
-  mayChangeConfig: ({ commit, noop, configIndex }) => commit >= noop && commit >= configIndex,
-  electionResult: voteResult,
+  canChangeConfig: ({ commit, noop, configIndex }) => commit >= noop && commit >= configIndex,
+  electionResult: computeVoteResult,
   isCurrentReply: (replyTerm, currentTerm) => replyTerm === currentTerm,
   matchesPrevious: (ownTerm, previousTerm) => ownTerm === previousTerm,
   mustTruncate: (own, incomingTerm) => own.term !== incomingTerm,
   verifiedIndex: ({ prevIndex, entryCount }) => prevIndex + entryCount,
   followerCommit: (leaderCommit, verified) => Math.min(leaderCommit, verified),
-  mayLeave: (neededSeq, persistedSeq) => neededSeq <= persistedSeq,
+  canSendReply: (neededSeq, persistedSeq) => neededSeq <= persistedSeq,
   ownMatch: (durable) => durable,
   matchAfter: (match, acknowledged) => Math.max(match, acknowledged),
   matchAfterLoss: (match, hint, ownTerm) =>
     ownTerm === undefined || ownTerm === hint.term ? Math.min(match, hint.index) : 0,
-  replicatedIndex: quorumValue,
-  mayCommitByCounting: (entryTerm, currentTerm) => entryTerm === currentTerm,
+  replicatedIndex: computeQuorumValue,
+  canCommitByCounting: (entryTerm, currentTerm) => entryTerm === currentTerm,
   heartbeatCommit: (leaderCommit, { accTerm, index }, term) =>
     accTerm === term ? Math.min(leaderCommit, index) : 0,
   readIndex: (commit, noop) => Math.max(commit, noop),
   readRound: (lastSent) => lastSent + 1,
-  confirmedRound: quorumValue,
+  confirmedRound: computeQuorumValue,
   hasLostQuorum: ({ nowMs, quorumSentMs, electionMs }) => nowMs - quorumSentMs >= electionMs,
   isDiskTooSlow: (writeMs, storageStallMs) => writeMs > storageStallMs,
-  isOutdone: isMajority,
-  mayBypassLease: ({ term, transfer, heard }) =>
+  canOthersFormWriteQuorum: isMajority,
+  canBypassLease: ({ term, transfer, heard }) =>
     term === transfer.term + 1 &&
     (heard.term < transfer.term || (heard.term === transfer.term && heard.round <= transfer.round)),
   promisedMs: ({ roleMs, everMs }) => Math.max(roleMs, everMs),
-  mayLeaseOn: (round, transferRound) => round > transferRound,
+  canBaseLeaseOnRound: (round, transferRound) => round > transferRound,
   leaseExpiry: ({ sentMs, electionMs, drift }) => sentMs + electionMs * (1 - drift),
-  promiseAfterRestart: ({ isFresh, nowMs, electionMs }) => (isFresh ? -Infinity : nowMs + electionMs),
+  noVoteUntilAfterRestart: ({ isFresh, nowMs, electionMs }) => (isFresh ? -Infinity : nowMs + electionMs),
   appliedAfterRestart: (snapshotIndex) => snapshotIndex,
   voteAfterRestart: (vote) => vote,
   mustAbstain: (lost, last) => last.term < lost.term || (last.term === lost.term && last.index < lost.index),
   lostBeforeJoining: (joined) => joined,
-  wantsSnapshot: (snapshotIndex, commit) => snapshotIndex > commit,
-  keepsLogBehindSnapshot: (ownTerm, snapshotTerm) => ownTerm === snapshotTerm,
+  shouldInstallSnapshot: (snapshotIndex, commit) => snapshotIndex > commit,
+  shouldKeepLogAfterSnapshot: (ownTerm, snapshotTerm) => ownTerm === snapshotTerm,
 };

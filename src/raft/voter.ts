@@ -8,8 +8,8 @@ import type { VoteRejection } from './messages.ts';
  *
  * @param heardMs when this replica last had proof of a live leader
  */
-export function answerVote(core: Core, message: MessageOf<'vote'>, heardMs: number): void {
-  const rejection = findRefusal(core, message, heardMs);
+export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, heardMs: number): void {
+  const rejection = findRejection(core, message, heardMs);
   const granted = rejection === undefined;
   core.event({
     kind: 'vote',
@@ -34,23 +34,23 @@ export function answerVote(core: Core, message: MessageOf<'vote'>, heardMs: numb
   core.sendWhenDurable(message.from, { kind: 'voteReply', pre: false, granted });
 }
 
-function findRefusal(
+function findRejection(
   core: Core,
   message: MessageOf<'vote'>,
   heardMs: number,
 ): { readonly kind: VoteRejection; readonly why: string } | undefined {
-  const { rules, config, log, lossObstacle } = core;
-  if (lossObstacle !== undefined) return { kind: 'lostEntries', why: lossObstacle };
+  const { rules, config, log, abstainReason } = core;
+  if (abstainReason !== undefined) return { kind: 'lostEntries', why: abstainReason };
   if (message.pre && message.term <= core.term)
     return { kind: 'staleTerm', why: `pre-vote for term ${message.term}, already in ${core.term}` };
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). A real vote was already checked
   // when this node adopted its term. With lease reads it is checked again, because another message may have brought the term
   // while the promise to the old leader still holds.
   if (message.pre || config.leaseReads) {
-    const obstacle = core.stickiness.obstacle(heardMs, message.term, message.transfer);
-    if (obstacle !== undefined) return { kind: 'leaderAlive', why: obstacle };
+    const reason = core.stickiness.findReasonNotToVote(heardMs, message.term, message.transfer);
+    if (reason !== undefined) return { kind: 'leaderAlive', why: reason };
   }
-  if (!message.pre && !rules.mayVoteFor(core.vote, message.from))
+  if (!message.pre && !rules.canGrantVote(core.vote, message.from))
     return { kind: 'alreadyVoted', why: `already voted for n${core.vote}` };
   if (!rules.isUpToDate(message.last, log.last)) {
     const why = `log older: ${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term}`;

@@ -5,7 +5,7 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { LeaderHint, LeaderRequest, Reply, Request } from '../../src/net/protocol.ts';
 import { BackPressure } from '../../src/node/back-pressure.ts';
 import { RequestTracker } from '../../src/node/requests.ts';
-import type { Input, RequestOutcome, Refusal } from '../../src/raft/messages.ts';
+import type { Input, RequestOutcome, Rejection } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
 /** The id of the first request. Later ids count up from it. */
@@ -114,7 +114,7 @@ export class RequestFixture {
   }
 
   /** Rejects a request on behalf of the core. */
-  reject(id: number, reason: Refusal, leader?: LeaderHint): void {
+  reject(id: number, reason: Rejection, leader?: LeaderHint): void {
     this.#node.leader = leader;
     this.settle({ id, ok: false, reason });
   }

@@ -9,8 +9,8 @@ import {
   type Config,
   type MemberChange,
   bootstrapConfig,
-  configAfter,
-  configAfterJoint,
+  applyMemberChanges,
+  leaveJointConfig,
 } from '../../src/raft/membership.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
@@ -46,9 +46,9 @@ function open(
 function applyChanges(changes: readonly (readonly [number, MemberChange])[]): Config {
   let config = THREE;
   for (const [index, change] of changes) {
-    const next = configAfter(config, [change], index);
+    const next = applyMemberChanges(config, [change], index);
     if (!next.ok) throw new Error(next.problem);
-    config = configAfterJoint(next.config);
+    config = leaveJointConfig(next.config);
   }
   return config;
 }

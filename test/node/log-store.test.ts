@@ -8,7 +8,7 @@ import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { LogStore, type Recovered as RecoveredLog } from '../../src/node/log-store.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
-import { type Config, bootstrapConfig, plainConfig } from '../../src/raft/membership.ts';
+import { type Config, bootstrapConfig, toPlainConfig } from '../../src/raft/membership.ts';
 import type { HardState, LogPosition, Write } from '../../src/raft/messages.ts';
 import type { Checkpoint } from '../../src/storage/checkpoint.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
@@ -147,7 +147,7 @@ function names(term: number, from: number, to: number): readonly string[] {
 
 /** Installs a peer's snapshot of an empty state machine, and returns its serialized state. */
 function install({ checkpoints }: Replica, { index, term }: LogPosition): readonly string[] | undefined {
-  const bytes = snapshotBytes({ index, term, config: plainConfig(CONFIG) }, EMPTY);
+  const bytes = snapshotBytes({ index, term, config: toPlainConfig(CONFIG) }, EMPTY);
   const machine = new StateMachine(checkpoints.engine);
   checkpoints.install(bring(checkpoints, { index, term }, bytes), machine);
   return checkpoints.state;

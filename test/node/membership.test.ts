@@ -9,8 +9,8 @@ import {
   type Config,
   type MemberChange,
   bootstrapConfig,
-  configAfter,
-  configAfterJoint,
+  applyMemberChanges,
+  leaveJointConfig,
   encodeConfig,
 } from '../../src/raft/membership.ts';
 import { NodeNetwork } from '../support/node-network.ts';
@@ -22,9 +22,9 @@ const remove = (node: number): MemberChange => ({ kind: 'remove', node });
 
 /** Returns the configuration after a committed change. */
 function buildConfig(step: MemberChange, index: number, before: Config): Config {
-  const next = configAfter(before, [step], index);
+  const next = applyMemberChanges(before, [step], index);
   assert(next.ok, 'The change is possible');
-  return configAfterJoint(next.config);
+  return leaveJointConfig(next.config);
 }
 
 /** Starts three initial members and elects a leader. Any further nodes wait to be added. */

@@ -16,7 +16,7 @@ import {
   type WriteRequest,
 } from '../../src/net/protocol.ts';
 import { PENDING_MAX, READ_BYTES_PER_TURN, type RequestTracker } from '../../src/node/requests.ts';
-import type { Refusal } from '../../src/raft/messages.ts';
+import type { Rejection } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { RequestFixture, FIRST_ID } from './desk.ts';
 import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
@@ -131,14 +131,14 @@ describe('Requests on a leader', () => {
 });
 
 describe('Requests that the core rejects', () => {
-  const LOST: Refusal = { kind: 'lostLeadership', mayCommit: true };
-  const LOST_READ: Refusal = { kind: 'lostLeadership', mayCommit: false };
-  const NOT_LEADER: Refusal = { kind: 'notLeader', leader: 2 };
+  const LOST: Rejection = { kind: 'lostLeadership', mayCommit: true };
+  const LOST_READ: Rejection = { kind: 'lostLeadership', mayCommit: false };
+  const NOT_LEADER: Rejection = { kind: 'notLeader', leader: 2 };
 
   test.each<{
     readonly request: LeaderRequest;
     readonly forward: boolean;
-    readonly reason: Refusal;
+    readonly reason: Rejection;
     readonly outcome: string | undefined;
   }>([
     {
@@ -514,7 +514,7 @@ describe('Requests to change the cluster', () => {
     expect(desk.outcome).toBe('unknown');
   });
 
-  test.each<[Refusal, ErrorCode]>([
+  test.each<[Rejection, ErrorCode]>([
     [{ kind: 'configPending', index: 7 }, 'change_pending'],
     [{ kind: 'invalidChange', problem: 'already_member', node: 4 }, 'already_member'],
     [{ kind: 'invalidChange', problem: 'named_twice', node: 4 }, 'bad_request'],

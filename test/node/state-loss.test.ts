@@ -5,7 +5,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { crc32 } from '../../src/storage/checksum.ts';
 import { encodeSnapshot } from '../../src/storage/snapshot-file.ts';
-import { bootstrapConfig, plainConfig } from '../../src/raft/membership.ts';
+import { bootstrapConfig, toPlainConfig } from '../../src/raft/membership.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -266,7 +266,7 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
 
   test('a snapshot with a line that is not a version', () => {
     const position = { index: 9, term: 3 };
-    const meta = { ...position, config: plainConfig(bootstrapConfig([1, 2, 3])) };
+    const meta = { ...position, config: toPlainConfig(bootstrapConfig([1, 2, 3])) };
     const bytes = Buffer.concat([...encodeSnapshot(meta, [], [['{}']])]);
     const sums = { totalBytes: bytes.length, crc32: crc32(bytes), partCrc32: crc32(bytes) };
     const part = { ...snapshotPart(3, position), ...sums, transfer: 2, bytes };

@@ -15,7 +15,7 @@ function streaming(window: {
   readonly inflightBytesMax: number;
 }): Progress {
   const progress = new Progress(2, 1, 0, window);
-  progress.acknowledged(0, LEADER, 0);
+  progress.recordAck(0, LEADER, 0);
   return progress;
 }
 
@@ -40,39 +40,39 @@ function elected(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNet
 describe('Progress', () => {
   it('is full at the limit of messages in flight, until an acknowledgement frees them', () => {
     const progress = streaming({ inflightMessagesMax: 3, inflightBytesMax: 1_000 });
-    for (const last of [2, 5, 9]) progress.sent(last, 1, 0);
+    for (const last of [2, 5, 9]) progress.recordSent(last, 1, 0);
     expect([progress.isFull, progress.next]).toEqual([true, 10]);
-    progress.acknowledged(4, LEADER, 0);
+    progress.recordAck(4, LEADER, 0);
     expect(progress.isFull).toBe(false);
-    progress.sent(10, 1, 0);
+    progress.recordSent(10, 1, 0);
     expect(progress.isFull).toBe(true);
-    progress.acknowledged(10, LEADER, 0);
+    progress.recordAck(10, LEADER, 0);
     expect(progress.hasInflight).toBe(false);
   });
 
   it('is full at the limit of bytes in flight, which one message may exceed', () => {
     const progress = streaming({ inflightMessagesMax: 100, inflightBytesMax: 50 });
-    progress.sent(1, 49, 0);
+    progress.recordSent(1, 49, 0);
     expect(progress.isFull).toBe(false);
-    progress.sent(2, 500, 0);
+    progress.recordSent(2, 500, 0);
     expect(progress.isFull).toBe(true);
-    progress.acknowledged(1, LEADER, 0);
+    progress.recordAck(1, LEADER, 0);
     expect(progress.isFull).toBe(true);
-    progress.acknowledged(2, LEADER, 0);
+    progress.recordAck(2, LEADER, 0);
     expect(progress.isFull).toBe(false);
   });
 
   it('reports whether an acknowledgement advances the match index, and replicates from there', () => {
     const progress = new Progress(2, 8, 0, WIDE);
-    expect(progress.acknowledged(3, LEADER, 0)).toBe(true);
+    expect(progress.recordAck(3, LEADER, 0)).toBe(true);
     expect(progress.view).toEqual({ id: 2, mode: 'replicate', match: 3, next: 4 });
-    expect(progress.acknowledged(3, LEADER, 0)).toBe(false);
+    expect(progress.recordAck(3, LEADER, 0)).toBe(false);
   });
 
   it('never probes acknowledged entries, and drops the messages in flight when it probes', () => {
     const progress = streaming(WIDE);
-    progress.acknowledged(5, LEADER, 0);
-    progress.sent(9, 10, 0);
+    progress.recordAck(5, LEADER, 0);
+    progress.recordSent(9, 10, 0);
     progress.probeFrom(2, 0);
     expect(progress.view).toEqual({ id: 2, mode: 'probe', match: 5, next: 6 });
     expect(progress.hasInflight).toBe(false);
@@ -80,16 +80,16 @@ describe('Progress', () => {
 
   it("stays in snapshot mode until the follower reaches the base of the leader's log", () => {
     const progress = streaming(WIDE);
-    progress.acknowledged(2, LEADER, 0);
+    progress.recordAck(2, LEADER, 0);
     progress.awaitSnapshot(0);
-    expect(progress.acknowledged(4, { base: 5, round: 1 }, 0)).toBe(true);
+    expect(progress.recordAck(4, { base: 5, round: 1 }, 0)).toBe(true);
     expect(progress.view).toMatchObject({ mode: 'snapshot', match: 4 });
-    progress.acknowledged(5, { base: 5, round: 1 }, 0);
+    progress.recordAck(5, { base: 5, round: 1 }, 0);
     expect(progress.view).toMatchObject({ mode: 'replicate', next: 6 });
   });
 
   it('counts messages in flight only in replicate mode', () => {
-    expect(() => new Progress(2, 1, 0, WIDE).sent(1, 1, 0)).toThrow(AssertionError);
+    expect(() => new Progress(2, 1, 0, WIDE).recordSent(1, 1, 0)).toThrow(AssertionError);
   });
 });
 

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import type { Entry } from '../../src/raft/entry.ts';
-import { makeEntry, sizeOfEntry } from '../../src/raft/entry.ts';
+import { makeEntry, readEntrySize } from '../../src/raft/entry.ts';
 import { RaftLog } from '../../src/raft/log.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 
@@ -49,7 +49,7 @@ describe('RaftLog', () => {
 
   it('countBefore() counts the newest entries that fit a limit of count and size', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1, 1), 4);
-    const bytes = sizeOfEntry(entry(1, 1).chunk, entry(1, 1).start);
+    const bytes = readEntrySize(entry(1, 1).chunk, entry(1, 1).start);
     expect(log.countBefore(3, 9, Infinity)).toBe(3);
     expect(log.countBefore(4, 2, Infinity)).toBe(2);
     expect([0, bytes - 1, bytes, 2 * bytes].map((max) => log.countBefore(4, 9, max))).toEqual([0, 0, 1, 2]);
@@ -76,11 +76,11 @@ describe('RaftLog', () => {
     log.append(entries(2, 1 + 2), 3);
     const third = log.mark;
     expect(log.durable).toBe(1);
-    log.persisted(first);
+    log.markPersisted(first);
     expect(log.durable).toBe(1);
-    log.persisted(second);
+    log.markPersisted(second);
     expect(log.durable).toBe(1);
-    log.persisted(third);
+    log.markPersisted(third);
     expect(log.durable).toBe(2);
   });
 
@@ -90,8 +90,8 @@ describe('RaftLog', () => {
     const first = log.mark;
     log.append(entries(2, 1), 1);
     const second = log.mark;
-    log.persisted(second);
-    log.persisted(first);
+    log.markPersisted(second);
+    log.markPersisted(first);
     expect(log.durable).toBe(2);
   });
 
@@ -150,11 +150,11 @@ describe('RaftLog', () => {
     expect(log.slice(1, 3, 3 * each - 1)).toHaveLength(2);
   });
 
-  it('conflictHint() skips a whole term of conflicts at once (§5.3)', () => {
+  it('findConflictHint() skips a whole term of conflicts at once (§5.3)', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 4, 4, 4, 6), 0);
-    expect(log.conflictHint(6, 5)).toEqual({ index: 5, term: 4 });
-    expect(log.conflictHint(5, 3)).toEqual({ index: 2, term: 1 });
-    expect(log.conflictHint(5, 0)).toEqual({ index: 0, term: 0 });
-    expect(log.conflictHint(99, 9)).toEqual({ index: 6, term: 6 });
+    expect(log.findConflictHint(6, 5)).toEqual({ index: 5, term: 4 });
+    expect(log.findConflictHint(5, 3)).toEqual({ index: 2, term: 1 });
+    expect(log.findConflictHint(5, 0)).toEqual({ index: 0, term: 0 });
+    expect(log.findConflictHint(99, 9)).toEqual({ index: 6, term: 6 });
   });
 });

@@ -2,8 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import {
   bootstrapConfig,
-  configAfter,
-  configAfterJoint,
+  applyMemberChanges,
+  leaveJointConfig,
   decodeConfig,
   encodeConfig,
 } from '../../src/raft/membership.ts';
@@ -26,31 +26,31 @@ describe('a membership change', () => {
   });
 });
 
-describe('configAfter()', () => {
+describe('applyMemberChanges()', () => {
   const three = bootstrapConfig([1, 2, 3], new Map([[1, 'one']]));
 
   it('distinguishes a member that was added again from its earlier membership', () => {
-    const added = configAfter(three, [{ kind: 'add', node: 4, address: 'four' }], 10);
+    const added = applyMemberChanges(three, [{ kind: 'add', node: 4, address: 'four' }], 10);
     if (!added.ok) throw new Error(added.problem);
     expect([...added.config.since]).toEqual([[4, 10]]);
-    const removed = configAfter(added.config, [{ kind: 'remove', node: 4 }], 20);
+    const removed = applyMemberChanges(added.config, [{ kind: 'remove', node: 4 }], 20);
     if (!removed.ok) throw new Error(removed.problem);
     expect([...removed.config.since]).toEqual([]);
-    const again = configAfter(removed.config, [{ kind: 'add', node: 4, address: 'four' }], 30);
+    const again = applyMemberChanges(removed.config, [{ kind: 'add', node: 4, address: 'four' }], 30);
     if (!again.ok) throw new Error(again.problem);
     expect([...again.config.since]).toEqual([[4, 30]]);
     expect(decodeConfig(encodeConfig(again.config))).toEqual(again.config);
   });
 
   it('keeps the data of a removed voter until the joint configuration ends', () => {
-    const change = configAfter(three, [{ kind: 'remove', node: 1 }], 10);
+    const change = applyMemberChanges(three, [{ kind: 'remove', node: 1 }], 10);
     if (!change.ok) throw new Error(change.problem);
     expect([...change.config.addresses]).toEqual([[1, 'one']]);
-    expect([...configAfterJoint(change.config).addresses]).toEqual([]);
+    expect([...leaveJointConfig(change.config).addresses]).toEqual([]);
   });
 
   it('rejects removing and adding a node in one change, since it may have lost its data and would count as an old voter', () => {
-    const change = configAfter(
+    const change = applyMemberChanges(
       three,
       [
         { kind: 'remove', node: 2 },

@@ -1,7 +1,7 @@
 /** Compares the quorum arithmetic with an oracle that tries every majority (openraft#1802). */
 import { describe, expect, it } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { majority, quorumValue, voteResult } from '../../src/raft/quorum.ts';
+import { majority, computeQuorumValue, computeVoteResult } from '../../src/raft/quorum.ts';
 
 function subsets(ids: readonly number[]): readonly (readonly number[])[] {
   return Array.from({ length: 2 ** ids.length }, (_, mask) => ids.filter((_id, bit) => (mask >> bit) & 1));
@@ -38,17 +38,17 @@ describe('quorum', () => {
     }
   });
 
-  it('quorumValue() is the highest value that a majority has reached, for one to seven voters', () => {
+  it('computeQuorumValue() is the highest value that a majority has reached, for one to seven voters', () => {
     const random = new Random('quorum value');
     for (let i = 0; i < 3_000; i++) {
       const voters = Array.from({ length: random.int(1, 7) }, (_, k) => k + 1);
       const reached = new Map(voters.map((voter) => [voter, random.int(0, 6)]));
       const of = (voter: number): number => reached.get(voter) ?? 0;
-      expect(quorumValue([voters], of), JSON.stringify([...reached])).toBe(oracleValue(voters, of));
+      expect(computeQuorumValue([voters], of), JSON.stringify([...reached])).toBe(oracleValue(voters, of));
     }
   });
 
-  it('voteResult() detects when an election is decided, for one to seven voters', () => {
+  it('computeVoteResult() detects when an election is decided, for one to seven voters', () => {
     const random = new Random('vote result');
     for (let i = 0; i < 3_000; i++) {
       const voters = Array.from({ length: random.int(1, 7) }, (_, k) => k + 1);
@@ -62,7 +62,7 @@ describe('quorum', () => {
         if (answer === 1) granted.add(id);
         if (answer === 2) refused.add(id);
       }
-      expect(voteResult([voters], votes)).toBe(oracleResult(voters, granted, refused));
+      expect(computeVoteResult([voters], votes)).toBe(oracleResult(voters, granted, refused));
     }
   });
 });

@@ -8,7 +8,7 @@ import { omitUndefined } from '../../lib/options.ts';
 import { RowSetHash } from '../../kv/row-hash.ts';
 import { countersLine, leaseLines } from '../../kv/state-lines.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
-import { bootstrapConfig, plainConfig } from '../../raft/membership.ts';
+import { bootstrapConfig, toPlainConfig } from '../../raft/membership.ts';
 import type { CheckpointStore } from '../../storage/checkpoint.ts';
 import { openDataDirectory } from '../../storage/data-directory.ts';
 import type { FileSystem } from '../../storage/fs.ts';
@@ -124,7 +124,7 @@ export class SnapshotToRestore {
     snapshot: VerifiedBackup,
     target: RestoreTarget,
   ): Generator<ReadProgress, void> {
-    const config = plainConfig(bootstrapConfig(target.founders));
+    const config = toPlainConfig(bootstrapConfig(target.founders));
     const tally = new Tally(snapshot);
     let index = 1;
     let sinceReport = 0;

@@ -119,7 +119,7 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
   const vote = term > currentTerm ? 0 : (server.votedFor ?? 0);
   const free = vote === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
   const taken = `It has already voted for n${vote} in term ${term}`;
-  if (!isPre && !check(RULES.mayVoteFor(vote, from), free, taken, rules.mayVoteFor(vote, from)))
+  if (!isPre && !check(RULES.canGrantVote(vote, from), free, taken, rules.canGrantVote(vote, from)))
     return prefix + refusal;
   const theirs = { index: readField(message, 'lastLogIndex'), term: readField(message, 'lastLogTerm') };
   const index = server.log.at(-1)?.index ?? server.snapshot?.lastIncludedIndex ?? 0;
@@ -192,7 +192,7 @@ function install({ message, server, rules, check }: Delivery): string {
   const { commitIndex } = server;
   const yes = `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`;
   const no = `It has already committed index ${index}`;
-  if (!check(index > commitIndex, yes, no, rules.wantsSnapshot(index, commitIndex)))
+  if (!check(index > commitIndex, yes, no, rules.shouldInstallSnapshot(index, commitIndex)))
     return 'keep its own state';
   return message.fields.some(({ name, value }) => name === 'done' && value === 'true')
     ? 'install the snapshot'
@@ -275,7 +275,7 @@ function trackFollower({ message, server, frame, rules, check }: Delivery): stri
   const term = findTerm(server, index) ?? 0;
   const yes = `That entry is of its current term ${term}`;
   const no = `That entry is of term ${term}, not of its current term`;
-  return check(term === server.currentTerm, yes, no, rules.mayCommitByCounting(term, server.currentTerm))
+  return check(term === server.currentTerm, yes, no, rules.canCommitByCounting(term, server.currentTerm))
     ? `commit index ${index}`
     : update;
 }

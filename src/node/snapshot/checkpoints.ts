@@ -6,7 +6,7 @@ import { StateMachine } from '../../kv/state-machine.ts';
 import type { StoreReader } from '../../kv/store.ts';
 import { CorruptionError } from '../../lib/errors.ts';
 import { tryValidate } from '../../lib/validate.ts';
-import { CONFIG, type Config, plainConfig } from '../../raft/membership.ts';
+import { CONFIG, type Config, toPlainConfig } from '../../raft/membership.ts';
 import type { LogPosition } from '../../raft/messages.ts';
 import type {
   CheckpointStore,
@@ -88,7 +88,7 @@ export class Checkpoints {
   /** Begins a checkpoint of the current state, at `position`. Only one checkpoint may be in progress at a time. */
   begin(position: LogPosition, config: Config, state: readonly string[]): CheckpointWriter {
     const { index, term } = position;
-    return this.#store.begin({ index, term, config: plainConfig(config) }, state);
+    return this.#store.begin({ index, term, config: toPlainConfig(config) }, state);
   }
 
   /** Opens the newest checkpoint, which must exist, to send it to a peer. The caller closes it. */

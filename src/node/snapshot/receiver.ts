@@ -39,7 +39,7 @@ interface Incoming extends ArrivedSnapshot {
 export interface ReceiverView {
   /** This node's own term. */
   readonly term: Term;
-  /** Returns whether this node needs a snapshot that ends at `index` (rule `wantsSnapshot`). */
+  /** Returns whether this node needs a snapshot that ends at `index` (rule `shouldInstallSnapshot`). */
   readonly wants: (index: LogIndex) => boolean;
 }
 

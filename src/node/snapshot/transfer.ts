@@ -217,6 +217,6 @@ export class SnapshotTransfer {
     const { raft, options } = this.#node;
     const { rules = RULES } = options;
     const { term, commit } = raft.status;
-    return { term, wants: (index) => rules.wantsSnapshot(index, commit) };
+    return { term, wants: (index) => rules.shouldInstallSnapshot(index, commit) };
   }
 }

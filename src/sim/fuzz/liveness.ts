@@ -9,7 +9,7 @@
 import { unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import { type Config, membersOf } from '../../raft/membership.ts';
+import { type Config, listMembers } from '../../raft/membership.ts';
 import { HEALTHY_DISK } from '../engine/host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { Availability } from './service.ts';
@@ -78,7 +78,7 @@ function drawMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
   const known = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
   const [first] = known.filter(({ voters }) => voters.length > 0);
-  const members = first === undefined ? [] : membersOf(first);
+  const members = first === undefined ? [] : listMembers(first);
   // Nodes that wait to be added, or were removed, may have any configuration.
   const isAgreed = scheduler.nodes.every(
     ({ id, config }) =>
@@ -166,7 +166,7 @@ function membersIn(
   const leaders = able.filter(({ seen }) => seen?.raft.role === 'leader');
   const [leader] = leaders.toSorted((a, b) => (b.seen?.raft.term ?? 0) - (a.seen?.raft.term ?? 0));
   if (leader?.config === undefined) return undefined;
-  const members = membersOf(leader.config);
+  const members = listMembers(leader.config);
   return [leader, ...nodes.filter((node) => node !== leader && members.includes(node.id))];
 }
 

@@ -2,7 +2,7 @@
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import { type Config, type MemberChange, membersOf } from '../../raft/membership.ts';
+import { type Config, type MemberChange, listMembers } from '../../raft/membership.ts';
 
 /** Generates one to three changes that take effect together. */
 export function drawChanges(
@@ -10,7 +10,7 @@ export function drawChanges(
   nodes: readonly NodeId[],
   random: Random,
 ): readonly MemberChange[] {
-  const members = random.toShuffled(membersOf(config));
+  const members = random.toShuffled(listMembers(config));
   const spares = random.toShuffled(nodes.filter((id) => !members.includes(id)));
   const count = random.chance(0.6) ? 1 : random.int(2, 3);
   const changes: MemberChange[] = [];

@@ -7,7 +7,7 @@ import { Random } from '../../lib/random.ts';
 import type { Request } from '../../net/protocol.ts';
 import { writeOf } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import { membersOf } from '../../raft/membership.ts';
+import { listMembers } from '../../raft/membership.ts';
 import { drawRate } from '../engine/clock.ts';
 import type { CrashMode } from '../engine/disk.ts';
 import type { Observation } from '../engine/host.ts';
@@ -249,7 +249,7 @@ export class Nemesis {
         return `change members: ${changesText(changes)}`;
       },
       replace: (id, random) => {
-        const members = scheduler.config === undefined ? [] : membersOf(scheduler.config);
+        const members = scheduler.config === undefined ? [] : listMembers(scheduler.config);
         if (!members.includes(id) || members.length < 2) return undefined;
         this.#request({ kind: 'changeMembers', changes: [{ kind: 'remove', node: id }] }, random);
         this.#awaitRemoval(id, random, CHECKS_MAX);
@@ -291,9 +291,9 @@ export class Nemesis {
     const raft = leader === 0 ? undefined : scheduler.node(leader).seen?.raft;
     if (raft === undefined || raft.configIndex > raft.commit || raft.config.outgoing.length > 0) return false;
     // The node may itself be the leader, while the others are too new to have a configuration.
-    if (membersOf(raft.config).includes(id)) return false;
+    if (listMembers(raft.config).includes(id)) return false;
     return scheduler.nodes.every(
-      ({ id: other, config }) => other === id || config === undefined || !membersOf(config).includes(id),
+      ({ id: other, config }) => other === id || config === undefined || !listMembers(config).includes(id),
     );
   }
 
@@ -301,7 +301,7 @@ export class Nemesis {
     const { plan, scheduler } = this.#target;
     this.disturbances.later(plan.electionMs * REQUEST_EVERY, () => {
       const { config } = scheduler;
-      if (config === undefined || membersOf(config).includes(id)) return;
+      if (config === undefined || listMembers(config).includes(id)) return;
       this.#request({ kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] }, random);
       if (asks > 1) this.#add(id, random, asks - 1);
     });

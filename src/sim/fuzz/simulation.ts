@@ -7,7 +7,7 @@ import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import { membersOf } from '../../raft/membership.ts';
+import { listMembers } from '../../raft/membership.ts';
 import { Answers } from './answers.ts';
 import { type RunPlan, drawRun } from './generate.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
@@ -180,7 +180,7 @@ class Simulation implements RunState, SchedulerObserver {
   #belongs(id: NodeId): boolean {
     if (this.plan.nodes.length === this.plan.node.voters.length) return true;
     const { config } = this.scheduler;
-    return config === undefined || membersOf(config).includes(id);
+    return config === undefined || listMembers(config).includes(id);
   }
 
   started(node: NodeId, life: number): void {

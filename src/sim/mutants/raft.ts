@@ -15,7 +15,7 @@ export interface BrokenRule {
 /** At least one mutant of every rule in raft/rules.ts. Mutants are never used in production. */
 export const BROKEN_RULES: readonly BrokenRule[] = [
   broken('votes-for-everyone', 'A voter grants its vote to every candidate of a term.', {
-    mayVoteFor: () => true,
+    canGrantVote: () => true,
   }),
   broken(
     'longest-log-wins',
@@ -82,7 +82,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   ),
   // oxide-kv (Rust), storage.rs:89: the response is sent without a sync. Also openraft ee460f37, redpanda #3003.
   broken('promises-before-the-disk', 'Votes and acknowledgements are sent before they are durable.', {
-    mayLeave: () => true,
+    canSendReply: () => true,
   }),
   // etcd #14370 with one voter; openraft a9f696a9 with several.
   broken('counts-its-own-memory', 'A leader counts its own copy of an entry before that is durable.', {
@@ -106,7 +106,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   broken(
     'commits-old-terms-by-counting',
     'A leader commits an entry of an earlier term because a majority holds it.',
-    { mayCommitByCounting: () => true },
+    { canCommitByCounting: () => true },
   ),
   // This store had the bug when a flipped bit brought back entries that had been replaced. Also etcd #13509, #16220.
   broken(
@@ -162,7 +162,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   broken(
     'changes-members-too-soon',
     'A leader changes members before an earlier change, or any entry of its own term, is committed.',
-    { mayChangeConfig: () => true },
+    { canChangeConfig: () => true },
   ),
   broken(
     'never-steps-down',
@@ -181,16 +181,16 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   broken(
     'flees-from-a-full-disk',
     'A leader with a full disk steps down although all disks are full, and no other node can win.',
-    { isOutdone: () => true },
+    { canOthersFormWriteQuorum: () => true },
   ),
   // raft-rs #234, etcd #12704: the vote request says that it is part of a transfer, but not of which one.
   broken(
     'obeys-a-late-transfer',
     'A voter votes for the target of a leadership transfer, even long after the leader aborted the transfer.',
-    { mayBypassLease: () => true },
+    { canBypassLease: () => true },
   ),
   broken('leases-through-a-transfer', 'A leader goes on reading by its lease during a leadership transfer.', {
-    mayLeaseOn: () => true,
+    canBaseLeaseOnRound: () => true,
   }),
   // jraft #34: there were two leaders for two seconds.
   broken(
@@ -221,7 +221,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   broken(
     'forgets-its-promise',
     'A restarted voter votes at once, although a lease may depend on its earlier promise.',
-    { promiseAfterRestart: () => -Infinity },
+    { noVoteUntilAfterRestart: () => -Infinity },
   ),
   // oxide-kv (Rust), replay_logs: applies the whole write-ahead log after a restart.
   broken('applies-the-whole-log', 'A restarted node applies its whole log, including uncommitted entries.', {
@@ -250,18 +250,18 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
   ),
   // raft-core, and oxide-kv (Rust) node.rs:1972: any snapshot replaces the state machine, however old it is.
   broken('takes-old-snapshots', 'A late snapshot rewinds the state machine to an earlier index.', {
-    wantsSnapshot: () => true,
+    shouldInstallSnapshot: () => true,
   }),
   // openraft 674e78aa.
   broken(
     'keeps-a-conflicting-tail',
     'Entries after an installed snapshot stay although they conflict with it.',
     {
-      keepsLogBehindSnapshot: (ownTerm) => ownTerm !== undefined,
+      shouldKeepLogAfterSnapshot: (ownTerm) => ownTerm !== undefined,
     },
   ),
   broken('drops-an-agreeing-tail', 'An installed snapshot deletes acknowledged entries after it.', {
-    keepsLogBehindSnapshot: () => false,
+    shouldKeepLogAfterSnapshot: () => false,
   }),
 ];
 

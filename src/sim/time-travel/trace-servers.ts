@@ -1,7 +1,7 @@
 /** Reads the state of each server of a traced run. Whatever has not changed stays the same object. */
 import type { Node } from '../../node/node.ts';
 import { getMemberRole } from '../../node/status.ts';
-import { type Config, membersOf } from '../../raft/membership.ts';
+import { type Config, listMembers } from '../../raft/membership.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
@@ -145,7 +145,7 @@ function share(before: ServerState | undefined, state: ServerState): ServerState
 }
 
 function findMembership(config: Config | undefined, id: number): ServerState['membership'] {
-  if (config === undefined || !membersOf(config).includes(id)) return 'none';
+  if (config === undefined || !listMembers(config).includes(id)) return 'none';
   const memberRole = getMemberRole(config, id);
   return memberRole === 'promoting' ? 'learner' : memberRole;
 }

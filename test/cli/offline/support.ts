@@ -5,7 +5,7 @@ import { PeerStore } from '../../../src/node/peer-store.ts';
 import { inspect } from '../../../src/cli/offline/inspect.ts';
 import type { NodeReport } from '../../../src/cli/offline/report.ts';
 import { type EntryKind, makeEntry } from '../../../src/raft/entry.ts';
-import { bootstrapConfig, encodeConfig, plainConfig } from '../../../src/raft/membership.ts';
+import { bootstrapConfig, encodeConfig, toPlainConfig } from '../../../src/raft/membership.ts';
 import type { HardState } from '../../../src/raft/messages.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../../src/storage/checkpoint.ts';
@@ -86,7 +86,7 @@ function writeCheckpoint(store: CheckpointStore): void {
     versions.next();
     versions.put(key, utf8(`value of ${key}`));
   }
-  const meta = { index: 4, term: 1, config: plainConfig(CONFIG) };
+  const meta = { index: 4, term: 1, config: toPlainConfig(CONFIG) };
   const writer = store.begin(meta, ['{"state":1}']);
   while (!writer.advance());
   store.close();

@@ -5,7 +5,7 @@
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
 import { type LogIndex, type NodeId } from '../../../raft/entry.ts';
-import { type MemberChange, bootstrapConfig, membersOf } from '../../../raft/membership.ts';
+import { type MemberChange, bootstrapConfig, listMembers } from '../../../raft/membership.ts';
 import type { Event, Input, RequestOutcome, Output, Write } from '../../../raft/messages.ts';
 import { Raft } from '../../../raft/raft.ts';
 import { describeEvent } from '../../../node/events.ts';
@@ -183,7 +183,7 @@ export class CoreCluster {
     if (leader === undefined || leader.commit < checker.committedIndex) return false;
     const { memory, commit, term } = leader;
     const isSettled = memory.configIndex <= commit && memory.termAt(commit) === term;
-    if (!isSettled || membersOf(memory.config).includes(node.id)) return false;
+    if (!isSettled || listMembers(memory.config).includes(node.id)) return false;
     this.crash(node, 0);
     this.traceLine(() => `n${node.id} gets an empty disk`);
     node.disk = new ModelDisk(bootstrapConfig([]), checker.end);

@@ -3,7 +3,7 @@
  * bounded time, the cluster must elect a leader, serve twenty requests, and converge on one log, with no request left pending.
  */
 import { Random } from '../../../lib/random.ts';
-import { membersOf } from '../../../raft/membership.ts';
+import { listMembers } from '../../../raft/membership.ts';
 import { isQuorum, whenPromoted } from '../config-audit.ts';
 import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
@@ -97,7 +97,7 @@ function elect(cluster: CoreCluster, random: Random): void {
 /** Returns the leader if every running member follows it. */
 function followed({ leader, running }: CoreCluster): Replica | undefined {
   if (leader === undefined) return undefined;
-  const members = membersOf(leader.memory.config);
+  const members = listMembers(leader.memory.config);
   const isLost = running.some(({ id, core }) => members.includes(id) && core.leader !== leader.id);
   return isLost ? undefined : leader;
 }

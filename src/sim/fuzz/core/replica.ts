@@ -1,7 +1,7 @@
 /** A replica of a simulated run: a real core while it runs, its disk and clock, and its state as observed in its output. */
 import { defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
-import { type Config, membersOf } from '../../../raft/membership.ts';
+import { type Config, listMembers } from '../../../raft/membership.ts';
 import type { Event, Input, RaftStatus, Role } from '../../../raft/messages.ts';
 import type { Raft } from '../../../raft/raft.ts';
 import { NodeClock } from '../../../lib/node-clock.ts';
@@ -119,5 +119,5 @@ export class Replica {
  */
 export function refuses({ memory: { config } }: Replica, { id, disk, memory: own }: Replica): boolean {
   const since = config.since.get(id) ?? 0;
-  return membersOf(config).includes(id) && since < disk.since && (own.config.since.get(id) ?? 0) <= since;
+  return listMembers(config).includes(id) && since < disk.since && (own.config.since.get(id) ?? 0) <= since;
 }

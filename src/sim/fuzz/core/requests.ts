@@ -1,7 +1,7 @@
 /** Checks the outcomes of all requests against the committed log. */
 import { assert, at } from '../../../lib/assert.ts';
 import type { LogIndex, NodeId } from '../../../raft/entry.ts';
-import type { RequestOutcome, Refusal } from '../../../raft/messages.ts';
+import type { RequestOutcome, Rejection } from '../../../raft/messages.ts';
 import { fail } from '../violation.ts';
 
 /** The state of a request. `unknown` means that the client cannot know whether the request had an effect. */
@@ -117,6 +117,6 @@ export class Requests {
 }
 
 /** Whether a rejection guarantees that the request had no effect. */
-export function isCertain(reason: Refusal): boolean {
+export function isCertain(reason: Rejection): boolean {
   return !('mayCommit' in reason) || !reason.mayCommit;
 }

@@ -5,7 +5,7 @@
  */
 import { at } from '../../../lib/assert.ts';
 import type { NodeId, Term } from '../../../raft/entry.ts';
-import { successorsIn } from '../../../raft/membership.ts';
+import { listSuccessors } from '../../../raft/membership.ts';
 import type { Event, Message } from '../../../raft/messages.ts';
 import { isQuorum } from '../config-audit.ts';
 import type { Replica } from './replica.ts';
@@ -130,7 +130,7 @@ export class Stability {
     const { writes, excusedMs } = this.#of(node.id);
     const [oldest] = writes;
     const { config: members } = node.memory;
-    if (oldest === undefined || successorsIn(members, node.id).length === 0) return;
+    if (oldest === undefined || listSuccessors(members, node.id).length === 0) return;
     const waitedMs = nowMs - Math.max(oldest.givenMs, excusedMs);
     if (waitedMs <= config.storageStallMs + SLACK_HEARTBEATS * (config.heartbeatMs + lateMs)) return;
     fail(
