@@ -4,20 +4,20 @@ import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { type OptionValidators, checkOptions } from '../lib/options.ts';
 import { expectNumber } from '../lib/validate.ts';
 import type { Data, SetOptions } from './api.ts';
-import { LEASE_TTL_SECONDS_MAX, type Put, casOf, leaseFor, putOf } from '../kv/operation.ts';
+import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeKeyLeaseTtl, createPut } from '../kv/operation.ts';
 
 const SET_RULES: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
 /** Returns the lease id for a key that is written with these options, or 0 if the key does not expire. */
 function leaseOf(options: SetOptions, call: string): bigint {
   const { ttlMs } = checkOptions(call, options, SET_RULES);
-  return ttlMs === undefined ? 0n : leaseFor(ttlMs);
+  return ttlMs === undefined ? 0n : encodeKeyLeaseTtl(ttlMs);
 }
 
 /** Builds the operation for `set()`. @throws OxideError `bad_request` */
 export function putFrom(key: Data, value: Data, options?: SetOptions): Put {
   const lease = options === undefined ? 0n : leaseOf(options, 'set()');
-  return putOf(latin1Of(key, 'key'), latin1Of(value, 'value'), lease);
+  return createPut(latin1Of(key, 'key'), latin1Of(value, 'value'), lease);
 }
 
 /** Builds the operation for `cas()`. @throws OxideError `bad_request` */
@@ -30,7 +30,7 @@ export function casFrom(
   const lease = options === undefined ? 0n : leaseOf(options, 'cas()');
   const [name, wanted] = [latin1Of(key, 'key'), latin1Of(value, 'value')];
   const isAbsent = expected === undefined || expected === null;
-  return casOf(name, isAbsent ? undefined : latin1Of(expected, 'expected value'), wanted, lease);
+  return createCas(name, isAbsent ? undefined : latin1Of(expected, 'expected value'), wanted, lease);
 }
 
 /** Decodes a value as text. @throws OxideError `bad_request` if the value is not valid UTF-8 */

@@ -1,5 +1,5 @@
 /** Deletes ranges of any size. The store limits the keys that one request may change (kv/budget.ts). */
-import { PAGE_ROWS_MAX, type Query, type QueryResult } from '../kv/operation.ts';
+import { PAGE_KEYS_MAX, type Query, type QueryResult } from '../kv/operation.ts';
 import { OxideError, hadNoEffect } from '../lib/errors.ts';
 import type { KeyRange } from '../lib/key-range.ts';
 import { refusal } from '../net/rejection.ts';
@@ -24,7 +24,7 @@ export async function deleteInBatches(
   let deleted = 0;
   try {
     for (let rest = range; ;) {
-      const page = await query({ kind: 'page', range: rest, revision: 0, limit: PAGE_ROWS_MAX });
+      const page = await query({ kind: 'page', range: rest, revision: 0, limit: PAGE_KEYS_MAX });
       if (page.kind !== 'page') throw refusal(page);
       const last = page.rows.at(-1);
       if (!page.more || last === undefined) return deleted + (await deleteBatch(rest));

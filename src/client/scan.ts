@@ -5,11 +5,11 @@ import { type OptionValidators, checkOptions } from '../lib/options.ts';
 import { expectNatural } from '../lib/validate.ts';
 import {
   type KeyValue as StoredKeyValue,
-  PAGE_ROWS_MAX,
+  PAGE_KEYS_MAX,
   type PageQuery,
   type Query,
   type QueryResult,
-  factsOf,
+  toKeyMetadata,
 } from '../kv/operation.ts';
 import { refusal } from '../net/rejection.ts';
 import type { Data, KeyValue, Scan, ScanOptions } from './api.ts';
@@ -48,7 +48,7 @@ export async function* readPages(
       kind: 'page',
       range: { start, end },
       revision,
-      limit: Math.min(left, PAGE_ROWS_MAX),
+      limit: Math.min(left, PAGE_KEYS_MAX),
     } as const;
     const result = await ask(page);
     if (result.kind !== 'page') throw refusal(result);
@@ -91,7 +91,7 @@ export function scanned(
 
 /** Converts a key-value to its public type. The buffers of the result share no memory with others. */
 export function rowOf(row: StoredKeyValue): KeyValue {
-  return { key: latin1ToOwnedBuffer(row.key), value: toOwnedBuffer(row.value), ...factsOf(row) };
+  return { key: latin1ToOwnedBuffer(row.key), value: toOwnedBuffer(row.value), ...toKeyMetadata(row) };
 }
 
 /** A lazy scan, which reads nothing until it is awaited or iterated. */

@@ -24,7 +24,7 @@ import {
 } from '../lib/options.ts';
 import { type Validator, throwValidationError, describeValue } from '../lib/validate.ts';
 import {
-  ALL_ROWS,
+  RANGE_QUERY_DEFAULTS,
   type Compare,
   type DeleteRange,
   type KeyValue as StoredKeyValue,
@@ -35,10 +35,10 @@ import {
   type QueryResult,
   type RangeResult,
   TXN_OPERATIONS_MAX,
-  deletionOf,
-  isAt,
-  isOlder,
-  putOf,
+  createDelete,
+  compareModRevision,
+  compareUnchangedSince,
+  createPut,
 } from '../kv/operation.ts';
 import { type Clock, pause } from './clock.ts';
 import { latin1Of, putFrom, textOfValue } from './data.ts';
@@ -92,7 +92,7 @@ export function snapshotOf(host: TransactionHost): View {
   let revision = 0;
   let first: Promise<RangeResult> | undefined;
   const ask = async (range: KeyRange): Promise<RangeResult> => {
-    const result = await host.query({ ...ALL_ROWS, range, revision });
+    const result = await host.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
     if (result.kind === 'refused' && result.reason === 'compacted') throw new Conflict();
     if (result.kind !== 'range') throw refusal(result);
     if (revision === 0) ({ revision } = result);
@@ -110,10 +110,11 @@ export function snapshotOf(host: TransactionHost): View {
     },
     commit: async ({ reads, prefixes, writes }) => {
       if (writes.size === 0) return revision;
-      const compares: Compare[] = Array.from(reads, ([key, at]) => isAt(key, at));
+      const compares: Compare[] = Array.from(reads, ([key, at]) => compareModRevision(key, at));
       // The compares above cover the keys that existed. These detect keys that were created since.
-      for (const [prefix, at] of prefixes) compares.push(isOlder(createPrefixRange(prefix), at));
-      const success = Array.from(writes, ([key, put]) => put ?? deletionOf(key));
+      for (const [prefix, at] of prefixes)
+        compares.push(compareUnchangedSince(createPrefixRange(prefix), at));
+      const success = Array.from(writes, ([key, put]) => put ?? createDelete(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
         const message = `A transaction reads ${compares.length} keys and writes ${success.length}, at most ${TXN_OPERATIONS_MAX} of each`;
         throw new OxideError('too_large', message);
@@ -301,7 +302,7 @@ export class Attempt implements Transaction {
         'bad_request',
         `Cannot add ${by} to ${describeValue(text ?? '0')}: both and the sum must be whole numbers below 2^53`,
       );
-    this.put({ ...putOf(key, String(sum)), ignoreLease: text !== undefined });
+    this.put({ ...createPut(key, String(sum)), ignoreLease: text !== undefined });
     return sum;
   }
 
@@ -324,7 +325,7 @@ export class Attempt implements Transaction {
   /** See {@link View.commit}. If the transaction's function has failed, the writes are dropped and only the reads are checked. */
   commit(isFailed: boolean): Promise<number> {
     if (isFailed) this.#writes.clear();
-    for (const [key, put] of this.#writes) demandApart(this.#turns, put ?? deletionOf(key));
+    for (const [key, put] of this.#writes) demandApart(this.#turns, put ?? createDelete(key));
     return this.#view.commit({ reads: this.#reads, prefixes: this.#prefixes, writes: this.#writes });
   }
 

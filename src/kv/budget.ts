@@ -10,7 +10,7 @@
 import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import type { Version } from '../storage/version-engine.ts';
 import type { Lease } from './leases.ts';
-import type { RefusalReason } from './operation.ts';
+import type { RejectionReason } from './operation.ts';
 import type { RangeSource } from './range.ts';
 
 export interface Budget {
@@ -49,9 +49,9 @@ export const BUDGET_MESSAGES = {
 } as const;
 
 /** Counts what an operation would visit and change, while it is checked and before anything is written. */
-export class Meter implements RangeSource {
+export class BudgetMeter implements RangeSource {
   /** The first limit that was exceeded. Once it is set, scans end early, so their results must not be used. */
-  exceeded: Extract<RefusalReason, keyof typeof BUDGET_MESSAGES> | undefined;
+  exceeded: Extract<RejectionReason, keyof typeof BUDGET_MESSAGES> | undefined;
   readonly #source: RangeSource;
   readonly #budget: Budget;
   #keysVisited = 0;

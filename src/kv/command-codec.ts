@@ -30,7 +30,7 @@ import {
 import { BUDGET, type Budget } from './budget.ts';
 import type { Command, CommandSession } from './command.ts';
 import { BUDGETED_CODES, CODE_DELETE_RANGE, operation } from './operation-codec.ts';
-import { type Put, casOf, isPlain, putOf } from './operation.ts';
+import { type Put, createCas, isPlainPut, createPut } from './operation.ts';
 
 const CODE_PUT = 0x11;
 const CODE_OPEN_SESSION = 0x14;
@@ -54,29 +54,29 @@ const sessionTag: Schema<CommandSession> = checked(
 const openedId: Schema<number | undefined> = maybe(
   checked(integer, (id) => (id >= 1 ? undefined : 'session id out of range')),
 );
-const budgetLayout: Schema<Budget> = struct({
+const budgetSchema: Schema<Budget> = struct({
   keysVisitedMax: natural(),
   bytesVisitedMax: natural(),
   keysChangedMax: natural(),
   bytesChangedMax: natural(),
 });
-const forms = {
-  budget: compileBinaryEncoding(budgetLayout),
+const encodings = {
+  budget: compileBinaryEncoding(budgetSchema),
   sessionTag: compileBinaryEncoding(sessionTag),
   openedId: compileBinaryEncoding(openedId),
   operation: compileBinaryEncoding(operation),
 };
 
 /** This is written by hand, because each replica decodes every command twice and a declared schema takes twice as long. */
-const form: BinaryEncoding<Command> = {
+const commandEncoding: BinaryEncoding<Command> = {
   bytesMin: HEAD_BYTES,
   write(writer, of) {
     if (of.kind === 'openSession') {
       writer.byte(CODE_OPEN_SESSION);
-      return forms.openedId.write(writer, of.id);
+      return encodings.openedId.write(writer, of.id);
     }
     const { session, operation: it } = of;
-    const put = it.kind === 'put' && isPlain(it) ? it : undefined;
+    const put = it.kind === 'put' && isPlainPut(it) ? it : undefined;
     const expected = put?.onlyIf?.value;
     const condition = put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_ABSENT : FLAG_EXPECTED;
     writer.byte(put === undefined ? CODE_OPERATION : CODE_PUT);
@@ -84,42 +84,42 @@ const form: BinaryEncoding<Command> = {
     writer.byte(
       condition + (session === undefined ? 0 : FLAG_SESSION) + (budget === undefined ? 0 : FLAG_BUDGET),
     );
-    if (session !== undefined) forms.sessionTag.write(writer, session);
-    if (budget !== undefined) forms.budget.write(writer, budget);
-    if (put === undefined) return forms.operation.write(writer, it);
+    if (session !== undefined) encodings.sessionTag.write(writer, session);
+    if (budget !== undefined) encodings.budget.write(writer, budget);
+    if (put === undefined) return encodings.operation.write(writer, it);
     writer.latin1(put.key);
     if (expected !== undefined) writer.latin1(expected);
     writer.characters(put.value);
   },
   read(reader) {
     const code = reader.byte();
-    if (code === CODE_OPEN_SESSION) return { kind: 'openSession', id: forms.openedId.read(reader) };
+    if (code === CODE_OPEN_SESSION) return { kind: 'openSession', id: encodings.openedId.read(reader) };
     if (code !== CODE_PUT && code !== CODE_OPERATION)
       throw reader.createError(`kind is 0x${code.toString(16)}`);
     const flags = reader.flags(
       FLAG_SESSION | (code === CODE_PUT ? FLAG_EXPECTED | FLAG_ABSENT : FLAG_BUDGET),
     );
-    const session = (flags & FLAG_SESSION) === 0 ? undefined : forms.sessionTag.read(reader);
+    const session = (flags & FLAG_SESSION) === 0 ? undefined : encodings.sessionTag.read(reader);
     if (code === CODE_PUT) return { kind: 'operation', operation: readPut(reader, flags), session };
-    const budget = (flags & FLAG_BUDGET) === 0 ? undefined : forms.budget.read(reader);
-    const it = forms.operation.read(reader);
-    if (it.kind === 'put' && isPlain(it)) throw reader.createError('a put is not in its shortest form');
+    const budget = (flags & FLAG_BUDGET) === 0 ? undefined : encodings.budget.read(reader);
+    const it = encodings.operation.read(reader);
+    if (it.kind === 'put' && isPlainPut(it)) throw reader.createError('a put is not in its shortest form');
     if (budget === undefined) return { kind: 'operation', operation: it, session };
     return { kind: 'operation', operation: it, session, budget };
   },
 };
-const COMMAND: Codec<Command> = createCustomCodec('command', form);
-const ENCODED_BUDGET = createCustomCodec('budget', forms.budget).encode(BUDGET);
+const COMMAND: Codec<Command> = createCustomCodec('command', commandEncoding);
+const ENCODED_BUDGET = createCustomCodec('budget', encodings.budget).encode(BUDGET);
 
 function readPut(reader: BinaryReader, flags: number): Put {
   const key = reader.latin1();
   switch (flags & (FLAG_EXPECTED | FLAG_ABSENT)) {
     case 0:
-      return putOf(key, reader.characters());
+      return createPut(key, reader.characters());
     case FLAG_EXPECTED:
-      return casOf(key, reader.latin1(), reader.characters());
+      return createCas(key, reader.latin1(), reader.characters());
     case FLAG_ABSENT:
-      return casOf(key, undefined, reader.characters());
+      return createCas(key, undefined, reader.characters());
     default:
       throw reader.createError('a key is expected to be both absent and present');
   }

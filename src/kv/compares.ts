@@ -12,42 +12,42 @@ export interface TxnPath {
 }
 
 /** Chooses all branches before any is executed, so that no write of the transaction affects a compare. */
-export function decide(store: RangeSource, txn: Txn): TxnPath {
-  const succeeded = txn.compares.every((compare) => holds(store, compare));
+export function chooseTxnPath(store: RangeSource, txn: Txn): TxnPath {
+  const succeeded = txn.compares.every((compare) => evaluateCompare(store, compare));
   const steps = succeeded ? txn.success : txn.failure;
   return {
     kind: 'path',
     succeeded,
-    steps: steps.map((step) => (step.kind === 'txn' ? decide(store, step) : step)),
+    steps: steps.map((step) => (step.kind === 'txn' ? chooseTxnPath(store, step) : step)),
   };
 }
 
-function holds(store: RangeSource, compare: Compare): boolean {
+function evaluateCompare(store: RangeSource, compare: Compare): boolean {
   let isEmpty = true;
   for (const version of store.scan(compare.range, store.readRevision)) {
     isEmpty = false;
-    if (!holdsFor(version, compare)) return false;
+    if (!evaluateOnVersion(version, compare)) return false;
   }
-  return !isEmpty || holdsFor(undefined, compare);
+  return !isEmpty || evaluateOnVersion(undefined, compare);
 }
 
-function holdsFor(version: Version | undefined, compare: Compare): boolean {
+function evaluateOnVersion(version: Version | undefined, compare: Compare): boolean {
   switch (compare.kind) {
     case 'version':
-      return isResult((version?.version ?? 0) - compare.operand, compare.result);
+      return matchesResult((version?.version ?? 0) - compare.operand, compare.result);
     case 'createRevision':
-      return isResult((version?.created ?? 0) - compare.operand, compare.result);
+      return matchesResult((version?.created ?? 0) - compare.operand, compare.result);
     case 'modRevision':
-      return isResult((version?.revision ?? 0) - compare.operand, compare.result);
+      return matchesResult((version?.revision ?? 0) - compare.operand, compare.result);
     case 'value': {
       const { operand } = compare;
       const order = version === undefined || version.value === operand ? 0 : version.value < operand ? -1 : 1;
-      return version !== undefined && isResult(order, compare.result);
+      return version !== undefined && matchesResult(order, compare.result);
     }
     case 'lease': {
       const lease = version?.lease ?? 0n;
       const order = lease === compare.operand ? 0 : lease < compare.operand ? -1 : 1;
-      return isResult(order, compare.result);
+      return matchesResult(order, compare.result);
     }
     default:
       return unreachable(compare);
@@ -55,7 +55,7 @@ function holdsFor(version: Version | undefined, compare: Compare): boolean {
 }
 
 /** @param order negative, zero or positive if the field is less than, equal to or greater than the operand */
-function isResult(order: number, result: CompareResult): boolean {
+function matchesResult(order: number, result: CompareResult): boolean {
   switch (result) {
     case 'equal':
       return order === 0;

@@ -39,7 +39,7 @@ const LEASE = createProtobufCodec(
 const UNDERSCORE = 0x5f;
 const T = 0x74;
 
-export function revisionKey(revision: number, sub: number, isTombstone = false): Uint8Array {
+export function encodeRevisionKey(revision: number, sub: number, isTombstone = false): Uint8Array {
   const key = new Uint8Array(isTombstone ? 18 : 17);
   writeBigEndian(key, 0, Math.floor(revision / 2 ** 32));
   writeBigEndian(key, 4, revision);
@@ -54,37 +54,37 @@ function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): voi
   for (let i = 0; i < 4; i++) bytes[offset + i] = integer >>> (24 - 8 * i);
 }
 
-export function rowOfVersion(version: Version): EtcdRow {
+export function encodeVersionRow(version: Version): EtcdRow {
   const { key, revision, sub, lease } = version;
   const isTombstone = version.version === 0;
   const isOwn = lease < KEY_LEASES_END;
   return {
-    key: revisionKey(revision, sub, isTombstone),
+    key: encodeRevisionKey(revision, sub, isTombstone),
     value: KEY_VALUE.encode(
-      isTombstone ? { key } : isOwn ? { ...version, lease: leaseIdOf(lease) } : version,
+      isTombstone ? { key } : isOwn ? { ...version, lease: toEtcdLeaseId(lease) } : version,
     ),
   };
 }
 
-/** @param lease a lease whose id comes from {@link leaseIdOf} */
-export function rowOfLease(lease: EtcdLease): EtcdRow {
-  return { key: bigEndian(lease.id), value: LEASE.encode(lease) };
+/** @param lease a lease whose id comes from {@link toEtcdLeaseId} */
+export function encodeLeaseRow(lease: EtcdLease): EtcdRow {
+  return { key: encodeBigEndian(lease.id), value: LEASE.encode(lease) };
 }
 
 /** Returns the id of a lease in etcd. The negative ids of single-key leases are negated, since etcd drops them at startup. */
-export function leaseIdOf(lease: bigint): bigint {
+export function toEtcdLeaseId(lease: bigint): bigint {
   return lease < KEY_LEASES_END ? -lease : lease;
 }
 
 /** Encodes an integer as eight big-endian bytes. */
-export function bigEndian(integer: bigint | number): Uint8Array {
+export function encodeBigEndian(integer: bigint | number): Uint8Array {
   const bytes = new Uint8Array(8);
   new DataView(bytes.buffer).setBigUint64(0, BigInt.asUintN(64, BigInt(integer)));
   return bytes;
 }
 
-/** The inverse of {@link rowOfVersion}. @throws OxideError `bad_request` */
-export function versionOfRow({ key, value }: EtcdRow): Version {
+/** The inverse of {@link encodeVersionRow}. @throws OxideError `bad_request` */
+export function decodeVersionRow({ key, value }: EtcdRow): Version {
   const isTombstone = key[17] === T;
   if (key[8] !== UNDERSCORE || key.length !== (isTombstone ? 18 : 17))
     throwBadRequest('Cannot read row: its key is not a revision');
@@ -101,7 +101,7 @@ export function versionOfRow({ key, value }: EtcdRow): Version {
   return { ...row, revision, sub };
 }
 
-/** The inverse of {@link rowOfLease}. @throws OxideError `bad_request` */
-export function leaseOfRow({ value }: EtcdRow): EtcdLease {
+/** The inverse of {@link encodeLeaseRow}. @throws OxideError `bad_request` */
+export function decodeLeaseRow({ value }: EtcdRow): EtcdLease {
   return LEASE.decode(value);
 }

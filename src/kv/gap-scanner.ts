@@ -41,7 +41,7 @@ export class GapScanner implements RangeSource {
   }
 
   /** Must be called after each put of the operation, because the key may be in a gap. */
-  notePut(key: string): void {
+  recordPut(key: string): void {
     const gaps = this.#gaps?.get(this.readRevision);
     if (gaps === undefined) return;
     const next = `${key}\0`;
@@ -56,7 +56,7 @@ export class GapScanner implements RangeSource {
     let skipped = 0;
     const onSkip = (version: Version): void => {
       skipped += 1;
-      store.noteWork(version);
+      store.recordWork(version);
     };
     while (isBefore(start, end)) {
       let position = findGap(gaps, start);
@@ -74,7 +74,7 @@ export class GapScanner implements RangeSource {
         if (skipped >= GAP_VERSIONS_MIN) gaps.splice(position++, 0, { start, end: version.key });
         skipped = 0;
         start = `${version.key}\0`;
-        store.noteWork(version);
+        store.recordWork(version);
         yield version;
         if (!isBefore(start, stop)) break;
       }

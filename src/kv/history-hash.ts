@@ -6,7 +6,7 @@ import { utf8 } from '../lib/bytes.ts';
 import { crc32c } from '../lib/crc32.ts';
 import { ALL_KEYS } from '../lib/key-range.ts';
 import type { Version } from '../storage/version-engine.ts';
-import { rowOfVersion } from './etcd-rows.ts';
+import { encodeVersionRow } from './etcd-rows.ts';
 import type { Store } from './store.ts';
 
 /** The maximum size of the hashed keys and values. Hashing more would block a leader for so long that another one is elected. */
@@ -35,7 +35,7 @@ export function hashHistory(store: Store, revision: number): number | undefined 
   if (bytes > HASH_BYTES_MAX) return undefined;
   let hash = crc32c(utf8('key'));
   for (const version of versions.toSorted((a, b) => a.revision - b.revision || a.sub - b.sub)) {
-    const { key, value } = rowOfVersion(version);
+    const { key, value } = encodeVersionRow(version);
     hash = crc32c(value, 0, value.length, crc32c(key, 0, key.length, hash));
   }
   return hash;

@@ -14,12 +14,12 @@ import {
 import type { Store } from './store.ts';
 
 /** The largest overhead of a key-value in a response. */
-export const ROW_BYTES = 64;
+export const KEY_VALUE_OVERHEAD_BYTES = 64;
 
 /** What a range query reads from: the store, or a view of it for one operation. */
 export type RangeSource = Pick<Readonly<Store>, 'scan' | 'readRevision' | 'count'>;
 
-export function keyValueOf(version: Version): KeyValue {
+export function toKeyValue(version: Version): KeyValue {
   return {
     key: version.key,
     createRevision: version.created,
@@ -42,25 +42,25 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
   const revision = query.revision <= 0 ? store.readRevision : query.revision;
   const isWhole = range.start === '' && range.end === undefined && revision === store.readRevision;
   const isSorted = query.sortTarget === 'key' && query.sortOrder !== 'descending';
-  const rowsMax = rowsToSort(query);
+  const rowsMax = countKeysToSort(query);
   const found: Version[] = [];
   let count = 0;
   let bytes = 0;
   let more = false;
   for (const version of isWhole && countOnly ? [] : store.scan(range, revision)) {
     count += 1;
-    if (countOnly || !passes(version, query)) continue;
+    if (countOnly || !matchesFilters(version, query)) continue;
     more = found.length >= rowsMax;
     if (more && isWhole) break;
     if (more) continue;
-    bytes += ROW_BYTES + version.key.length + (keysOnly ? 0 : version.value.length);
+    bytes += KEY_VALUE_OVERHEAD_BYTES + version.key.length + (keysOnly ? 0 : version.value.length);
     if (bytes > bytesMax) return undefined;
     // Values that are not returned do not count against the limit, so they must not stay in memory.
     found.push(keysOnly && query.sortTarget !== 'value' ? { ...version, value: '' } : version);
   }
-  const sorted = isSorted ? found : found.toSorted(orderOf(query));
+  const sorted = isSorted ? found : found.toSorted(createComparator(query));
   more ||= limit > 0 && sorted.length > limit;
-  const rows = (limit > 0 ? sorted.slice(0, limit) : sorted).map(keysOnly ? withoutValue : keyValueOf);
+  const rows = (limit > 0 ? sorted.slice(0, limit) : sorted).map(keysOnly ? withoutValue : toKeyValue);
   return { kind: 'range', revision: store.readRevision, rows, more, count: isWhole ? store.count : count };
 }
 
@@ -77,10 +77,10 @@ export function canSortValues(
   isAfterWrites = false,
 ): boolean {
   if (query.sortTarget !== 'value' || query.countOnly || !(query.keysOnly || isAfterWrites)) return true;
-  let rowsLeft = isAfterWrites ? Infinity : rowsToSort(query);
+  let rowsLeft = isAfterWrites ? Infinity : countKeysToSort(query);
   let bytes = 0;
   for (const version of store.scan(query.range, query.revision <= 0 ? store.readRevision : query.revision)) {
-    if (!passes(version, query)) continue;
+    if (!matchesFilters(version, query)) continue;
     bytes += version.value.length;
     if (bytes > bytesMax || --rowsLeft === 0) break;
   }
@@ -91,7 +91,7 @@ export function canSortValues(
  * Returns the number of keys that are sorted before the limit applies. That is all of them, unless they are in order already.
  * With a sort target but neither an order nor a filter, etcd sorts only the first `limit + 1` keys, and so do we.
  */
-function rowsToSort(query: RangeQuery): number {
+function countKeysToSort(query: RangeQuery): number {
   const { limit, sortTarget, sortOrder } = query;
   if (limit <= 0) return Infinity;
   if (sortTarget === 'key' && sortOrder !== 'descending') return limit;
@@ -105,7 +105,7 @@ export function readPage(store: Store, { range, revision, limit }: PageQuery): P
   let bytes = 0;
   for (const version of store.scan(range, revision <= 0 ? store.readRevision : revision)) {
     if (rows.length >= limit || bytes >= PAGE_BYTES_MAX) return page(true);
-    rows.push(keyValueOf(version));
+    rows.push(toKeyValue(version));
     bytes += version.key.length + version.value.length;
   }
   return page(false);
@@ -114,10 +114,10 @@ export function readPage(store: Store, { range, revision, limit }: PageQuery): P
 const NOTHING = new Uint8Array(0);
 
 function withoutValue(version: Version): KeyValue {
-  return { ...keyValueOf(version), value: NOTHING };
+  return { ...toKeyValue(version), value: NOTHING };
 }
 
-function passes(version: Version, query: RangeQuery): boolean {
+function matchesFilters(version: Version, query: RangeQuery): boolean {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = query;
   if (minModRevision !== 0 && version.revision < minModRevision) return false;
   if (maxModRevision !== 0 && version.revision > maxModRevision) return false;
@@ -126,12 +126,12 @@ function passes(version: Version, query: RangeQuery): boolean {
 }
 
 /** Returns a comparator for the order that a query requests. Key-values that compare as equal stay in key order. */
-function orderOf(query: RangeQuery): (a: Version, b: Version) => number {
-  const ascending = ascendingBy(query);
+function createComparator(query: RangeQuery): (a: Version, b: Version) => number {
+  const ascending = createAscendingComparator(query);
   return query.sortOrder === 'descending' ? (a, b) => ascending(b, a) : ascending;
 }
 
-function ascendingBy({ sortTarget }: RangeQuery): (a: Version, b: Version) => number {
+function createAscendingComparator({ sortTarget }: RangeQuery): (a: Version, b: Version) => number {
   switch (sortTarget) {
     case 'key':
       return (a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0);

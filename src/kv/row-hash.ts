@@ -5,7 +5,7 @@
  */
 import type { Version } from '../storage/version-engine.ts';
 
-export class RowSetHash {
+export class SetHash {
   #a = 0;
   #b = 0;
 
@@ -36,7 +36,7 @@ export class RowSetHash {
   }
 
   /** Adds all elements of another set. */
-  addAll(other: RowSetHash): void {
+  addAll(other: SetHash): void {
     this.#a = (this.#a + other.#a) | 0;
     this.#b = (this.#b + other.#b) | 0;
   }
@@ -120,13 +120,13 @@ function mixText(text: string): void {
     let i = 0;
     for (; i + 4 <= size; i += 4) {
       const word = pieceView.getInt32(i, true);
-      a = mixedA(a, word);
-      b = mixedB(b, word);
+      a = mixLaneA(a, word);
+      b = mixLaneB(b, word);
     }
     for (; i < size; i++) {
       const byte = pieceView.getUint8(i);
-      a = mixedA(a, byte);
-      b = mixedB(b, byte);
+      a = mixLaneA(a, byte);
+      b = mixLaneB(b, byte);
     }
   }
   laneA = a;
@@ -144,11 +144,11 @@ function copyToPiece(text: string, start: number): number {
 
 /** Mixes one 32-bit word into both lanes, with different constants and rotations, so that they do not collide together. */
 function mix(word: number): void {
-  laneA = mixedA(laneA, word);
-  laneB = mixedB(laneB, word);
+  laneA = mixLaneA(laneA, word);
+  laneB = mixLaneB(laneB, word);
 }
 
-function mixedA(lane: number, word: number): number {
+function mixLaneA(lane: number, word: number): number {
   let k = Math.imul(word, 0xcc9e2d51);
   k = (k << 15) | (k >>> 17);
   let h = lane ^ Math.imul(k, 0x1b873593);
@@ -156,7 +156,7 @@ function mixedA(lane: number, word: number): number {
   return (Math.imul(h, 5) + 0xe6546b64) | 0;
 }
 
-function mixedB(lane: number, word: number): number {
+function mixLaneB(lane: number, word: number): number {
   let k = Math.imul(word, 0x239b961b);
   k = (k << 16) | (k >>> 16);
   let h = lane ^ Math.imul(k, 0xab0e9789);

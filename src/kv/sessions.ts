@@ -13,31 +13,31 @@ export const SESSIONS_MAX = 10_000;
  * The maximum number of unacknowledged responses in a session. At the limit new commands fail with `sessionExpired`, and the
  * client opens another session.
  */
-export const SESSION_ANSWERS_MAX = 4_096;
+export const SESSION_RESPONSES_MAX = 4_096;
 /** The maximum size of the unacknowledged responses in a session, with the same effect. */
-export const SESSION_ANSWER_BYTES_MAX = 8_388_608;
+export const SESSION_RESPONSE_BYTES_MAX = 8_388_608;
 /** The maximum size of the responses in all sessions. Above it the least recently used sessions are evicted. */
 export const SESSIONS_BYTES_MAX = 67_108_864;
 
 /** The estimated memory overhead of a result, and of each key-value in it. The estimates must be the same on all replicas. */
 const RESULT_BYTES = 64;
-const ROW_BYTES = 320;
+const KEY_VALUE_BYTES = 320;
 
 /** The result of an applied operation. A command that its session rejects changes nothing, so its result is not stored. */
-export type SessionAnswer = Extract<Result, { kind: 'done' }>;
+export type SessionResponse = Extract<Result, { kind: 'done' }>;
 
 /** A session in a snapshot. */
 export interface SessionState {
   readonly id: number;
   readonly ackedBelow: number;
   /** The responses by the `seq` of their commands, in ascending order. */
-  readonly answers: Iterable<readonly [number, SessionAnswer]>;
+  readonly answers: Iterable<readonly [number, SessionResponse]>;
 }
 
 interface Session {
   readonly id: number;
   ackedBelow: number;
-  readonly answers: InFlight<SessionAnswer>;
+  readonly answers: InFlight<SessionResponse>;
   bytes: number;
 }
 
@@ -81,17 +81,18 @@ export class SessionTable {
     }
     const answer = session.answers.get(tag.seq);
     if (answer !== undefined) return answer;
-    const isFull = session.answers.size >= SESSION_ANSWERS_MAX || session.bytes >= SESSION_ANSWER_BYTES_MAX;
+    const isFull =
+      session.answers.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
     return isFull ? { kind: 'sessionExpired', id: tag.id } : undefined;
   }
 
   /** Stores the response to the command that was just admitted. The table owns the response from now on. */
-  remember(tag: CommandSession, answer: SessionAnswer): void {
+  remember(tag: CommandSession, answer: SessionResponse): void {
     // `admit` has made the command's session the newest.
     const session = this.#newest;
     assert(session?.id === tag.id, 'Only the command that was just admitted is remembered');
     assert(!session.answers.has(tag.seq), 'A command is applied once');
-    const bytes = bytesOf(answer.result);
+    const bytes = estimateResultBytes(answer.result);
     session.answers.set(tag.seq, answer);
     session.bytes += bytes;
     this.#bytes += bytes;
@@ -113,9 +114,9 @@ export class SessionTable {
       bytes: 0,
     };
     for (const [seq, answer] of state.answers) {
-      if (seq < state.ackedBelow || session.answers.size >= SESSION_ANSWERS_MAX) return false;
+      if (seq < state.ackedBelow || session.answers.size >= SESSION_RESPONSES_MAX) return false;
       session.answers.set(seq, answer);
-      session.bytes += bytesOf(answer.result);
+      session.bytes += estimateResultBytes(answer.result);
     }
     this.#bytes += session.bytes;
     this.#add(session);
@@ -167,18 +168,18 @@ function forget(session: Session, seq: number): void {
   const answer = session.answers.get(seq);
   if (answer === undefined) return;
   session.answers.delete(seq);
-  session.bytes -= bytesOf(answer.result);
+  session.bytes -= estimateResultBytes(answer.result);
 }
 
-function bytesOf(result: OperationResult | TxnStepResult): number {
+function estimateResultBytes(result: OperationResult | TxnStepResult): number {
   if (result.kind === 'txn')
-    return result.responses.reduce((sum, response) => sum + bytesOf(response), RESULT_BYTES);
+    return result.responses.reduce((sum, response) => sum + estimateResultBytes(response), RESULT_BYTES);
   if (result.kind === 'put' && result.previous !== undefined)
-    return RESULT_BYTES + bytesOfRows([result.previous]);
-  if (result.kind === 'deleteRange') return RESULT_BYTES + bytesOfRows(result.previous);
-  return result.kind === 'range' ? RESULT_BYTES + bytesOfRows(result.rows) : RESULT_BYTES;
+    return RESULT_BYTES + estimateKeyValueBytes([result.previous]);
+  if (result.kind === 'deleteRange') return RESULT_BYTES + estimateKeyValueBytes(result.previous);
+  return result.kind === 'range' ? RESULT_BYTES + estimateKeyValueBytes(result.rows) : RESULT_BYTES;
 }
 
-function bytesOfRows(rows: readonly KeyValue[]): number {
-  return rows.reduce((sum, { key, value }) => sum + ROW_BYTES + key.length + value.length, 0);
+function estimateKeyValueBytes(rows: readonly KeyValue[]): number {
+  return rows.reduce((sum, { key, value }) => sum + KEY_VALUE_BYTES + key.length + value.length, 0);
 }

@@ -2,7 +2,7 @@
 import { assert } from '../lib/assert.ts';
 import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import type { Version, VersionEngine } from '../storage/version-engine.ts';
-import { RowSetHash } from './row-hash.ts';
+import { SetHash } from './row-hash.ts';
 
 /** The revision of a new store. The first write gets the next revision. */
 export const FIRST_REVISION = 1;
@@ -29,7 +29,7 @@ export interface StoreCounters {
 /** The read-only view of a store. */
 export type StoreReader = Pick<
   Readonly<Store>,
-  'revision' | 'compactedRevision' | 'count' | 'bytes' | 'historyBytes' | 'at' | 'scan' | 'unreadable'
+  'revision' | 'compactedRevision' | 'count' | 'bytes' | 'historyBytes' | 'at' | 'scan' | 'checkRevision'
 >;
 
 /**
@@ -50,7 +50,7 @@ export class Store {
   /** The estimated size of the replaced and deleted versions that are not compacted yet. It is the same on all replicas. */
   historyBytes: number = 0;
   /** The hash of all changes so far. */
-  readonly hash: RowSetHash = new RowSetHash();
+  readonly hash: SetHash = new SetHash();
   /** Called every few milliseconds during an operation that reads or writes many versions. */
   onProgress: () => void = () => undefined;
   readonly #engine: VersionEngine;
@@ -105,7 +105,7 @@ export class Store {
   }
 
   /** Returns why a revision cannot be read, or undefined if it can. 0 or less means the newest revision. */
-  unreadable(revision: number): 'compacted' | 'futureRevision' | undefined {
+  checkRevision(revision: number): 'compacted' | 'futureRevision' | undefined {
     if (revision > this.readRevision) return 'futureRevision';
     return revision > 0 && revision < this.compactedRevision ? 'compacted' : undefined;
   }
@@ -128,10 +128,10 @@ export class Store {
       this.bytes += key.length + value.length;
     } else {
       this.bytes += value.length - previous.value.length;
-      this.#replaced(previous);
+      this.#addToHistoryBytes(previous);
     }
     this.#add(version);
-    this.noteWork(version);
+    this.recordWork(version);
   }
 
   /** Deletes a key. @param previous its current version, from {@link get} */
@@ -139,14 +139,14 @@ export class Store {
     const { key, value } = previous;
     this.count -= 1;
     this.bytes -= key.length + value.length;
-    this.#replaced(previous);
+    this.#addToHistoryBytes(previous);
     const sub = this.#changes.length;
     this.#add({ key, revision: this.revision + 1, sub, created: 0, version: 0, lease: 0n, value: '' });
-    this.noteWork(previous);
+    this.recordWork(previous);
   }
 
   /** Counts a version that was read or written, and calls {@link onProgress} when that is due. */
-  noteWork({ key, value }: Version): void {
+  recordWork({ key, value }: Version): void {
     this.#work += 1 + Math.floor((key.length + value.length) / BYTES_PER_VERSION);
     if (this.#work < VERSIONS_PER_PROGRESS) return;
     this.#work = 0;
@@ -192,7 +192,7 @@ export class Store {
     return true;
   }
 
-  #replaced({ key, value }: Version): void {
+  #addToHistoryBytes({ key, value }: Version): void {
     this.historyBytes += OLD_VERSION_BYTES + key.length + value.length;
   }
 

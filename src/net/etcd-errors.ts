@@ -1,6 +1,6 @@
 /** The errors of etcd's API, for server and client. Each has a gRPC status and a message that clients compare literally. */
 import { BUDGET_MESSAGES } from '../kv/budget.ts';
-import type { RefusalReason } from '../kv/operation.ts';
+import type { RejectionReason } from '../kv/operation.ts';
 
 /** The gRPC status codes in use, each with its HTTP status. */
 export const CODES = {
@@ -32,7 +32,7 @@ export class EtcdError extends Error {
 }
 
 /** The etcd error for each reason why the store rejects an operation or a query. */
-export const REFUSALS: Readonly<Record<RefusalReason, EtcdError>> = {
+export const REFUSALS: Readonly<Record<RejectionReason, EtcdError>> = {
   valueProvided: new EtcdError('invalidArgument', 'etcdserver: value is provided'),
   leaseProvided: new EtcdError('invalidArgument', 'etcdserver: lease is provided'),
   tooManyOperations: new EtcdError('invalidArgument', 'etcdserver: too many operations in txn request'),

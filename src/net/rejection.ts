@@ -2,11 +2,11 @@
 import { unreachable } from '../lib/assert.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
 import { BUDGET_MESSAGES } from '../kv/budget.ts';
-import type { OperationResult, QueryResult, RefusalReason } from '../kv/operation.ts';
+import type { OperationResult, QueryResult, RejectionReason } from '../kv/operation.ts';
 import { LIMITS } from './protocol.ts';
 
 /** The rejections that have a more specific error code than `bad_request`. */
-const CODES: ReadonlyMap<RefusalReason, ErrorCode> = new Map([
+const CODES: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
   ['compacted', 'unavailable'],
   ['futureRevision', 'unavailable'],
   ['tooManyLeases', 'overloaded'],

@@ -7,11 +7,11 @@ import { utf8 } from '../lib/bytes.ts';
 import { OxideError, StorageError, getExhaustedResource } from '../lib/errors.ts';
 import {
   type EtcdLease,
-  bigEndian,
-  leaseIdOf,
-  revisionKey,
-  rowOfLease,
-  rowOfVersion,
+  encodeBigEndian,
+  toEtcdLeaseId,
+  encodeRevisionKey,
+  encodeLeaseRow,
+  encodeVersionRow,
 } from '../kv/etcd-rows.ts';
 import type { Lease, LeaseTable } from '../kv/leases.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
@@ -163,7 +163,7 @@ function* collectLeases(
 ): Generator<undefined, readonly EtcdLease[]> {
   const found: EtcdLease[] = [];
   for (const lease of leases) {
-    const id = leaseIdOf(lease.id);
+    const id = toEtcdLeaseId(lease.id);
     const remainingSeconds = Math.max(1, Math.ceil(table.remainingMs(lease) / 1000));
     found.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
     if (found.length % LEASES_PER_SLICE === 0) yield undefined;
@@ -186,8 +186,8 @@ function buildBuckets(
   meta: readonly BoltKeyValue[],
 ): readonly BoltBucket[] {
   const rows: Readonly<Record<string, () => Iterable<BoltKeyValue>>> = {
-    key: () => mapIterable(history.versions(), rowOfVersion),
-    lease: () => mapIterable(leases, rowOfLease),
+    key: () => mapIterable(history.versions(), encodeVersionRow),
+    lease: () => mapIterable(leases, encodeLeaseRow),
     meta: () => meta,
   };
   const names = ['alarm', 'auth', 'authRoles', 'authUsers', 'cluster', 'key', 'lease', 'members'];
@@ -202,13 +202,13 @@ function* mapIterable<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIte
 function buildMetaRows({ machine, raft }: BackupContext): readonly BoltKeyValue[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;
-  const compacted = revisionKey(compactedRevision, 0);
+  const compacted = encodeRevisionKey(compactedRevision, 0);
   const rows: Readonly<Record<string, Uint8Array>> = {
     // Without this field and the term, etcd 3.6 rejects the file as coming from etcd 3.4.
     confState: utf8(JSON.stringify({ voters, learners, auto_leave: false })),
-    consistent_index: bigEndian(machine.applied),
+    consistent_index: encodeBigEndian(machine.applied),
     ...(compactedRevision > 0 && { finishedCompactRev: compacted, scheduledCompactRev: compacted }),
-    term: bigEndian(raft.term),
+    term: encodeBigEndian(raft.term),
   };
   return Object.entries(rows).map(([name, value]) => ({ key: utf8(name), value }));
 }

@@ -34,7 +34,7 @@ export interface KeyspacePage {
 /** @returns undefined if the store has not reached the revision yet, or has compacted it */
 export function readKeyspace(store: StoreReader, query: KeyspaceQuery): KeyspacePage | undefined {
   const { revision, list } = query;
-  if (store.unreadable(revision) !== undefined) return undefined;
+  if (store.checkRevision(revision) !== undefined) return undefined;
   const values = query.keys.map((key) => {
     const version = store.at(key, revision);
     return (

@@ -37,7 +37,7 @@ interface Compacting {
 export interface LeaderTasksContext {
   readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions' | 'historyBytesMax'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
-  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases' | 'historyDue'>;
+  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases' | 'findDueCompaction'>;
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'step'>;
   readonly quota: Pick<DiskQuota, 'isWriting' | 'writeObstacle' | 'spareBytes'>;
   /** The time of the current turn. */
@@ -103,7 +103,7 @@ export class LeaderTasks {
   proposeFinalLeaseClock(nowMs: number): boolean {
     const { raft, machine, quota } = this.#node;
     const clockMs =
-      this.#term !== undefined && quota.isWriting ? this.#clock.noteDue(nowMs, true) : undefined;
+      this.#term !== undefined && quota.isWriting ? this.#clock.takeDueCheckpoint(nowMs, true) : undefined;
     if (clockMs === undefined) return false;
     const note = this.#createProposal({ kind: 'leaseClock', clockMs, applied: machine.applied });
     raft.step(nowMs, { kind: 'propose', proposals: [note] });
@@ -142,10 +142,10 @@ export class LeaderTasks {
     if (nowMs < this.#leasesDueMs) return [];
     const { applied } = this.#node.machine;
     const operations: Operation[] = clock
-      .expired(nowMs, LEASES_PER_TURN_MAX)
+      .takeExpired(nowMs, LEASES_PER_TURN_MAX)
       .filter((id) => !this.#revoking.has(id))
       .map((id) => ({ kind: 'leaseRevoke', id, applied }));
-    const clockMs = clock.noteDue(nowMs);
+    const clockMs = clock.takeDueCheckpoint(nowMs);
     if (clockMs !== undefined) operations.push({ kind: 'leaseClock', clockMs, applied });
     this.#leasesDueMs = clock.nextDueMs(nowMs);
     return operations;
@@ -158,7 +158,7 @@ export class LeaderTasks {
     const index = this.#compacting?.index;
     if (index !== undefined && machine.applied >= index) this.#compacting = undefined;
     if (this.#compacting !== undefined || nowMs < this.#compactAtMs) return undefined;
-    const due = machine.historyDue(options.historyRevisions ?? HISTORY_REVISIONS);
+    const due = machine.findDueCompaction(options.historyRevisions ?? HISTORY_REVISIONS);
     if (due !== undefined) return due;
     const bytesMax = this.#historyBytesMax;
     if (historyBytes <= bytesMax || revision === compactedRevision) return undefined;

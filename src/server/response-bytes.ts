@@ -9,7 +9,7 @@ import {
   RANGE_BYTES_MAX,
   type TxnStep,
 } from '../kv/operation.ts';
-import { ROW_BYTES } from '../kv/range.ts';
+import { KEY_VALUE_OVERHEAD_BYTES } from '../kv/range.ts';
 import { LIMITS, type Reply } from '../net/protocol.ts';
 
 /** The overhead of a change besides its key and values. */
@@ -49,15 +49,16 @@ function measureResult(result: OperationResult | QueryResult): number {
   if (result.kind === 'put') return measureRow(result.previous);
   if (result.kind === 'range' || result.kind === 'page') return sum(result.rows, measureRow);
   if (result.kind === 'deleteRange') return sum(result.previous, measureRow);
-  if (result.kind === 'txn') return sum(result.responses, (step) => ROW_BYTES + measureResult(step));
-  if (result.kind === 'leases') return ROW_BYTES * result.ids.length;
+  if (result.kind === 'txn')
+    return sum(result.responses, (step) => KEY_VALUE_OVERHEAD_BYTES + measureResult(step));
+  if (result.kind === 'leases') return KEY_VALUE_OVERHEAD_BYTES * result.ids.length;
   if (result.kind === 'leaseTimeToLive')
-    return sum(result.lease?.keys ?? [], (key) => ROW_BYTES + key.length);
+    return sum(result.lease?.keys ?? [], (key) => KEY_VALUE_OVERHEAD_BYTES + key.length);
   return 0;
 }
 
 function measureRow(row: KeyValue | undefined): number {
-  return row === undefined ? 0 : ROW_BYTES + row.key.length + row.value.length;
+  return row === undefined ? 0 : KEY_VALUE_OVERHEAD_BYTES + row.key.length + row.value.length;
 }
 
 /** Returns an upper bound for the bytes of the key-values that a write returns. The bound is 0 for most writes. */
@@ -66,7 +67,7 @@ export function boundResult(operation: Operation | TxnStep): number {
     const bytes = Math.max(sum(operation.success, boundResult), sum(operation.failure, boundResult));
     return Math.min(bytes, RANGE_BYTES_MAX);
   }
-  const rowBytesMax = ROW_BYTES + LIMITS.requestBytesMax;
+  const rowBytesMax = KEY_VALUE_OVERHEAD_BYTES + LIMITS.requestBytesMax;
   if (operation.kind === 'put') return operation.prevKv ? rowBytesMax : 0;
   if (operation.kind !== 'range' && operation.kind !== 'deleteRange') return 0;
   if (operation.kind === 'range' ? operation.countOnly : !operation.prevKv) return 0;

@@ -1,7 +1,7 @@
 /**
  * Scenarios for a single-node cluster, which test the log, state machine and checkpoints together by comparing its key-values.
  */
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
@@ -139,7 +139,7 @@ class Client {
       this.#keyValues.set(key, value);
       this.#oracle.addCandidate(formatKeyValues(this.#keyValues));
     }
-    const replies = this.#node.ask(pairs.map(([key, value]) => writeOf(putOf(key, value))));
+    const replies = this.#node.ask(pairs.map(([key, value]) => writeOf(createPut(key, value))));
     for (const reply of replies) {
       if (reply.kind === 'done') continue;
       if (reply.kind !== 'error') throw new Violation(`a write is answered with ${reply.kind}`);
@@ -172,7 +172,7 @@ function prepare(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
   node.becomeLeader();
   for (let round = 0; round < rounds; round++)
     for (const [key, value] of BEFORE)
-      node.ask([writeOf(putOf(key, round === rounds - 1 ? value : 'older'))]);
+      node.ask([writeOf(createPut(key, round === rounds - 1 ? value : 'older'))]);
   node.stop();
 }
 
@@ -231,7 +231,7 @@ export function createExampleNode(bytes: number): {
   const contents = [node.rows()];
   const path = 'data/wal/000001.wal';
   for (let i = 0; fs.peek(path).length < bytes; i++) {
-    node.ask([writeOf(putOf(`k${i}`, 'v'.repeat(50)))]);
+    node.ask([writeOf(createPut(`k${i}`, 'v'.repeat(50)))]);
     contents.push(node.rows());
   }
   node.stop();

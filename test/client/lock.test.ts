@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { PortLink } from '../../src/client/port-link.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
-import { type KeyValue, type Txn, isHeldWith } from '../../src/kv/operation.ts';
+import { type KeyValue, type Txn, compareLockToken } from '../../src/kv/operation.ts';
 import { utf8, fromLatin1 } from '../../src/lib/bytes.ts';
 import { FAKED, FakePort, fakeTimers, openSession, pass } from './support.ts';
 
@@ -67,7 +67,7 @@ test('a lock is renewed after a third of its TTL, and its signal is aborted afte
   let toldMs = Infinity;
   holder.signal?.addEventListener('abort', () => (toldMs = performance.now()));
   await pass(TTL_MS / 2);
-  expect(holder.txn.compares).toEqual([isHeldWith('job', 5)]);
+  expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
   const renewedMs = performance.now();
   await holder.answer(6);
   await pass(TTL_MS / 2);
@@ -82,7 +82,7 @@ test('a lock whose response came too late is renewed before it is used', async (
   await pass(TTL_MS);
   await holder.answer(5);
   expect(holder.signal).toBeUndefined();
-  expect(holder.txn.compares).toEqual([isHeldWith('job', 5)]);
+  expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
   await holder.answer(6);
   expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
 });
@@ -94,13 +94,13 @@ test('recognizes a lock that was acquired by an attempt whose response was lost'
   const asked = holder.port.frames.length;
   await pass(61_000);
   expect(holder.port.frames.length).toBeGreaterThan(asked);
-  expect(holder.txn.compares).toEqual([isHeldWith('job', 0)]);
+  expect(holder.txn.compares).toEqual([compareLockToken('job', 0)]);
   const row = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
   await holder.answer(8, [row]);
-  expect(holder.txn.compares).toEqual([isHeldWith('job', 5)]);
+  expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
   // The lock has expired just before the renewal.
   await holder.answer(9, []);
-  expect(holder.txn.compares).toEqual([isHeldWith('job', 0)]);
+  expect(holder.txn.compares).toEqual([compareLockToken('job', 0)]);
   await holder.answer(10);
   expect(holder.token).toBe(10);
 });

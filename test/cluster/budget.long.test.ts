@@ -7,7 +7,7 @@ import { connect } from '../../src/client/connect.ts';
 import { sharded } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { BUDGET, BUDGET_MESSAGES } from '../../src/kv/budget.ts';
-import { putOf, txnOf } from '../../src/kv/operation.ts';
+import { createPut, createTxn } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { followersOf, started, storeClient } from './support.ts';
@@ -23,9 +23,9 @@ const KEYS = KEYS_PER_TXN * Math.ceil(BUDGET.bytesChangedMax / KEY_BYTES / KEYS_
 async function fill(client: StoreClient): Promise<void> {
   for (let first = 0; first < KEYS; first += KEYS_PER_TXN) {
     const puts = Array.from({ length: KEYS_PER_TXN }, (_, i) =>
-      putOf(`k/${first + i}/`.padEnd(KEY_BYTES, 'x'), ''),
+      createPut(`k/${first + i}/`.padEnd(KEY_BYTES, 'x'), ''),
     );
-    expect((await client.operate(txnOf([], puts))).kind).toBe('txn');
+    expect((await client.operate(createTxn([], puts))).kind).toBe('txn');
   }
 }
 

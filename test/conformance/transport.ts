@@ -1,5 +1,5 @@
 /** The conformance suite for {@link Transport}. The tests of each implementation call it with nodes 1 and 2 on a healthy link. */
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import type { Envelope, Transport } from '../../src/net/protocol.ts';
@@ -43,7 +43,7 @@ export function numbered(id: number, bytes = 1): Envelope {
   return {
     kind: 'forward',
     id,
-    request: writeOf(putOf('k', String.fromCharCode(id % 256).repeat(bytes))),
+    request: writeOf(createPut('k', String.fromCharCode(id % 256).repeat(bytes))),
   };
 }
 

@@ -9,12 +9,12 @@ import {
   type Put,
   type RangeQuery,
   type TxnStep,
-  deletionOf,
-  isOlder,
-  leaseFor,
-  putOf,
-  rowsIn,
-  txnOf,
+  createDelete,
+  compareUnchangedSince,
+  encodeKeyLeaseTtl,
+  createPut,
+  createRangeQuery,
+  createTxn,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { ALL_KEYS, type KeyRange, createSingleKeyRange, createPrefixRange } from '../../src/lib/key-range.ts';
@@ -59,7 +59,7 @@ class Replica {
   }
 
   fill(count: number, value = '0123456789', lease = 0n): this {
-    for (let i = 0; i < count; i++) this.apply(putOf(formatKey(i), value, lease));
+    for (let i = 0; i < count; i++) this.apply(createPut(formatKey(i), value, lease));
     return this;
   }
 
@@ -80,15 +80,15 @@ function remove(range: KeyRange): DeleteRange {
 }
 
 function read(options: Partial<RangeQuery> = {}): RangeQuery {
-  return { ...rowsIn(ALL), ...options };
+  return { ...createRangeQuery(ALL), ...options };
 }
 
-function steps(...success: readonly TxnStep[]): ReturnType<typeof txnOf> {
-  return txnOf([], success);
+function steps(...success: readonly TxnStep[]): ReturnType<typeof createTxn> {
+  return createTxn([], success);
 }
 
-const WRITE = putOf('x', '');
-const KEEP = { ...putOf('k0000', ''), ignoreValue: true };
+const WRITE = createPut('x', '');
+const KEEP = { ...createPut('k0000', ''), ignoreValue: true };
 
 /** Operations on ten keys of 5 bytes with values of 10, each with the smallest limit that admits it. */
 const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
@@ -99,14 +99,29 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['overlapping deletions', steps(WRITE, remove(ALL), remove(ALL)), 'keysChangedMax', 11],
   ['overlapping deletions', steps(WRITE, remove(ALL), remove(ALL)), 'keysVisitedMax', 21],
   ['a put that keeps its value', steps(KEEP), 'bytesChangedMax', 15],
-  ['compares', txnOf([isOlder(ALL, 99), isOlder(ALL, 99)], [WRITE]), 'keysVisitedMax', 21],
-  ['nested compares', steps(WRITE, steps(txnOf([isOlder(ALL, 99)], []))), 'keysVisitedMax', 11],
-  ['the failure branch', { ...txnOf([isOlder(ALL, 0)], []), failure: [WRITE, read()] }, 'keysVisitedMax', 12],
+  [
+    'compares',
+    createTxn([compareUnchangedSince(ALL, 99), compareUnchangedSince(ALL, 99)], [WRITE]),
+    'keysVisitedMax',
+    21,
+  ],
+  [
+    'nested compares',
+    steps(WRITE, steps(createTxn([compareUnchangedSince(ALL, 99)], []))),
+    'keysVisitedMax',
+    11,
+  ],
+  [
+    'the failure branch',
+    { ...createTxn([compareUnchangedSince(ALL, 0)], []), failure: [WRITE, read()] },
+    'keysVisitedMax',
+    12,
+  ],
   ['a count', steps(WRITE, read({ countOnly: true })), 'keysVisitedMax', 11],
   ['a limited range', steps(WRITE, read({ limit: 1, keysOnly: true })), 'bytesVisitedMax', 151],
   ['a filtered range', steps(WRITE, read({ minModRevision: 99 })), 'keysVisitedMax', 11],
   ['a past range', steps(WRITE, read({ revision: 5 })), 'keysVisitedMax', 5],
-  ['a range over own puts', steps(putOf('kk', ''), read({ countOnly: true })), 'keysVisitedMax', 12],
+  ['a range over own puts', steps(createPut('kk', ''), read({ countOnly: true })), 'keysVisitedMax', 12],
   [
     'a count of the store before a write',
     steps(WRITE, read({ range: ALL_KEYS, revision: 11, countOnly: true })),
@@ -119,10 +134,10 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
 describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
   it.each(COSTS)('limits %s (%#), and a rejection changes nothing', (_, operation, limit, cost) => {
     const replica = new Replica(engine).fill(10);
-    const before = replica.machine.stateLines();
+    const before = replica.machine.formatStateLines();
     const reason = limit.includes('Visited') ? 'tooManyVisits' : 'tooManyChanges';
     expect(replica.apply(operation, { [limit]: cost - 1 })).toMatchObject({ kind: 'refused', reason });
-    expect(replica.machine.stateLines()).toEqual(before);
+    expect(replica.machine.formatStateLines()).toEqual(before);
     expect(replica.apply(operation, { [limit]: cost })).toEqual(
       new Replica(engine).fill(10).apply(operation),
     );
@@ -141,16 +156,16 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
       const replica = new Replica(engine);
       replica.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
       replica.fill(3, '', 7n);
-      replica.machine.restore(replica.machine.applied, replica.machine.stateLines());
-      const attach = (i: number): ReturnType<typeof putOf> => putOf(formatKey(i), '', 7n);
+      replica.machine.restore(replica.machine.applied, replica.machine.formatStateLines());
+      const attach = (i: number): ReturnType<typeof createPut> => createPut(formatKey(i), '', 7n);
       expect(replica.apply(steps(attach(3), steps(attach(4))), limits)).toMatchObject({
         reason: 'leaseFull',
       });
       expect(replica.apply(attach(3), limits).kind).toBe('put');
       expect(replica.apply(attach(4), limits)).toMatchObject({ reason: 'leaseFull' });
       expect(replica.apply(attach(3), limits).kind).toBe('put');
-      expect(replica.apply(putOf('own', '', leaseFor(1000)), limits).kind).toBe('put');
-      replica.apply(deletionOf(formatKey(0)));
+      expect(replica.apply(createPut('own', '', encodeKeyLeaseTtl(1000)), limits).kind).toBe('put');
+      replica.apply(createDelete(formatKey(0)));
       expect(replica.apply(attach(4), limits).kind).toBe('put');
       const nothing = { keysVisitedMax: 0, keysChangedMax: 0 };
       expect(replica.apply({ kind: 'leaseRevoke', id: 7n }, nothing).kind).toBe('leaseRevoke');
@@ -162,10 +177,10 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
   it('never lets single-key leases grow the lease table beyond its limit', () => {
     const replica = new Replica(engine);
     const { leases } = replica.machine;
-    const ttl = leaseFor(1000);
-    const own = (key: string): Put => putOf(key, '', ttl);
+    const ttl = encodeKeyLeaseTtl(1000);
+    const own = (key: string): Put => createPut(key, '', ttl);
     const share = (key: string, owner: string): Put =>
-      putOf(key, '', [...leases.values()].find(({ keys }) => keys.has(owner))?.id ?? expect.fail(owner));
+      createPut(key, '', [...leases.values()].find(({ keys }) => keys.has(owner))?.id ?? expect.fail(owner));
     const rejected = { reason: 'tooManyLeases' };
     replica.apply(steps(own('a'), own('b')), {});
     for (let id = 1n; leases.count < LEASES_MAX - 1; id++) leases.grant(id, 10, 1);
@@ -193,9 +208,9 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
     const replica = new Replica(engine).fill(1000);
     replica.apply(steps(remove({ start: 'k', end: 'k0500' }), remove({ start: 'k0501', end: 'l' })));
     const past = replica.machine.store.revision;
-    for (let i = 0; i < 500; i++) replica.apply(putOf('k0500', String(i)));
+    for (let i = 0; i < 500; i++) replica.apply(createPut('k0500', String(i)));
     const rounds = Array.from({ length: 40 }, (_, i) => [
-      putOf(formatKey(20 * i + 1), ''),
+      createPut(formatKey(20 * i + 1), ''),
       read(),
       read({ revision: past }),
     ]);
@@ -215,7 +230,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
       end: random.chance(0.3) ? undefined : drawKey(),
     });
     const drawStep = (): TxnStep => {
-      if (random.chance(0.25)) return putOf(drawKey(), 'v');
+      if (random.chance(0.25)) return createPut(drawKey(), 'v');
       if (random.chance(0.05)) return remove(drawRange());
       return read({
         range: drawRange(),
@@ -225,7 +240,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
     const check = (operation: Operation): void =>
       expect(replica.apply(operation, {})).toEqual(model.apply(operation));
     for (let i = 0; i < 3; i++)
-      check(steps(...Array.from({ length: 100 }, (_, j) => putOf(formatKey(100 * i + j), ''))));
+      check(steps(...Array.from({ length: 100 }, (_, j) => createPut(formatKey(100 * i + j), ''))));
     for (let i = 0; i < 200; i++) {
       if (i % 5 === 0) check(remove(i % 20 === 0 ? ALL : drawRange()));
       if (i % 50 === 0) replica.tidy();
@@ -277,7 +292,7 @@ describe('the budget', () => {
   it.each([undefined, { id: 1, seq: 2, ackedBelow: 1 }])(
     'is added to a command by the leader, and never by a client (session %o)',
     (session) => {
-      for (const operation of [remove(ALL), steps(WRITE), putOf('a', '1', 7n)]) {
+      for (const operation of [remove(ALL), steps(WRITE), createPut('a', '1', 7n)]) {
         const command = addBudget(encodeCommand(commandOf(operation, session)));
         expect(decodeCommand(command)).toEqual({ ...commandOf(operation, session), budget: BUDGET });
         expect(refusalOf({ kind: 'write', command })).toMatchObject({ code: 'bad_request' });
@@ -288,7 +303,7 @@ describe('the budget', () => {
   it('lets a watch continue inside a large revision without reading again the keys that it has received', () => {
     const engine = new MemoryEngine();
     const machine = new StateMachine(engine);
-    const operations = Array.from({ length: 30 }, (_, i) => putOf(formatKey(i), 'v'.repeat(1_000_000)));
+    const operations = Array.from({ length: 30 }, (_, i) => createPut(formatKey(i), 'v'.repeat(1_000_000)));
     for (const operation of [...operations, remove(ALL)])
       machine.apply(machine.applied + 1, encodeCommand(commandOf(operation)));
     const get = vi.spyOn(engine, 'get');

@@ -2,7 +2,7 @@
 import { commandOf } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
-import { type Change, type Operation, putOf } from '../../src/kv/operation.ts';
+import { type Change, type Operation, createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { contains, ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -55,7 +55,7 @@ describe('ChangeLog', () => {
         if (random.chance(0.05))
           followers.push({ range: drawRange(random), after: random.int(0, model.revision) });
         // Simulate an installed snapshot, which keeps the versions but clears the recent changes in memory.
-        if (random.chance(0.02)) machine.restore(machine.applied, machine.stateLines());
+        if (random.chance(0.02)) machine.restore(machine.applied, machine.formatStateLines());
         for (const follower of followers) {
           if (random.chance(0.8)) continue;
           const { range, after } = follower;
@@ -89,7 +89,7 @@ describe('ChangeLog', () => {
     const value = 'v'.repeat(100_000);
     const writeAll = (): void => {
       for (let i = 0; i < 100; i++) {
-        const success = [putOf(`a${i % 7}`, value), putOf(`b${i % 7}`, value)];
+        const success = [createPut(`a${i % 7}`, value), createPut(`b${i % 7}`, value)];
         apply(machine, { kind: 'txn', compares: [], success, failure: [] });
       }
     };
@@ -103,9 +103,9 @@ describe('ChangeLog', () => {
 
   it('splits a single revision that is far larger than a response', () => {
     const machine = new StateMachine(new MemoryEngine());
-    for (let i = 0; i < 20_000; i++) apply(machine, putOf(`${i}`.padEnd(1000), ''));
+    for (let i = 0; i < 20_000; i++) apply(machine, createPut(`${i}`.padEnd(1000), ''));
     apply(machine, { kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
-    apply(machine, putOf('last', ''));
+    apply(machine, createPut('last', ''));
     const answers = follow(machine, 20_001);
     expect(answers.flat()).toEqual([...Array.from({ length: 20_000 }, () => 20_002), 20_003]);
     expect(Math.max(...answers.map(({ length }) => length))).toBeLessThan(6000);

@@ -1,5 +1,5 @@
 import { commandOf } from '../support/requests.ts';
-import { casOf, deletionOf, putOf } from '../../src/kv/operation.ts';
+import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
 import { ANY_SESSION, decodeCommand, encodeCommand, tagCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
@@ -19,10 +19,10 @@ const LARGE_SESSION = {
 function commandsOf(key: string, bytes: Uint8Array): Command[] {
   const value = latin1(bytes);
   const plain: Command[] = [
-    commandOf(putOf(key, value)),
-    commandOf(deletionOf(key)),
-    commandOf(casOf(key, undefined, value)),
-    commandOf(casOf(key, value, 'other')),
+    commandOf(createPut(key, value)),
+    commandOf(createDelete(key)),
+    commandOf(createCas(key, undefined, value)),
+    commandOf(createCas(key, value, 'other')),
   ];
   return plain.flatMap((command) => [
     command,
@@ -64,7 +64,7 @@ describe('encodeCommand(), decodeCommand()', () => {
 
   it('follow the documented format', () => {
     const session = { id: 0x0102, seq: 3, ackedBelow: 2 };
-    const bytes = encodeCommand(commandOf(casOf('k\xff', 'a', 'bc'), session));
+    const bytes = encodeCommand(commandOf(createCas('k\xff', 'a', 'bc'), session));
     expect(Buffer.from(bytes).toString('hex')).toBe(
       ['1103', '0201000000000000', '0300000000000000', '0200000000000000', '02000000', '6bff']
         .concat(['01000000', '61', '6263'])
@@ -86,11 +86,11 @@ describe('encodeCommand(), decodeCommand()', () => {
 
 describe('encodeCommand()', () => {
   it('rejects a key that is not latin-1, and session numbers that are not safe integers', () => {
-    expect(() => encodeCommand(commandOf(deletionOf('Ā')))).toThrow('one byte a character');
-    expect(() => encodeCommand(commandOf(deletionOf('k'), { ...SESSION, seq: 0 }))).toThrow(
+    expect(() => encodeCommand(commandOf(createDelete('Ā')))).toThrow('one byte a character');
+    expect(() => encodeCommand(commandOf(createDelete('k'), { ...SESSION, seq: 0 }))).toThrow(
       'session numbers',
     );
-    expect(() => encodeCommand(commandOf(deletionOf('k'), { ...SESSION, ackedBelow: 2 ** 53 }))).toThrow(
+    expect(() => encodeCommand(commandOf(createDelete('k'), { ...SESSION, ackedBelow: 2 ** 53 }))).toThrow(
       'safe range',
     );
   });
@@ -98,7 +98,7 @@ describe('encodeCommand()', () => {
 
 describe('decodeCommand()', () => {
   it('rejects every proper prefix of a command without a value with a CorruptionError', () => {
-    for (const command of [commandOf(deletionOf('key')), commandOf(deletionOf('key'), SESSION)]) {
+    for (const command of [commandOf(createDelete('key')), commandOf(createDelete('key'), SESSION)]) {
       const bytes = encodeCommand(command);
       for (let length = 0; length < bytes.length; length++) {
         expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);

@@ -1,5 +1,5 @@
 import { commandOf } from '../support/requests.ts';
-import { casOf, deletionOf, putOf } from '../../src/kv/operation.ts';
+import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
@@ -14,19 +14,21 @@ function describeOf(command: Command): string {
 describe('describeCommand()', () => {
   it('describes what a command does', () => {
     const session = { id: 1, seq: 1, ackedBelow: 0 };
-    expect(describeOf(commandOf(putOf('x', '5'), session))).toBe('x=5');
-    expect(describeOf(commandOf(deletionOf('x')))).toBe('del x');
-    expect(describeOf(commandOf(casOf('x', '1', '2')))).toBe('cas x 1→2');
-    expect(describeOf(commandOf(casOf('x', undefined, '2')))).toBe('cas x ∅→2');
+    expect(describeOf(commandOf(createPut('x', '5'), session))).toBe('x=5');
+    expect(describeOf(commandOf(createDelete('x')))).toBe('del x');
+    expect(describeOf(commandOf(createCas('x', '1', '2')))).toBe('cas x 1→2');
+    expect(describeOf(commandOf(createCas('x', undefined, '2')))).toBe('cas x ∅→2');
     expect(describeOf({ kind: 'openSession', id: undefined })).toBe('open session');
-    expect(describeOf(commandOf(putOf(textToLatin1('größe'), textToLatin1('🦀'))))).toBe('größe=🦀');
+    expect(describeOf(commandOf(createPut(textToLatin1('größe'), textToLatin1('🦀'))))).toBe('größe=🦀');
   });
 
   it('shortens keys and values', () => {
     const value = '0123456789'.repeat(10);
-    expect(describeOf(commandOf(putOf('k', value)))).toBe('k=012345678901234567890…');
-    expect(describeOf(commandOf(putOf('a-very-long-key-indeed', value)))).toBe('a-very-long…=0123456789…');
-    expect(describeOf(commandOf(casOf('a-long-key', value, value)))).toBe('cas a-long-… 0123…→0123…');
+    expect(describeOf(commandOf(createPut('k', value)))).toBe('k=012345678901234567890…');
+    expect(describeOf(commandOf(createPut('a-very-long-key-indeed', value)))).toBe(
+      'a-very-long…=0123456789…',
+    );
+    expect(describeOf(commandOf(createCas('a-long-key', value, value)))).toBe('cas a-long-… 0123…→0123…');
   });
 
   it('stays within 24 characters for any bytes', () => {
@@ -39,9 +41,9 @@ describe('describeCommand()', () => {
     for (const value of long.map(latin1)) {
       for (const key of [...HOSTILE_KEYS, value.slice(0, 65_536)]) {
         for (const command of [
-          commandOf(putOf(key, value)),
-          commandOf(deletionOf(key)),
-          commandOf(casOf(key, value, value)),
+          commandOf(createPut(key, value)),
+          commandOf(createDelete(key)),
+          commandOf(createCas(key, value, value)),
         ] satisfies Command[]) {
           expect(Array.from(describeOf(command)).length).toBeLessThanOrEqual(24);
         }

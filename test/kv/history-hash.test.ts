@@ -1,7 +1,7 @@
 /** The hash of a history equals the hash that etcd 3.4 computes for the same history. */
 import { beforeEach, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
-import { type Operation, putOf } from '../../src/kv/operation.ts';
+import { type Operation, createPut } from '../../src/kv/operation.ts';
 import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { getValueAtPath } from '../../src/lib/validate.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -22,16 +22,16 @@ const hashes = (...revisions: readonly number[]): readonly unknown[] =>
   revisions.map((revision) => getValueAtPath(hash(revision), 'hash'));
 
 test('the hash matches etcd at each revision and after compactions', () => {
-  apply(putOf('a', '1'));
+  apply(createPut('a', '1'));
   apply({ kind: 'leaseGrant', id: -77n, ttlSeconds: 3000 });
-  apply(putOf('b', '2', -77n));
-  apply(putOf('a', ''));
+  apply(createPut('b', '2', -77n));
+  apply(createPut('a', ''));
   apply({
     kind: 'txn',
     compares: [],
     success: [
-      putOf('c', '3'),
-      putOf('d', '\0'.repeat(300)),
+      createPut('c', '3'),
+      createPut('d', '\0'.repeat(300)),
       { kind: 'deleteRange', range: createSingleKeyRange('b'), prevKv: false },
     ],
     failure: [],
@@ -50,7 +50,7 @@ test('the hash matches etcd at each revision and after compactions', () => {
     { reason: 'compacted' },
     { hash: 3_533_890_408 },
   ]);
-  apply(putOf('a', '9'));
+  apply(createPut('a', '9'));
   apply({ kind: 'compact', revision: 5 });
   expect([0, 5, 6].map(hash)).toMatchObject([
     { hash: 2_023_875_514 },
@@ -63,15 +63,15 @@ test('the hash of a store without keys covers the versions that survived compact
   const clear = (): void =>
     apply({ kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: false });
   expect(hashes(0)).toEqual([1_084_519_789]);
-  apply(putOf('h', '1'));
-  apply(putOf('h', '2'));
+  apply(createPut('h', '1'));
+  apply(createPut('h', '2'));
   apply({ kind: 'compact', revision: 3 });
   expect(hashes(0)).toEqual([3_588_358_684]);
   clear();
   expect(hashes(0, 4)).toEqual([3_912_631_963, 3_912_631_963]);
   // Later writes do not change the hash at revision 4, which has no keys.
-  apply(putOf('h', '3'));
-  apply(putOf('i', '4'));
+  apply(createPut('h', '3'));
+  apply(createPut('i', '4'));
   expect(hashes(0, 4, 5, 6)).toEqual([1_297_629_629, 3_912_631_963, 2_253_999_930, 1_297_629_629]);
   clear();
   expect(hashes(0, 7)).toEqual([4_277_216_351, 4_277_216_351]);
@@ -79,6 +79,6 @@ test('the hash of a store without keys covers the versions that survived compact
   expect(hashes(0, 7)).toEqual([3_550_498_221, 3_550_498_221]);
   apply({ kind: 'compact', revision: 7 });
   expect(hashes(0)).toEqual([1_084_519_789]);
-  apply(putOf('j', '5'));
+  apply(createPut('j', '5'));
   expect(hashes(0)).toEqual([2_080_041_146]);
 });

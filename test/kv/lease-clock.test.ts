@@ -1,7 +1,17 @@
 import { describe, expect, it } from 'vitest';
-import { LeaseClock, NOTE_MS_MAX, NOTE_MS_MIN, REVOKE_RETRY_MS } from '../../src/kv/lease-clock.ts';
+import {
+  LeaseClock,
+  CHECKPOINT_MS_MAX,
+  CHECKPOINT_MS_MIN,
+  REVOKE_RETRY_MS,
+} from '../../src/kv/lease-clock.ts';
 import { type Lease, LeaseTable } from '../../src/kv/leases.ts';
-import type { LeaseClockNote, LeaseGrant, LeaseKeepAlive, LeaseRevoke } from '../../src/kv/operation.ts';
+import type {
+  LeaseClockCheckpoint,
+  LeaseGrant,
+  LeaseKeepAlive,
+  LeaseRevoke,
+} from '../../src/kv/operation.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { often } from '../support/often.ts';
@@ -33,7 +43,7 @@ class Replica {
 /** Three replicas with changing leaders, and one shared log that commits slowly. */
 class World {
   readonly random: Random;
-  readonly log: (LeaseGrant | LeaseKeepAlive | LeaseRevoke | LeaseClockNote)[] = [];
+  readonly log: (LeaseGrant | LeaseKeepAlive | LeaseRevoke | LeaseClockCheckpoint)[] = [];
   readonly replicas: Replica[];
   leader = 0;
   isLeading = false;
@@ -73,7 +83,7 @@ class World {
           break;
         }
         case 'leaseClock':
-          table.note(operation.clockMs, operation.applied);
+          table.applyCheckpoint(operation.clockMs, operation.applied);
           break;
         default:
           unreachable(operation);
@@ -117,8 +127,8 @@ class World {
     const { random, log } = this;
     const { clock, applied } = leading;
     const timeMs = leading.timeAt(this.nowMs);
-    for (const id of clock.expired(timeMs, 3)) log.push({ kind: 'leaseRevoke', id, applied });
-    const clockMs = clock.noteDue(timeMs);
+    for (const id of clock.takeExpired(timeMs, 3)) log.push({ kind: 'leaseRevoke', id, applied });
+    const clockMs = clock.takeDueCheckpoint(timeMs);
     if (clockMs !== undefined) log.push({ kind: 'leaseClock', clockMs, applied });
     const id = BigInt(random.int(1, LEASE_COUNT));
     if (random.chance(0.2))
@@ -144,7 +154,7 @@ function deposed(): { readonly table: LeaseTable; readonly clock: LeaseClock; re
   clock.promote(0, 0);
   const lease = table.grant(1n, 1000, 1);
   if (typeof lease === 'string') throw new Error(lease);
-  table.note(clock.noteDue(10_000, true) ?? 0, 1);
+  table.applyCheckpoint(clock.takeDueCheckpoint(10_000, true) ?? 0, 1);
   clock.follow(10_000);
   return { table, clock, lease };
 }
@@ -170,7 +180,7 @@ describe('LeaseClock', () => {
   it('follows a checkpoint of the next leader that was applied before this node was demoted', () => {
     const { table, clock, lease } = deposed();
     // The next leader was restarted, and continued from the last checkpoint.
-    table.note(50_000, 2);
+    table.applyCheckpoint(50_000, 2);
     clock.demote();
     clock.follow(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(960_000);
@@ -185,15 +195,15 @@ describe('LeaseClock', () => {
     table.grant(2n, 100_000, 2);
     // The node has led for so long that the short checkpoint intervals of a new leader no longer apply.
     const beginMs = 10_000_000;
-    expect(clock.nextDueMs(beginMs)).toBe(beginMs + NOTE_MS_MIN);
-    expect(clock.noteDue(beginMs + NOTE_MS_MIN)).toBe(beginMs + NOTE_MS_MIN);
-    expect(clock.noteDue(beginMs + 9_999)).toBe(beginMs + 9_999);
+    expect(clock.nextDueMs(beginMs)).toBe(beginMs + CHECKPOINT_MS_MIN);
+    expect(clock.takeDueCheckpoint(beginMs + CHECKPOINT_MS_MIN)).toBe(beginMs + CHECKPOINT_MS_MIN);
+    expect(clock.takeDueCheckpoint(beginMs + 9_999)).toBe(beginMs + 9_999);
     expect(clock.nextDueMs(beginMs + 9_999)).toBe(beginMs + 10_000);
-    expect(clock.expired(beginMs + 10_000, 9)).toEqual([1n]);
+    expect(clock.takeExpired(beginMs + 10_000, 9)).toEqual([1n]);
     table.revoke(1n);
-    expect(clock.expired(beginMs + 10_000 + REVOKE_RETRY_MS, 9)).toEqual([]);
-    expect(clock.noteDue(beginMs + 20_000)).toBe(beginMs + 20_000);
-    expect(clock.nextDueMs(beginMs + 20_000)).toBe(beginMs + 20_000 + NOTE_MS_MAX);
+    expect(clock.takeExpired(beginMs + 10_000 + REVOKE_RETRY_MS, 9)).toEqual([]);
+    expect(clock.takeDueCheckpoint(beginMs + 20_000)).toBe(beginMs + 20_000);
+    expect(clock.nextDueMs(beginMs + 20_000)).toBe(beginMs + 20_000 + CHECKPOINT_MS_MAX);
     clock.demote();
     expect(clock.nextDueMs(beginMs + 20_000)).toBe(Infinity);
   });

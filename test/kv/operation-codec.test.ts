@@ -18,8 +18,8 @@ import {
   TXN_TREE_OPERATIONS_MAX,
   type Txn,
   isReadOnly,
-  putOf,
-  isPlain,
+  createPut,
+  isPlainPut,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { concatBytes, equalBytes, utf8 } from '../../src/lib/bytes.ts';
@@ -35,7 +35,7 @@ const OPERATION = createCodec('operation', operationLayout);
 const QUERY = createCodec('query', queryForm);
 const QUERY_RESULT = createCodec('result of a query', queryResult);
 
-const PUT = putOf('k', 'v');
+const PUT = createPut('k', 'v');
 
 /** Whether the bytes are rejected. Bytes that are accepted must be the canonical encoding of their value. */
 function isRefused<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean {
@@ -186,7 +186,7 @@ describe('the codecs of operations, queries and results', () => {
       const bytes = encodeCommand(tagged);
       expect(decodeCommand(bytes)).toEqual(tagged);
       // The value of a plain put has no length prefix, so a truncated value cannot be detected.
-      const open = operation.kind === 'put' && isPlain(operation) ? operation.value.length : 0;
+      const open = operation.kind === 'put' && isPlainPut(operation) ? operation.value.length : 0;
       for (let length = 0; length < bytes.length - open; length++) {
         expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);
       }

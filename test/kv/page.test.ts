@@ -5,7 +5,7 @@ import { latin1, utf8 } from '../../src/lib/bytes.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { query as queryForm, queryResult } from '../../src/kv/operation-codec.ts';
 import { createCodec } from '../../src/lib/codec/schema.ts';
-import { PAGE_BYTES_MAX, PAGE_ROWS_MAX, type PageResult, putOf } from '../../src/kv/operation.ts';
+import { PAGE_BYTES_MAX, PAGE_KEYS_MAX, type PageResult, createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
@@ -16,11 +16,11 @@ class Script {
   readonly machine = new StateMachine(new MemoryEngine());
 
   set(key: string, value: Uint8Array): void {
-    this.machine.apply(this.machine.applied + 1, encodeCommand(commandOf(putOf(key, latin1(value)))));
+    this.machine.apply(this.machine.applied + 1, encodeCommand(commandOf(createPut(key, latin1(value)))));
   }
 
   /** Reads one page, and passes the query and the result through their codecs. */
-  page(start: string, end: string | undefined, revision: number, limit = PAGE_ROWS_MAX): PageResult {
+  page(start: string, end: string | undefined, revision: number, limit = PAGE_KEYS_MAX): PageResult {
     const query = QUERY.decode(QUERY.encode({ kind: 'page', range: { start, end }, revision, limit }));
     const result = QUERY_RESULT.decode(QUERY_RESULT.encode(this.machine.query(query)));
     if (result.kind !== 'page') throw new Error(`Not a page: ${JSON.stringify(result)}`);
@@ -42,10 +42,10 @@ class Script {
 describe('a page query', () => {
   test('ends with the key that reaches the limit of keys or bytes', () => {
     const script = new Script();
-    const names = Array.from({ length: PAGE_ROWS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
+    const names = Array.from({ length: PAGE_KEYS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
     for (const name of names) script.set(name, utf8('v'));
     const byRows = script.keys('', undefined, 0);
-    expect(byRows.map((page) => page.length)).toEqual([PAGE_ROWS_MAX, 1]);
+    expect(byRows.map((page) => page.length)).toEqual([PAGE_KEYS_MAX, 1]);
     expect(byRows.flat()).toEqual(names);
     for (const name of ['x1', 'x2', 'x3']) script.set(name, new Uint8Array(PAGE_BYTES_MAX / 2));
     expect(script.keys('x', 'y', 0)).toEqual([['x1', 'x2'], ['x3']]);
@@ -72,7 +72,7 @@ describe('a page query', () => {
     const at = (revision: number): unknown =>
       machine.query({ kind: 'page', range: { start: '', end: undefined }, revision, limit: 10 });
     expect(at(99)).toMatchObject({ kind: 'refused', reason: 'futureRevision' });
-    for (let i = 1; i <= 3; i++) machine.apply(i, encodeCommand(commandOf(putOf('a', String(i)))));
+    for (let i = 1; i <= 3; i++) machine.apply(i, encodeCommand(commandOf(createPut('a', String(i)))));
     const operation = { kind: 'compact', revision: 3 } as const;
     machine.apply(4, encodeCommand(commandOf(operation)));
     expect(at(2)).toMatchObject({ kind: 'refused', reason: 'compacted' });

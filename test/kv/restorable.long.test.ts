@@ -8,11 +8,11 @@ import {
   type Operation,
   TXN_OPERATIONS_MAX,
   TXN_TREE_OPERATIONS_MAX,
-  leaseFor,
-  putOf,
-  txnOf,
+  encodeKeyLeaseTtl,
+  createPut,
+  createTxn,
 } from '../../src/kv/operation.ts';
-import { SESSIONS_MAX, SESSION_ANSWERS_MAX } from '../../src/kv/sessions.ts';
+import { SESSIONS_MAX, SESSION_RESPONSES_MAX } from '../../src/kv/sessions.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -24,7 +24,7 @@ import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { drawOperation } from '../support/kv-draw.ts';
 import { HOSTILE_KEYS } from './hostile.ts';
 
-const DAY = leaseFor(86_400_000);
+const DAY = encodeKeyLeaseTtl(86_400_000);
 const MAX = Number.MAX_SAFE_INTEGER;
 
 /** A state machine on a disk. */
@@ -51,13 +51,13 @@ class Replica {
 
   /** Puts 1,000 keys in one transaction. */
   putMany(prefix: string, lease: bigint): Result {
-    const putHundred = (i: number): ReturnType<typeof txnOf> =>
-      txnOf(
+    const putHundred = (i: number): ReturnType<typeof createTxn> =>
+      createTxn(
         [],
-        Array.from({ length: 100 }, (_, j) => putOf(`${prefix}/${i}/${j}`, '', lease)),
+        Array.from({ length: 100 }, (_, j) => createPut(`${prefix}/${i}/${j}`, '', lease)),
       );
     return this.write(
-      txnOf(
+      createTxn(
         [],
         Array.from({ length: 10 }, (_, i) => putHundred(i)),
       ),
@@ -69,7 +69,7 @@ class Replica {
     const { machine: before } = this;
     const page = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
     const rows = JSON.stringify(before.query(page), (_, value: unknown) => toText(value));
-    const writer = this.#store.begin({ index: before.applied, term: 1 }, before.stateLines());
+    const writer = this.#store.begin({ index: before.applied, term: 1 }, before.formatStateLines());
     while (!writer.advance());
     this.#store.close();
     this.#store = this.#open();
@@ -96,12 +96,18 @@ function drawExtreme(random: Random, machine: StateMachine): Operation {
   const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
   const found = machine.query({ kind: 'row', key: random.pick(HOSTILE_KEYS) });
   const shared = found.kind === 'row' ? (found.row?.lease ?? 0n) : 0n;
-  const lease = random.pick([id, shared, shared, leaseFor(1), leaseFor(1000 * LEASE_TTL_SECONDS_MAX)]);
+  const lease = random.pick([
+    id,
+    shared,
+    shared,
+    encodeKeyLeaseTtl(1),
+    encodeKeyLeaseTtl(1000 * LEASE_TTL_SECONDS_MAX),
+  ]);
   const value = random.chance(0.01) ? '\0'.repeat(1_000_000) : random.pick(HOSTILE_KEYS);
-  const put = { ...putOf(key, value, lease), prevKv: true };
-  let nested = txnOf([], [put]);
+  const put = { ...createPut(key, value, lease), prevKv: true };
+  let nested = createTxn([], [put]);
   for (let depth = random.int(TXN_OPERATIONS_MAX - 3, TXN_OPERATIONS_MAX); depth > 1; depth--)
-    nested = txnOf([], [nested]);
+    nested = createTxn([], [nested]);
   return random.pick<Operation>([
     put,
     put,
@@ -155,8 +161,12 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
   test('full tables of sessions, responses and leases can be restored', () => {
     const replica = new Replica(kind);
     for (let id = 1; id <= SESSIONS_MAX + 1; id++) replica.apply({ kind: 'openSession', id });
-    for (let seq = 1; seq <= SESSION_ANSWERS_MAX + 1; seq++)
-      replica.apply({ kind: 'operation', operation: putOf('a', ''), session: { id: 2, seq, ackedBelow: 0 } });
+    for (let seq = 1; seq <= SESSION_RESPONSES_MAX + 1; seq++)
+      replica.apply({
+        kind: 'operation',
+        operation: createPut('a', ''),
+        session: { id: 2, seq, ackedBelow: 0 },
+      });
     for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, DAY);
     // Keys that share a single-key lease get leases of their own, although the table is full.
     const [shared = 0n] = replica.machine.leases.ids();

@@ -2,7 +2,7 @@
 import { latin1 } from '../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { RowSetHash } from '../../src/kv/row-hash.ts';
+import { SetHash } from '../../src/kv/row-hash.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
 
 const KEY = 'key-000000000001';
@@ -17,12 +17,12 @@ function versionOf(key: string, value: string): Version {
 }
 
 function hashOf(value: string): string {
-  const hash = new RowSetHash();
+  const hash = new SetHash();
   hash.addVersion(versionOf(KEY, value));
   return hash.hex();
 }
 
-describe('RowSetHash', () => {
+describe('SetHash', () => {
   test.each([
     [0, '891f752be8e9f16b'],
     [1, 'cacba528f84f7794'],
@@ -49,7 +49,7 @@ describe('RowSetHash', () => {
   });
 
   test('equals the hash of the empty set once every element has been removed', () => {
-    const hash = new RowSetHash();
+    const hash = new SetHash();
     const lists = [[3], [512, 2 ** 40], [-(2n ** 63n), 4099]];
     for (const list of lists) hash.addIntegers(list);
     for (const list of lists) hash.removeIntegers(list);

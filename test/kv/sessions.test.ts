@@ -1,15 +1,15 @@
 import { utf8 } from '../../src/lib/bytes.ts';
 import { commandOf, rowOf } from '../support/requests.ts';
-import { casOf, deletionOf, putOf } from '../../src/kv/operation.ts';
+import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command, CommandSession, Result } from '../../src/kv/command.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import type { SessionAnswer } from '../../src/kv/sessions.ts';
+import type { SessionResponse } from '../../src/kv/sessions.ts';
 import {
-  SESSION_ANSWER_BYTES_MAX,
-  SESSION_ANSWERS_MAX,
+  SESSION_RESPONSE_BYTES_MAX,
+  SESSION_RESPONSES_MAX,
   SESSIONS_BYTES_MAX,
   SESSIONS_MAX,
   SessionTable,
@@ -33,7 +33,7 @@ function open(): number {
 }
 
 function set(id: number, seq: number, value: string, ackedBelow = 0): Result {
-  return apply(commandOf(putOf('x', value), { id, seq, ackedBelow }));
+  return apply(commandOf(createPut('x', value), { id, seq, ackedBelow }));
 }
 
 function stored(): string | undefined {
@@ -46,7 +46,7 @@ function answerOf(index: number, revision: number): Result {
 }
 
 /** Creates a response that contains a value of the given size. */
-function answerWith(bytes: number): SessionAnswer {
+function answerWith(bytes: number): SessionResponse {
   const previous = rowOf('x', new Uint8Array(bytes));
   return { kind: 'done', index: 1, result: { kind: 'put', revision: 1, previous } };
 }
@@ -84,7 +84,7 @@ describe('a session', () => {
   it('recognizes a retry by its sequence number, whatever operation it contains', () => {
     const id = open();
     const first = set(id, 1, 'a');
-    expect(apply(commandOf(deletionOf('x'), { id, seq: 1, ackedBelow: 0 }))).toEqual(first);
+    expect(apply(commandOf(createDelete('x'), { id, seq: 1, ackedBelow: 0 }))).toEqual(first);
     expect(stored()).toBe('a');
   });
 
@@ -92,16 +92,16 @@ describe('a session', () => {
     const id = open();
     set(id, 1, 'a');
     const session = { id, seq: 2, ackedBelow: 0 };
-    const first = apply(commandOf(deletionOf('x'), session));
+    const first = apply(commandOf(createDelete('x'), session));
     expect(first).toMatchObject({ index: 3, result: { revision: 3, deleted: 1 } });
-    expect(apply(commandOf(deletionOf('x'), session))).toEqual(first);
+    expect(apply(commandOf(createDelete('x'), session))).toEqual(first);
   });
 
   it('returns the originally seen value to a retry of a failed compare-and-set', () => {
     const id = open();
     set(id, 1, 'then');
     const session = { id, seq: 2, ackedBelow: 0 };
-    const cas = commandOf({ ...casOf('x', 'now', 'z'), prevKv: true }, session);
+    const cas = commandOf({ ...createCas('x', 'now', 'z'), prevKv: true }, session);
     const first = apply(cas);
     expect(first).toMatchObject({ index: 3, result: { isUnmet: true, previous: { value: utf8('then') } } });
     set(id, 3, 'now');
@@ -137,7 +137,7 @@ describe('a session', () => {
     const id = open();
     for (const seq of [1, 2, 1_000_000]) set(id, seq, 'a');
     expect(set(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(answerOf(5, 5));
-    const lines = [...machine.stateLines()];
+    const lines = [...machine.formatStateLines()];
     expect(lines.at(-1)).toMatch(
       `{"session":1,"ackedBelow":${Number.MAX_SAFE_INTEGER},"answers":[{"seq":${Number.MAX_SAFE_INTEGER},"index":5,"result":"`,
     );
@@ -157,10 +157,10 @@ describe('a session', () => {
     expect(stored()).toBe('b');
   });
 
-  it('is reported as expired at SESSION_ANSWERS_MAX responses, until some are acknowledged', () => {
+  it('is reported as expired at SESSION_RESPONSES_MAX responses, until some are acknowledged', () => {
     const id = open();
-    for (let seq = 1; seq <= SESSION_ANSWERS_MAX; seq++) expect(set(id, seq, 'a').kind).toBe('done');
-    const next = SESSION_ANSWERS_MAX + 1;
+    for (let seq = 1; seq <= SESSION_RESPONSES_MAX; seq++) expect(set(id, seq, 'a').kind).toBe('done');
+    const next = SESSION_RESPONSES_MAX + 1;
     expect(set(id, next, 'b').kind).toBe('sessionExpired');
     expect(stored()).toBe('a');
     expect(set(id, 1, 'a')).toEqual(answerOf(2, 2));
@@ -172,10 +172,10 @@ describe('a session', () => {
     const id = open();
     const answers = [1, 2, 3].map((seq) => set(id, seq, `v${seq}`));
     const session = { id, seq: 4, ackedBelow: 2 };
-    const cas = commandOf({ ...casOf('x', '\xff', 'z'), prevKv: true }, session);
+    const cas = commandOf({ ...createCas('x', '\xff', 'z'), prevKv: true }, session);
     const mismatch = apply(cas);
     const copy = new StateMachine(engine);
-    copy.restore(machine.applied, machine.stateLines());
+    copy.restore(machine.applied, machine.formatStateLines());
     machine = copy;
     expect(set(id, 1, 'v1').kind).toBe('sessionRefused');
     expect(set(id, 2, 'v2')).toEqual(answers[1]);
@@ -218,7 +218,7 @@ describe('the session table', () => {
     const [first = 0, second = 0] = ids;
     set(first, 1, 'a');
     const copy = new StateMachine(engine);
-    copy.restore(machine.applied, machine.stateLines());
+    copy.restore(machine.applied, machine.formatStateLines());
     machine = copy;
     open();
     expect(set(second, 1, 'b').kind).toBe('sessionExpired');
@@ -231,15 +231,15 @@ function fill(table: SessionTable, id: number): void {
   table.open(id);
   const tag = { id, seq: 1, ackedBelow: 0 };
   expect(table.admit(tag)).toBeUndefined();
-  table.remember(tag, answerWith(SESSION_ANSWER_BYTES_MAX));
+  table.remember(tag, answerWith(SESSION_RESPONSE_BYTES_MAX));
 }
 
 describe('SessionTable', () => {
-  it('reports a session with SESSION_ANSWER_BYTES_MAX of responses as expired, until some are acknowledged', () => {
+  it('reports a session with SESSION_RESPONSE_BYTES_MAX of responses as expired, until some are acknowledged', () => {
     const table = new SessionTable();
     table.open(1);
     expect(table.admit(tagOf(1))).toBeUndefined();
-    table.remember(tagOf(1), answerWith(SESSION_ANSWER_BYTES_MAX));
+    table.remember(tagOf(1), answerWith(SESSION_RESPONSE_BYTES_MAX));
     expect(table.admit(tagOf(2))).toMatchObject({ kind: 'sessionExpired' });
     expect(table.admit(tagOf(1))).toMatchObject({ kind: 'done' });
     expect(table.admit(tagOf(2, 2))).toBeUndefined();
@@ -247,7 +247,7 @@ describe('SessionTable', () => {
 
   it('evicts least recently used sessions beyond SESSIONS_BYTES_MAX', () => {
     const table = new SessionTable();
-    const count = SESSIONS_BYTES_MAX / SESSION_ANSWER_BYTES_MAX;
+    const count = SESSIONS_BYTES_MAX / SESSION_RESPONSE_BYTES_MAX;
     for (let id = 1; id <= count; id++) fill(table, id);
     const ids = [...table.states()].map(({ id }) => id);
     expect(ids).toEqual(Array.from({ length: count - 1 }, (_, i) => i + 2));

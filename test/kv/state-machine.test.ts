@@ -3,14 +3,14 @@ import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
 import {
-  ALL_ROWS,
+  RANGE_QUERY_DEFAULTS,
   type Operation,
   type OperationResult,
   type Put,
-  deletionOf,
-  leaseFor,
-  putOf,
-  txnOf,
+  createDelete,
+  encodeKeyLeaseTtl,
+  createPut,
+  createTxn,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { defined } from '../../src/lib/assert.ts';
@@ -34,7 +34,7 @@ function apply(machine: StateMachine, operation: Operation): OperationResult {
 }
 
 function put(key: string, value: string, lease = 0n): Put {
-  return putOf(key, value, lease);
+  return createPut(key, value, lease);
 }
 
 /** Creates a command for an operation in the session that was opened first. */
@@ -47,7 +47,7 @@ function restored(machine: StateMachine, versions: ModelEngine): StateMachine {
   const engine = new ModelEngine();
   for (const version of versions.versions) engine.put(version);
   const copy = new StateMachine(engine);
-  copy.restore(machine.applied, machine.stateLines());
+  copy.restore(machine.applied, machine.formatStateLines());
   return copy;
 }
 
@@ -101,11 +101,11 @@ describe('StateMachine', () => {
       if (result.kind === 'session') sessions.push(result.id);
       expect(other.stateHash()).toBe(machine.stateHash());
       if (i % 40 !== 0) continue;
-      expect(other.stateLines()).toEqual(machine.stateLines());
+      expect(other.formatStateLines()).toEqual(machine.formatStateLines());
       const engine = new ModelEngine();
       for (const version of source.versions) engine.put(version);
       const next = new StateMachine(engine);
-      next.restore(other.applied, other.stateLines());
+      next.restore(other.applied, other.formatStateLines());
       expect(next.stateHash()).toBe(machine.stateHash());
       expect(next.query({ kind: 'hash', revision: 0 })).toEqual(machine.query({ kind: 'hash', revision: 0 }));
       other = next;
@@ -185,7 +185,7 @@ describe('StateMachine', () => {
     apply(machine, { kind: 'leaseGrant', id: -8n, ttlSeconds: 60 });
     apply(machine, put('\xff', '1', 7n));
     apply(machine, put('k', '1', 7n));
-    const lines = machine.stateLines();
+    const lines = machine.formatStateLines();
     const restore = (given: readonly string[]): (() => void) => {
       return () => new StateMachine(engine).restore(machine.applied, given);
     };
@@ -224,7 +224,7 @@ describe('StateMachine', () => {
     note();
     apply(machine, put('b', 'v'));
     note();
-    applyCommand(machine, commandOf(deletionOf('a')));
+    applyCommand(machine, commandOf(createDelete('a')));
     note();
     expect(restored(machine, engine).store.historyBytes).toBe(machine.store.historyBytes);
     apply(machine, { kind: 'compact', revision: 6 });
@@ -238,12 +238,12 @@ describe('StateMachine', () => {
   it('reports when the history is long enough for a compaction', () => {
     const machine = new StateMachine(new ModelEngine());
     for (let i = 0; i < 12; i++) apply(machine, put('a', String(i)));
-    expect(machine.historyDue(10)).toBeUndefined();
+    expect(machine.findDueCompaction(10)).toBeUndefined();
     for (let i = 0; i < 2; i++) apply(machine, put('a', String(i)));
-    const due = defined(machine.historyDue(10), 'revision');
+    const due = defined(machine.findDueCompaction(10), 'revision');
     expect(machine.store.revision - due).toBe(9);
     expect(apply(machine, { kind: 'compact', revision: due }).kind).toBe('compact');
-    expect(machine.historyDue(10)).toBeUndefined();
+    expect(machine.findDueCompaction(10)).toBeUndefined();
   });
 
   it('lists the most recently written keys, and other keys if there are too few', () => {
@@ -261,7 +261,7 @@ describe('StateMachine', () => {
     const machine = new StateMachine(new MemoryEngine());
     const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
     for (const key of keys) apply(machine, put(key, 'v'.repeat(1_000_000)));
-    const reads = keys.map((key) => ({ ...ALL_ROWS, range: createSingleKeyRange(key) }));
+    const reads = keys.map((key) => ({ ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange(key) }));
     const txn = { kind: 'txn', compares: [], success: [put('a', '1'), ...reads], failure: [] } as const;
     expect(apply(machine, txn)).toMatchObject({ kind: 'refused', reason: 'rangeTooLarge' });
     expect(machine.get('a')).toBeUndefined();
@@ -269,12 +269,12 @@ describe('StateMachine', () => {
 
   it('passes the lease of a key on to another key, even after the same transaction has deleted the first', () => {
     const machine = new StateMachine(new MemoryEngine());
-    apply(machine, put('a', '1', leaseFor(1000)));
+    apply(machine, put('a', '1', encodeKeyLeaseTtl(1000)));
     const lease = defined(machine.leases.ids()[0], 'lease');
-    const txn = txnOf([], [deletionOf('a'), put('b', '1', lease)]);
+    const txn = createTxn([], [createDelete('a'), put('b', '1', lease)]);
     expect(apply(machine, txn).kind).toBe('txn');
     expect(machine.leases.get(lease)?.keys).toEqual(new Set(['b']));
-    apply(machine, deletionOf('b'));
+    apply(machine, createDelete('b'));
     expect(machine.leases.count).toBe(0);
   });
 
@@ -293,26 +293,26 @@ describe('StateMachine', () => {
 
     it('includes the values that it puts and then reads', () => {
       const machine = new StateMachine(new MemoryEngine());
-      const reads = keys.map(() => ({ ...ALL_ROWS, range: createSingleKeyRange('a') }));
-      expect(apply(machine, txnOf([], [put('a', large), ...reads])).kind).toBe('refused');
+      const reads = keys.map(() => ({ ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('a') }));
+      expect(apply(machine, createTxn([], [put('a', large), ...reads])).kind).toBe('refused');
       expect(machine.get('a')).toBeUndefined();
-      expect(apply(machine, txnOf([], [put('a', large), ...reads.slice(2)])).kind).toBe('txn');
+      expect(apply(machine, createTxn([], [put('a', large), ...reads.slice(2)])).kind).toBe('txn');
     });
 
     it('includes the keys that its deletions move into the limit of a read', () => {
       const machine = new StateMachine(new MemoryEngine());
-      apply(machine, txnOf([], [put('a', '1'), put('b', large)]));
-      const reads = keys.map(() => ({ ...ALL_ROWS, range: ALL_KEYS, limit: 1 }));
-      expect(apply(machine, txnOf([], [deletionOf('a'), ...reads])).kind).toBe('refused');
-      expect(apply(machine, txnOf([], [deletionOf('a'), ...reads.slice(2)])).kind).toBe('txn');
+      apply(machine, createTxn([], [put('a', '1'), put('b', large)]));
+      const reads = keys.map(() => ({ ...RANGE_QUERY_DEFAULTS, range: ALL_KEYS, limit: 1 }));
+      expect(apply(machine, createTxn([], [createDelete('a'), ...reads])).kind).toBe('refused');
+      expect(apply(machine, createTxn([], [createDelete('a'), ...reads.slice(2)])).kind).toBe('txn');
     });
 
     it('includes the previous key-values of its puts', () => {
       const machine = new StateMachine(new MemoryEngine());
       for (const key of keys) apply(machine, put(key, large));
       const puts = keys.map((key) => ({ ...put(key, ''), prevKv: true }));
-      expect(apply(machine, txnOf([], puts)).kind).toBe('refused');
-      expect(apply(machine, txnOf([], puts.slice(2))).kind).toBe('txn');
+      expect(apply(machine, createTxn([], puts)).kind).toBe('refused');
+      expect(apply(machine, createTxn([], puts.slice(2))).kind).toBe('txn');
     });
   });
 });

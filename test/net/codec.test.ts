@@ -19,7 +19,7 @@ import type {
 import { COMMAND_BYTES_MAX, LIMITS } from '../../src/net/protocol.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import type { Message } from '../../src/raft/messages.ts';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { HOSTILE_BYTES } from '../kv/hostile.ts';
 import { often } from '../support/often.ts';
 import { illTyped } from './ill-typed.ts';
@@ -336,7 +336,7 @@ describe('FROM_CLIENT', () => {
   it('round-trips the largest key and value', () => {
     const key = new Uint8Array(LIMITS.keyBytesMax).fill(1);
     const value = new Uint8Array(LIMITS.requestBytesMax - LIMITS.keyBytesMax).fill(2);
-    const request = writeOf(putOf(latin1(key), latin1(value)));
+    const request = writeOf(createPut(latin1(key), latin1(value)));
     const [item] = FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([{ kind: 'request', id: 1, request }])) ?? [];
     const arrived = item?.kind === 'request' ? item.request : undefined;
     expect(arrived?.kind === 'write' && equalBytes(arrived.command, request.command)).toBe(true);

@@ -4,7 +4,7 @@
  */
 import { getOf } from '../support/requests.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
-import { casOf, deletionOf, putOf } from '../../src/kv/operation.ts';
+import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { FROM_CLIENT } from '../../src/net/codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -39,42 +39,42 @@ const CASES: readonly {
   },
   {
     name: 'delete, key at the limit',
-    request: writeOf(deletionOf('k'.repeat(keyBytesMax))),
+    request: writeOf(createDelete('k'.repeat(keyBytesMax))),
     says: undefined,
   },
   {
     name: 'delete, key over it',
-    request: writeOf(deletionOf('k'.repeat(keyBytesMax + 1))),
+    request: writeOf(createDelete('k'.repeat(keyBytesMax + 1))),
     says: 'Key has',
   },
   {
     name: 'set at both limits',
-    request: writeOf(putOf('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax))),
+    request: writeOf(createPut('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax))),
     says: undefined,
   },
   {
     name: 'set, key over',
-    request: writeOf(putOf('k'.repeat(keyBytesMax + 1), '')),
+    request: writeOf(createPut('k'.repeat(keyBytesMax + 1), '')),
     says: 'Key has',
   },
   {
     name: 'set, value over',
-    request: writeOf(putOf('', 'v'.repeat(requestBytesMax + 1))),
+    request: writeOf(createPut('', 'v'.repeat(requestBytesMax + 1))),
     says: 'Request has 1572865 bytes, the limit is 1572864',
   },
   {
     name: 'cas of nothing',
-    request: writeOf(casOf('', undefined, '')),
+    request: writeOf(createCas('', undefined, '')),
     says: undefined,
   },
   {
     name: 'cas, whole request at the limit',
-    request: writeOf(casOf('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_001))),
+    request: writeOf(createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_001))),
     says: undefined,
   },
   {
     name: 'cas, whole request over it',
-    request: writeOf(casOf('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_000))),
+    request: writeOf(createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_000))),
     says: 'Request has 1572865 bytes, the limit is 1572864',
   },
   { name: 'openSession', request: OPEN_SESSION, says: undefined },
@@ -143,9 +143,9 @@ describe('a write that a node accepts', () => {
     const random = new Random('writes from outside');
     const session = { id: 1, seq: 1, ackedBelow: 0 };
     const seeds = [
-      writeOf(putOf('k', 'v'), session),
-      writeOf(casOf('k', 'a', 'b'), session),
-      writeOf(deletionOf('k'), session),
+      writeOf(createPut('k', 'v'), session),
+      writeOf(createCas('k', 'a', 'b'), session),
+      writeOf(createDelete('k'), session),
       writeOf({ kind: 'leaseGrant', id: 7n, ttlSeconds: 3 }, session),
       OPEN_SESSION,
     ].map(({ command }) => command);

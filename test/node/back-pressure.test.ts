@@ -1,6 +1,6 @@
 /** Checks that writes are slowed down in proportion to the earlier write rate, and wait instead of being rejected. */
 import { getOf } from '../support/requests.ts';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { LeaderHint, WriteRequest } from '../../src/net/protocol.ts';
 import { BackPressure } from '../../src/node/back-pressure.ts';
@@ -9,7 +9,7 @@ import { RequestFixture } from './desk.ts';
 import { Solo } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 
-const SET: WriteRequest = writeOf(putOf('k', 'v'));
+const SET: WriteRequest = writeOf(createPut('k', 'v'));
 const GET = getOf('k');
 const SELF: LeaderHint = { id: 1, client: 'here' };
 const OTHER: LeaderHint = { id: 2, client: 'there' };
@@ -176,7 +176,7 @@ describe('a node whose engine falls behind', () => {
       },
     });
     solo.turn(10_000);
-    const write = writeOf(putOf('k', 'v'.repeat(10_000)));
+    const write = writeOf(createPut('k', 'v'.repeat(10_000)));
     for (let i = 0; i < 5000; i++) {
       solo.ask(write);
       solo.turn(2);

@@ -4,8 +4,8 @@ import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { concatBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
 import { crc32c } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
-import { leaseOfRow, versionOfRow } from '../../src/kv/etcd-rows.ts';
-import { type Operation, type QueryResult, leaseFor, putOf } from '../../src/kv/operation.ts';
+import { decodeLeaseRow, decodeVersionRow } from '../../src/kv/etcd-rows.ts';
+import { type Operation, type QueryResult, encodeKeyLeaseTtl, createPut } from '../../src/kv/operation.ts';
 import type { Backup } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
@@ -32,10 +32,10 @@ function startWithHistory(storage: StorageChoice): {
   write({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
   write({ kind: 'leaseGrant', id: -5n, ttlSeconds: 30 });
   for (let i = 0; i < 150; i++) {
-    write(putOf(`key ${(i * 37) % 100}`, 'x'.repeat((i * 41) % 300), i % 9 === 0 ? 7n : 0n));
+    write(createPut(`key ${(i * 37) % 100}`, 'x'.repeat((i * 41) % 300), i % 9 === 0 ? 7n : 0n));
     if (i % 5 === 0) write(drawOperation(random, i));
   }
-  write(putOf('for a while', 'x', leaseFor(60_001)));
+  write(createPut('for a while', 'x', encodeKeyLeaseTtl(60_001)));
   return { network, write };
 }
 
@@ -66,11 +66,11 @@ function readBackup(backup: Backup, meanwhile: () => void = () => undefined): Bo
 /** Computes the hash as etcd does. Of the versions up to the compacted revision, only the newest one of a key counts. */
 function computeHash(file: BoltReader, compacted: number): number {
   const newest = new Map(
-    Array.from(file.readBucket('key'), versionOfRow).map(({ key, revision }) => [key, revision]),
+    Array.from(file.readBucket('key'), decodeVersionRow).map(({ key, revision }) => [key, revision]),
   );
   let hash = crc32c(utf8('key'));
   for (const row of file.readBucket('key')) {
-    const { key, revision } = versionOfRow(row);
+    const { key, revision } = decodeVersionRow(row);
     if (revision <= compacted && newest.get(key) !== revision) continue;
     hash = crc32c(row.value, 0, row.value.length, crc32c(row.key, 0, row.key.length, hash));
   }
@@ -96,7 +96,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
       let count = 0;
       const file = readBackup(network.host(1).running.backup(), () => {
         count += 1;
-        write(putOf(`key ${count % 100}`, 'later'));
+        write(createPut(`key ${count % 100}`, 'later'));
         if (count === 3) write({ kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
         if (count % 4 === 0) write({ kind: 'compact', revision: expected.revision + count - 2 });
       });
@@ -109,7 +109,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     write({ kind: 'compact', revision: 120 });
     network.run(10_000);
     const file = readBackup(network.host(1).running.backup());
-    const leases = Array.from(file.readBucket('lease'), leaseOfRow);
+    const leases = Array.from(file.readBucket('lease'), decodeLeaseRow);
     const ids = leases.map(({ id }) => BigInt.asUintN(64, id));
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
     expect(leases[0]).toMatchObject({ id: 7n, ttlSeconds: 600 });

@@ -2,7 +2,7 @@
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { type Version, isTombstone } from '../../src/storage/version-engine.ts';
@@ -35,7 +35,7 @@ test('a leader that deletes many keys keeps sending heartbeats, and gives its fo
     solo.deliverRaft(2, { kind: 'appendReply', term, match: last.index, round: 0 });
     return solo.turn();
   };
-  for (let key = 0; key < KEYS; key++) solo.ask(writeOf(putOf(`k${key}`, 'v')));
+  for (let key = 0; key < KEYS; key++) solo.ask(writeOf(createPut(`k${key}`, 'v')));
   acknowledge();
   expect(solo.node.status().keys).toBe(KEYS);
 

@@ -1,6 +1,6 @@
 /** Tests a running node whose data directory is deleted, restored, replaced by a copy, or taken over by another process. */
 import { getOf, valueIn } from '../support/requests.ts';
-import { deletionOf, putOf } from '../../src/kv/operation.ts';
+import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
@@ -25,7 +25,7 @@ function start(fs: CrashFileSystem, engine: EngineKind, seed: number): Solo {
   return solo;
 }
 
-const set = (value: string): Request => writeOf(putOf('a', value));
+const set = (value: string): Request => writeOf(createPut('a', value));
 
 function sendRequest(solo: Solo, request: Request): Reply | undefined {
   const replies = solo.ask(request);
@@ -50,7 +50,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(sendRequest(solo, set('1'))).toMatchObject({ kind: 'done' });
     fs.rename('data', 'aside');
     solo.turn(SOON_MS);
-    for (const request of [set('2'), writeOf(deletionOf('a'))])
+    for (const request of [set('2'), writeOf(createDelete('a'))])
       expect(sendRequest(solo, request)).toMatchObject(refused);
     const compaction = solo.ask({ kind: 'compact' });
     solo.turn(SOON_MS);

@@ -1,6 +1,6 @@
 /** Checks that a full disk stops no node. Votes and acknowledgements wait for space, and the node continues without a restart. */
 import { getOf, valueIn } from '../support/requests.ts';
-import { deletionOf, putOf } from '../../src/kv/operation.ts';
+import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
@@ -11,7 +11,7 @@ import { Solo, withoutHandshakes, createPutEntries, snapshotPart } from './solo.
 import { writeOf } from '../../src/net/request-kinds.ts';
 
 const GET: Request = getOf('before');
-const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(300)));
+const set = (key: string): Request => writeOf(createPut(key, 'v'.repeat(300)));
 
 /** Returns the texts of the node's new disk events. */
 const takeDiskEvents = (solo: Solo): readonly string[] =>
@@ -355,7 +355,7 @@ describe('a restart on a full disk', () => {
 function overwrite(network: NodeNetwork, i: number, key: string): Reply {
   network.run(network.nowMs + 20);
   const value = String(i).padEnd(2000);
-  return network.ask(network.leader?.id ?? 1, writeOf(putOf(key, value)));
+  return network.ask(network.leader?.id ?? 1, writeOf(createPut(key, value)));
 }
 
 describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
@@ -391,7 +391,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
       expect.stringMatching(/the disk is full \("[^"]+" has 0\.\d MiB left\): make room$/),
     );
     for (let i = 0; i <= count; i++)
-      expect(network.ask(network.leader?.id ?? 1, writeOf(deletionOf(`k${i}`))), `key ${i}`).toMatchObject({
+      expect(network.ask(network.leader?.id ?? 1, writeOf(createDelete(`k${i}`))), `key ${i}`).toMatchObject({
         kind: 'done',
       });
     network.run(network.nowMs + 5000);

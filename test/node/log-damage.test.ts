@@ -1,7 +1,7 @@
 /**
  * Checks that a node with peers keeps the intact part of a damaged log, and abstains from elections until the rest is restored.
  */
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -16,7 +16,7 @@ import { Solo, newDisk, createPutEntries } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
-const set = (key: string): Request => writeOf(putOf(key, 'v'));
+const set = (key: string): Request => writeOf(createPut(key, 'v'));
 const FIRST = 'data/wal/000001.wal';
 
 /** Flips a bit in one record of a segment. Records are numbered from 0. */

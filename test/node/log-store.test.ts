@@ -22,7 +22,7 @@ import { finishCheckpoint } from '../support/checkpoints.ts';
 const CONFIG = bootstrapConfig([1, 2, 3]);
 const HARD: HardState = { term: 1, vote: 2, commit: 0 };
 /** The serialized state of a state machine that has applied nothing. */
-const EMPTY = new StateMachine(new MemoryEngine()).stateLines();
+const EMPTY = new StateMachine(new MemoryEngine()).formatStateLines();
 
 function newDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();

@@ -1,6 +1,6 @@
 /** Tests membership changes on whole nodes in virtual time, from the client's request to the handshake with the new node. */
 import { getOf, valueIn } from '../support/requests.ts';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { assert } from '../../src/lib/assert.ts';
 import type { NodeStatus, Reply } from '../../src/net/protocol.ts';
@@ -49,7 +49,7 @@ function change(cluster: NodeNetwork, at: number, ...changes: readonly MemberCha
 }
 
 function set(cluster: NodeNetwork, at: number, key: string, value = `of ${key}`): void {
-  expect(cluster.ask(at, writeOf(putOf(key, value)))).toMatchObject({
+  expect(cluster.ask(at, writeOf(createPut(key, value)))).toMatchObject({
     kind: 'done',
   });
 }
@@ -169,7 +169,7 @@ describe('a membership change', () => {
       const cluster = network(seed);
       const leader = cluster.elected().id;
       const asked = other(leader);
-      const write = cluster.submit(asked, writeOf(putOf('k', 'v')));
+      const write = cluster.submit(asked, writeOf(createPut('k', 'v')));
       expect(change(cluster, asked, remove(leader)).kind).toBe('ok');
       expect(cluster.runUntil(() => write.outcome !== undefined, 5000)).toBe(true);
       expect(write.outcome).toMatchObject({ kind: 'done' });
@@ -373,7 +373,7 @@ describe('a node that was removed', () => {
     cluster.start(gone);
     cluster.run(cluster.nowMs + 3000);
     const fromMs = cluster.nowMs;
-    for (const request of [writeOf(putOf('a', 'b')), getOf('a')])
+    for (const request of [writeOf(createPut('a', 'b')), getOf('a')])
       expect(cluster.ask(gone, request)).toMatchObject({
         code: 'unavailable',
         message: expect.stringMatching(/^This node is refused by n\d: n\d is no longer a member/),

@@ -3,12 +3,12 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import {
-  ALL_ROWS,
+  RANGE_QUERY_DEFAULTS,
   type Operation,
   type OperationResult,
   type Query,
   type QueryResult,
-  putOf,
+  createPut,
 } from '../../src/kv/operation.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { SessionTable } from '../../src/kv/sessions.ts';
@@ -37,7 +37,7 @@ function startCluster(options: Partial<NodeNetworkOptions> = {}): {
 }
 
 function put(key: string, value: string, lease = 0n): Operation {
-  return putOf(key, value, lease);
+  return createPut(key, value, lease);
 }
 
 /** Slow timers mean fewer heartbeats, so that hours of virtual time pass quickly. */
@@ -53,7 +53,7 @@ function operate(network: NodeNetwork, node: number, operation: Operation): Oper
 }
 
 function read(network: NodeNetwork, node: number, key: string, revision = 0): QueryResult {
-  const query = { ...ALL_ROWS, range: createSingleKeyRange(key), revision };
+  const query = { ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange(key), revision };
   const reply = network.ask(node, { kind: 'query', query });
   if (reply.kind !== 'read') throw new Error(`No result, but ${reply.kind}`);
   return reply.result;
@@ -187,7 +187,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
 });
 
 describe('a serializable read needs no leader, and may be stale', () => {
-  const range = { ...ALL_ROWS, range: createSingleKeyRange('k') };
+  const range = { ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('k') };
   const rows = [{ value: utf8('old') }];
   test.each<{ readonly query: Query; readonly result: object }>([
     { query: range, result: { rows } },

@@ -1,5 +1,5 @@
 /** Tests the readiness check on whole nodes in virtual time, while nodes are partitioned, removed or wiped. */
-import { putOf, rowsIn } from '../../src/kv/operation.ts';
+import { createPut, createRangeQuery } from '../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import type { Reply } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
@@ -36,7 +36,7 @@ function checkReadiness(cluster: NodeNetwork, id: number): string {
 test('a member of a healthy cluster is ready, and has applied everything that was committed before the check', () => {
   const { cluster, leader, other } = network(1);
   for (let i = 0; i < 20; i++) {
-    const write = cluster.ask(leader, writeOf(putOf('k', String(i))));
+    const write = cluster.ask(leader, writeOf(createPut('k', String(i))));
     const ready = cluster.ask(other, READY);
     if (write.kind !== 'done' || ready.kind !== 'ok') throw new Error(`${write.kind}, ${ready.kind}`);
     expect(ready.index).toBeGreaterThanOrEqual(write.index);
@@ -73,7 +73,7 @@ test('a node that was removed is not ready, nor is one that waits to be added', 
   const waiting = cluster.join();
   expect(checkReadiness(cluster, waiting)).toBe('It waits to be added to a cluster');
   // The node also tells clients so at once.
-  for (const request of [READ_NEWEST_REVISION, writeOf(putOf('k', 'v'))])
+  for (const request of [READ_NEWEST_REVISION, writeOf(createPut('k', 'v'))])
     expect(cluster.ask(waiting, request)).toMatchObject({
       code: 'unavailable',
       message: 'This node waits to be added to a cluster',
@@ -124,9 +124,9 @@ test('an initial member that all others reject reports that reason, and not only
 test('the readiness check does not wait behind large reads', () => {
   const solo = new Solo({ voters: [1] });
   solo.turn(10_000);
-  solo.ask(writeOf(putOf('k', 'v'.repeat(1_000_000))));
+  solo.ask(writeOf(createPut('k', 'v'.repeat(1_000_000))));
   solo.turn();
-  const read = { kind: 'query', query: rowsIn({ start: 'k', end: 'l' }) } as const;
+  const read = { kind: 'query', query: createRangeQuery({ start: 'k', end: 'l' }) } as const;
   const kinds: string[] = [];
   for (const request of [...Array.from({ length: 20 }, () => read), READY])
     solo.node.submit(request, { forward: true }, ({ kind }) => void kinds.push(kind));

@@ -1,7 +1,7 @@
 /** Checks that every request gets exactly one reply, and that a write which may have happened never gets a definite error. */
 import type { Result } from '../../src/kv/command.ts';
 import { commandOf, getOf, found } from '../support/requests.ts';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import type { ErrorCode } from '../../src/lib/errors.ts';
@@ -21,8 +21,8 @@ import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { RequestFixture, FIRST_ID } from './desk.ts';
 import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
 
-const SET: WriteRequest = writeOf(putOf('k', 'v'));
-const SESSION_SET: WriteRequest = writeOf(putOf('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
+const SET: WriteRequest = writeOf(createPut('k', 'v'));
+const SESSION_SET: WriteRequest = writeOf(createPut('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
 const GET: ReadRequest = getOf('k');
 const PAGE: ReadRequest = {
   kind: 'query',
@@ -45,7 +45,7 @@ function applied(index: number): Result {
 /** Creates a state machine that has applied `count` puts of `k`. */
 function createMachine(count: number): StateMachine {
   const machine = new StateMachine(new MemoryEngine());
-  for (let i = 1; i <= count; i++) machine.apply(i, encodeCommand(commandOf(putOf('k', `v${i}`))));
+  for (let i = 1; i <= count; i++) machine.apply(i, encodeCommand(commandOf(createPut('k', `v${i}`))));
   return machine;
 }
 
@@ -97,7 +97,7 @@ describe('Requests on a leader', () => {
     const desk = new RequestFixture();
     const machine = new StateMachine(new MemoryEngine());
     const value = 'v'.repeat(READ_BYTES_PER_TURN / 2);
-    machine.apply(1, encodeCommand(commandOf(putOf('k', value))));
+    machine.apply(1, encodeCommand(commandOf(createPut('k', value))));
     const ids = Array.from({ length: 5 }, () => desk.ask(request));
     desk.dispatch(0, SELF, true);
     for (const id of ids) desk.settle({ id, ok: true, kind: 'readable', index: 1 }, 0);
@@ -563,7 +563,7 @@ describe('Requests that all fail at once', () => {
 describe('Requests over a limit', () => {
   test('are rejected before any other processing', () => {
     const desk = new RequestFixture();
-    desk.ask(writeOf(putOf('k', 'v'.repeat(LIMITS.requestBytesMax + 1))));
+    desk.ask(writeOf(createPut('k', 'v'.repeat(LIMITS.requestBytesMax + 1))));
     expect(desk.outcome).toBe('too_large');
     expect(desk.requests.deadlineMs).toBe(Infinity);
   });

@@ -3,7 +3,7 @@
  * back.
  */
 import { getOf, valueIn } from '../support/requests.ts';
-import { deletionOf, putOf } from '../../src/kv/operation.ts';
+import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -19,7 +19,7 @@ const ENGINES = [
   ['lsm', { kind: 'lsm', options: { ...LSM_OPTIONS, memtableBytesMax: 2048, openTablesMax: 2 } }],
 ] as const;
 const GET: Request = getOf('k0');
-const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(300)));
+const set = (key: string): Request => writeOf(createPut(key, 'v'.repeat(300)));
 
 /** Starts a cluster with a leader and some data. */
 function cluster(options: Partial<NodeNetworkOptions> = {}): {
@@ -101,7 +101,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     expect(network.ask(1, set('refused'))).toMatchObject({ code: 'storage_full' });
     // Writes that free space are accepted, even if a session has to be opened for them.
     for (let i = 0; i < 20; i++) {
-      const request = writeOf(deletionOf(`k${i}`));
+      const request = writeOf(createDelete(`k${i}`));
       const deleted = network.submit(1, request, { forward: true, repeat: i % 2 === 1 });
       expect(network.runUntil(() => deleted.outcome !== undefined, 5000)).toBe(true);
       expect(deleted.outcome).toMatchObject({ kind: 'done', result: { deleted: 1 } });

@@ -3,7 +3,7 @@
  * sends.
  */
 import { commandOf } from '../support/requests.ts';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -191,7 +191,7 @@ export function createPutEntries(term: number, from: number, to: number): readon
       term,
       index: from + i,
       kind: 'command',
-      payload: encodeCommand(commandOf(putOf(`k${from + i}`, 'v'))),
+      payload: encodeCommand(commandOf(createPut(`k${from + i}`, 'v'))),
     }),
   );
 }
@@ -207,7 +207,7 @@ export function snapshotPart(
     new Checkpoints(store).begin(
       position,
       bootstrapConfig([1, 2, 3]),
-      new StateMachine(store.engine).stateLines(),
+      new StateMachine(store.engine).formatStateLines(),
     ),
   );
   const bytes = fs.peek(`${DIRECTORY}/snapshots/${fs.list(`${DIRECTORY}/snapshots`).at(-1) ?? ''}`);

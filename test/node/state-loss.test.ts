@@ -1,6 +1,6 @@
 /** Checks that a node with peers restarts without its damaged data, abstains from elections, and is repaired by a snapshot. */
 import { getOf } from '../support/requests.ts';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { crc32 } from '../../src/storage/checksum.ts';
@@ -21,7 +21,7 @@ import { Solo, newDisk, createPutEntries, snapshotPart } from './solo.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
-const set = (key: string): Request => writeOf(putOf(key, 'v'.repeat(40)));
+const set = (key: string): Request => writeOf(createPut(key, 'v'.repeat(40)));
 const get = (key: string): Request => getOf(key);
 /** These options flush data from memory to tables quickly. */
 const TREE = {

@@ -1,6 +1,6 @@
 /** Admission control lets small writes run concurrently, and keeps large results within the memory budget. */
 import { expect, test } from 'vitest';
-import { putOf, rowsIn, txnOf } from '../../src/kv/operation.ts';
+import { createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
 import type { Reply, Watch } from '../../src/net/protocol.ts';
 import { writeOf } from '../../src/net/request-kinds.ts';
@@ -25,13 +25,15 @@ class Client {
       destroy: () => expect.fail(),
       expansion,
     });
-    this.service.apply(putOf('large', 'v'.repeat(VALUE_BYTES)));
-    this.service.apply(putOf('small', 'v'));
+    this.service.apply(createPut('large', 'v'.repeat(VALUE_BYTES)));
+    this.service.apply(createPut('small', 'v'));
     this.service.deliver = (send) => void this.pending.push(send);
   }
 
   write(key: 'large' | 'small', count: number): void {
-    const request = writeOf(txnOf([], [putOf('w', ''), rowsIn({ start: key, end: `${key}z` })]));
+    const request = writeOf(
+      createTxn([], [createPut('w', ''), createRangeQuery({ start: key, end: `${key}z` })]),
+    );
     for (let i = 0; i < count; i++)
       this.gates.requests.submit(this.service, request, { forward: true }, (reply) => {
         this.replies.push(reply);
@@ -115,7 +117,7 @@ test('a change for thousands of watches is delivered over several turns', async 
   let count = 0;
   for (let i = 0; i < 5000; i++)
     service.watch(request, { forward: true }, ({ kind }) => void (count += kind === 'changes' ? 1 : 0));
-  service.apply(putOf('k', ''));
+  service.apply(createPut('k', ''));
   await new Promise((resolve) => void setImmediate(resolve));
   expect(count).toBeLessThan(1000);
   await expect.poll(() => count).toBe(5000);

@@ -1,7 +1,7 @@
 /** Clients of every protocol that ask for far more than they read, and a well-behaved client to run beside them. */
 import { type Socket, connect } from 'node:net';
 import { expect } from 'vitest';
-import { type Operation, putOf, rowsIn, txnOf } from '../../src/kv/operation.ts';
+import { type Operation, createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { Flag, Frame, Setting } from '../../src/net/http2/frames.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
@@ -31,8 +31,8 @@ const FOUR_ROWS = { key: b('big/10'), range_end: b('big/14') };
 const LIST = { key: b('big/'), range_end: b('big0') };
 const WRITE = { success: [{ request_put: { key: b('w') } }, { request_range: FOUR_ROWS }] };
 const WATCH = { create_request: { ...LIST, start_revision: 2 } };
-const NATIVE_READ = rowsIn({ start: 'big/10', end: 'big/14' });
-const NATIVE_WRITE: Operation = txnOf([], [putOf('w', ''), NATIVE_READ]);
+const NATIVE_READ = createRangeQuery({ start: 'big/10', end: 'big/14' });
+const NATIVE_WRITE: Operation = createTxn([], [createPut('w', ''), NATIVE_READ]);
 
 function lines(request: unknown, count: number): Buffer {
   return Buffer.from(`${JSON.stringify(request)}\n`.repeat(count));

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, expect, test } from 'vitest';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
@@ -18,7 +18,7 @@ const sockets: Socket[] = [];
 
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   service = new StoreService();
-  for (const [key, value] of LARGE_ROWS) service.apply(putOf(key, value));
+  for (const [key, value] of LARGE_ROWS) service.apply(createPut(key, value));
   // As in a node, many requests are in flight before the first one is answered.
   service.deliver = (send) => void setImmediate(send);
   const all = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };

@@ -1,7 +1,7 @@
 /** Work that waits for the server's memory is done once and in order. memory.long.test.ts measures the memory itself. */
 import type { Socket } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
-import { putOf } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
@@ -17,7 +17,7 @@ const sockets: Socket[] = [];
 
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   service = new StoreService();
-  for (const [key, value] of LARGE_ROWS) service.apply(putOf(key, value));
+  for (const [key, value] of LARGE_ROWS) service.apply(createPut(key, value));
   // As in a node, many requests are in flight before the first one is answered.
   service.deliver = (send) => void setImmediate(send);
   const all = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
@@ -40,7 +40,7 @@ test('JSON watches that waited for memory get each change once', async () => {
   sockets.push(...wires.map(({ socket }) => socket));
   for (const socket of sockets) socket.write('{"Watch":{"prefix":"w"}}\n');
   await Promise.all(wires.map((wire) => wire.waitLines(1)));
-  for (const key of ['w1', 'w2', 'w3']) service.apply(putOf(key, 'v'.repeat(MIB)));
+  for (const key of ['w1', 'w2', 'w3']) service.apply(createPut(key, 'v'.repeat(MIB)));
   for (const lines of await Promise.all(wires.map((wire) => wire.waitLines(4))))
     expect(lines.slice(1).map((line) => /"key":"(\w+)"/.exec(line)?.[1])).toEqual(['w1', 'w2', 'w3']);
 });

@@ -1,11 +1,11 @@
 /** Reads all key-values of a small store through a node. */
 import { createPrefixRange } from '../../src/lib/key-range.ts';
-import { type KeyValue, PAGE_ROWS_MAX } from '../../src/kv/operation.ts';
+import { type KeyValue, PAGE_KEYS_MAX } from '../../src/kv/operation.ts';
 import type { ReadRequest, Reply } from '../../src/net/protocol.ts';
 
 export const READ_ALL: ReadRequest = {
   kind: 'query',
-  query: { kind: 'page', range: createPrefixRange(''), revision: 0, limit: PAGE_ROWS_MAX },
+  query: { kind: 'page', range: createPrefixRange(''), revision: 0, limit: PAGE_KEYS_MAX },
 };
 
 /** Returns the key-values in the response to {@link READ_ALL}, or undefined for any other response. */

@@ -9,12 +9,12 @@ import type {
   OperationResult,
   Put,
   RangeQuery,
-  RefusalReason,
+  RejectionReason,
   Txn,
   TxnStep,
   TxnStepResult,
 } from '../../src/kv/operation.ts';
-import { ttlMsIn } from '../../src/kv/operation.ts';
+import { decodeKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { latin1, fromLatin1 } from '../../src/lib/bytes.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
@@ -36,9 +36,9 @@ interface ModelLease {
 }
 
 class Refused extends Error {
-  readonly reason: RefusalReason;
+  readonly reason: RejectionReason;
 
-  constructor(reason: RefusalReason) {
+  constructor(reason: RejectionReason) {
     super(reason);
     this.reason = reason;
   }
@@ -167,7 +167,7 @@ export class KvModel {
     const previous = put.prevKv ? before : undefined;
     if (!isMet(put, before)) return { kind: 'put', revision: this.#writing(), previous, isUnmet: true };
     const lease = before && before.lease < -(2n ** 62n) ? this.leases.get(before.lease) : undefined;
-    if (put.ignoreValue && ttlMsIn(put.lease) !== undefined && lease !== undefined) {
+    if (put.ignoreValue && decodeKeyLeaseTtl(put.lease) !== undefined && lease !== undefined) {
       // This put only renews the lease.
       lease.begunAt = this.#index;
       return { kind: 'put', revision: this.#writing(), previous };
@@ -187,7 +187,7 @@ export class KvModel {
 
   /** Returns the lease of the put, or a new lease for this key alone. */
   #leaseOf({ lease }: Put): bigint {
-    const ttlMs = ttlMsIn(lease);
+    const ttlMs = decodeKeyLeaseTtl(lease);
     if (ttlMs === undefined) return lease;
     const id = -(2n ** 62n) - 1n - BigInt(this.revision) * 4096n - BigInt(this.#events.length);
     this.leases.set(id, { ttlSeconds: Math.ceil(ttlMs / 1000), begunAt: this.#index });
@@ -244,7 +244,7 @@ export class KvModel {
 
   #checkStore(put: Put): void {
     if (!isMet(put, at(this.#states, this.revision).get(put.key))) return;
-    const isOwn = ttlMsIn(put.lease) !== undefined;
+    const isOwn = decodeKeyLeaseTtl(put.lease) !== undefined;
     if (put.lease !== 0n && !isOwn && !this.leases.has(put.lease)) throw new Refused('leaseNotFound');
     const keeps = put.ignoreValue || put.ignoreLease;
     if (keeps && !at(this.#states, this.revision).has(put.key)) throw new Refused('keyNotFound');

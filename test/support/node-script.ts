@@ -24,7 +24,7 @@
  *   · `w ok|value|none|unknown|lost|pending|<code>` · `told 2 some words`: that many events contained these words
  */
 import { getOf } from './requests.ts';
-import { putOf, deletionOf } from '../../src/kv/operation.ts';
+import { createPut, createDelete } from '../../src/kv/operation.ts';
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import type { Request } from '../../src/net/protocol.ts';
@@ -291,11 +291,11 @@ class Nodes implements Cast<InFlightMessage> {
     const session = tag === undefined ? undefined : this.#tag(tag);
     switch (verb) {
       case 'put':
-        return writeOf(putOf(key, value), session);
+        return writeOf(createPut(key, value), session);
       case 'get':
         return getOf(key);
       case 'delete':
-        return writeOf(deletionOf(key), session);
+        return writeOf(createDelete(key), session);
       case 'session':
         return OPEN_SESSION;
       case 'compact':
@@ -340,7 +340,7 @@ class Nodes implements Cast<InFlightMessage> {
       const number = this.#filled++;
       const key = `f${String(number % of.keys).padStart(5, '0')}`;
       const value = String(number).padStart(of.bytes, '0');
-      const submission = this.#nodes.submit(node, writeOf(putOf(key, value)));
+      const submission = this.#nodes.submit(node, writeOf(createPut(key, value)));
       asked.push(submission);
       this.#open.set(submission, '');
       this.#nodes.runUntil(() => submission.outcome !== undefined, RUN_MS_MAX);

@@ -1,7 +1,7 @@
 /** `oxide-kv scan`: lists the keys with a prefix. */
 import { inOrder } from '../../client/merge.ts';
 import type { StoreScan } from '../../client/scan.ts';
-import { type KeyMetadata, factsOf } from '../../kv/operation.ts';
+import { type KeyMetadata, toKeyMetadata } from '../../kv/operation.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
@@ -101,7 +101,7 @@ async function* rowsOf({ store, pages }: StoreScan): AsyncGenerator<Found, void>
     const leases = await leasesOf(rows, store);
     for (const row of rows) {
       const ttlMs = leases.get(row.lease)?.ttlMs;
-      yield { key: fromLatin1(row.key), value: row.value, ...factsOf(row), ttlMs };
+      yield { key: fromLatin1(row.key), value: row.value, ...toKeyMetadata(row), ttlMs };
     }
   }
 }

@@ -4,7 +4,13 @@
  */
 // oxlint-disable-next-line no-restricted-imports -- SHA-256, which depends on its input alone
 import { createHash } from 'node:crypto';
-import { bigEndian, leaseIdOf, leaseOfRow, revisionKey, versionOfRow } from '../../kv/etcd-rows.ts';
+import {
+  encodeBigEndian,
+  toEtcdLeaseId,
+  decodeLeaseRow,
+  encodeRevisionKey,
+  decodeVersionRow,
+} from '../../kv/etcd-rows.ts';
 import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
 import { equalBytes, latin1 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError, throwBadRequest } from '../../lib/errors.ts';
@@ -136,7 +142,7 @@ function* verifyHash(file: Readable, path: string): Generator<ReadProgress, void
 
 /** Parses a row of the bucket `key`. @throws OxideError unless a store can hold the version */
 function parseVersion(row: LocatedKeyValue): Version {
-  const parsed = versionOfRow(row);
+  const parsed = decodeVersionRow(row);
   const { revision, created, version } = parsed;
   if (revision < 1 || revision > REVISION_MAX) throwBadRequest(`its revision ${revision} is out of range`);
   if (version === 0) return parsed;
@@ -153,7 +159,7 @@ function parseCompacted({ value }: LocatedKeyValue): number {
 }
 
 function convertLeaseId(id: bigint): bigint {
-  const converted = leaseIdOf(id);
+  const converted = toEtcdLeaseId(id);
   return BigInt.asIntN(64, converted) === converted
     ? converted
     : throwBadRequest(`its lease id ${id} is out of range`);
@@ -161,14 +167,14 @@ function convertLeaseId(id: bigint): bigint {
 
 /** Reads the version at a position. Its sub-revision is not preserved. */
 function versionAt(file: Readable, { revision, offset, bytes }: KeyPosition): Version {
-  const version = versionOfRow({ key: revisionKey(revision, 0), value: file.read(offset, bytes) });
-  return { ...version, lease: leaseIdOf(version.lease) };
+  const version = decodeVersionRow({ key: encodeRevisionKey(revision, 0), value: file.read(offset, bytes) });
+  return { ...version, lease: toEtcdLeaseId(version.lease) };
 }
 
 /** Parses a row of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
 function parseLease(row: LocatedKeyValue): SavedLease {
-  const { id, ttlSeconds, remainingSeconds } = leaseOfRow(row);
-  if (id === 0n || !equalBytes(row.key, bigEndian(id)))
+  const { id, ttlSeconds, remainingSeconds } = decodeLeaseRow(row);
+  if (id === 0n || !equalBytes(row.key, encodeBigEndian(id)))
     throwBadRequest(`its lease id ${id} is 0, or differs from its key`);
   const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
   const leftSeconds =

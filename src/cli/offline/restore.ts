@@ -5,8 +5,8 @@
  */
 import { assert } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';
-import { RowSetHash } from '../../kv/row-hash.ts';
-import { countersLine, leaseLines } from '../../kv/state-lines.ts';
+import { SetHash } from '../../kv/row-hash.ts';
+import { formatCountersLine, formatLeaseLines } from '../../kv/state-lines.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { bootstrapConfig, toPlainConfig } from '../../raft/membership.ts';
 import type { CheckpointStore } from '../../storage/checkpoint.ts';
@@ -166,7 +166,7 @@ function write(store: CheckpointStore, meta: SnapshotFields, state: readonly str
 
 /** Computes the counters and leases that the state machine has for its versions. */
 class Tally {
-  readonly hash = new RowSetHash();
+  readonly hash = new SetHash();
   readonly #snapshot: VerifiedBackup;
   readonly #keysOf = new Map<bigint, Set<string>>();
   #count = 0;
@@ -201,12 +201,12 @@ class Tally {
     const { leases } = this.#snapshot;
     const counters = { count: this.#count, bytes: this.#bytes, historyBytes: 0, hash: this.hash.hex() };
     // No older revision can be read.
-    const lines = [countersLine({ revision, compactedRevision: revision, ...counters })];
+    const lines = [formatCountersLine({ revision, compactedRevision: revision, ...counters })];
     const ids = [...this.#keysOf.keys()].toSorted((a, b) => (a < b ? -1 : 1));
     for (const id of ids) {
       const { ttlMs: endsAtMs, grantedTtlSeconds } = leases.get(id) ?? { ttlMs: 1, grantedTtlSeconds: 1 };
       const keys = this.#keysOf.get(id) ?? new Set<string>();
-      lines.push(...leaseLines({ id, ttlMs: 1000 * grantedTtlSeconds, begunAt: 0, endsAtMs, keys }));
+      lines.push(...formatLeaseLines({ id, ttlMs: 1000 * grantedTtlSeconds, begunAt: 0, endsAtMs, keys }));
     }
     return lines;
   }

@@ -17,9 +17,9 @@ import {
   type TxnStep,
   type TxnStepResult,
   NEWEST_REVISION,
-  hasValue,
-  rowsIn,
-  txnOf,
+  compareValue,
+  createRangeQuery,
+  createTxn,
 } from '../../kv/operation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -88,7 +88,7 @@ export function writeCall(operation: Operation): Call<Answer> {
   switch (operation.kind) {
     case 'put':
     case 'deleteRange':
-      return txnCall(txnOf([], [operation]), (result) => doneWith(writtenBy(result)));
+      return txnCall(createTxn([], [operation]), (result) => doneWith(writtenBy(result)));
     case 'txn':
       return txnCall(operation, doneWith);
     case 'leaseGrant':
@@ -119,11 +119,11 @@ export function writeCall(operation: Operation): Call<Answer> {
 export function readCall({ query }: ReadRequest, rowsMax = Infinity): Call<Answer> {
   switch (query.kind) {
     case 'row':
-      return rangeCall(rowsIn(createSingleKeyRange(query.key)), ({ revision, rows: [row] }) =>
+      return rangeCall(createRangeQuery(createSingleKeyRange(query.key)), ({ revision, rows: [row] }) =>
         readWith({ kind: 'row', revision, row }),
       );
     case 'range':
-      return query === NEWEST_REVISION ? txnCall(txnOf([], []), readWith) : rangeCall(query, readWith);
+      return query === NEWEST_REVISION ? txnCall(createTxn([], []), readWith) : rangeCall(query, readWith);
     case 'page':
       return rangeCall(pageOf(query, rowsMax), ({ revision, rows, more }) =>
         readWith({ kind: 'page', revision: query.revision > 0 ? query.revision : revision, rows, more }),
@@ -152,14 +152,14 @@ function refuse(what: Operation['kind'] | Query['kind']): never {
 }
 
 function pageOf({ range, revision, limit }: PageQuery, rowsMax: number): RangeQuery {
-  return { ...rowsIn(range), revision, limit: Math.min(limit, rowsMax) };
+  return { ...createRangeQuery(range), revision, limit: Math.min(limit, rowsMax) };
 }
 
 function rangeCall(
   query: RangeQuery,
   read: (result: Extract<TxnStepResult, { kind: 'range' }>) => Answer,
 ): Call<Answer> {
-  return txnCall(txnOf([], [query]), ({ responses: [only] }) =>
+  return txnCall(createTxn([], [query]), ({ responses: [only] }) =>
     only?.kind === 'range' ? read(only) : malformed(),
   );
 }
@@ -223,7 +223,7 @@ function stepOf(step: TxnStep): Sparse<m.RequestOpOf> {
     case 'put': {
       const { onlyIf, ...put } = step;
       if (onlyIf !== undefined)
-        return { request_txn: requestOf(txnOf([hasValue(step.key, onlyIf.value)], [put])) };
+        return { request_txn: requestOf(createTxn([compareValue(step.key, onlyIf.value)], [put])) };
       const { key, value, lease, prevKv, ignoreValue, ignoreLease } = step;
       const flags = { prev_kv: prevKv, ignore_value: ignoreValue, ignore_lease: ignoreLease };
       return { request_put: { key, value, lease, ...flags } };

@@ -1,13 +1,13 @@
 /** Maps etcd's errors to the state machine's rejection reasons, or to this package's error codes with a remedy. */
-import type { RefusalReason } from '../../kv/operation.ts';
+import type { RejectionReason } from '../../kv/operation.ts';
 import type { ErrorCode } from '../../lib/errors.ts';
 import { CODES, REFUSALS } from '../../net/etcd-errors.ts';
 import type { Failure } from '../../net/grpc-call.ts';
 import { type ErrorReply, failed } from '../../net/protocol.ts';
 
-const REASONS: ReadonlyMap<string, RefusalReason> = new Map(
+const REASONS: ReadonlyMap<string, RejectionReason> = new Map(
   Object.keys(REFUSALS)
-    .filter((name): name is RefusalReason => name in REFUSALS)
+    .filter((name): name is RejectionReason => name in REFUSALS)
     .map((reason) => [REFUSALS[reason].message, reason]),
 );
 
@@ -65,7 +65,7 @@ const FINAL: ReadonlySet<number> = new Set(
 );
 
 /** Translates the error of a call. @param isRead whether the call has no side effects, so that it can always be retried */
-export function failureOf({ code, text }: Failure, isRead: boolean): RefusalReason | ErrorReply {
+export function failureOf({ code, text }: Failure, isRead: boolean): RejectionReason | ErrorReply {
   const reason = REASONS.get(text);
   if (reason !== undefined) return reason;
   if (text.startsWith('grpc: received message larger')) return 'rangeTooLarge';

@@ -9,7 +9,7 @@ import {
   type OperationResult,
   type TxnStep,
   type TxnStepResult,
-  ttlMsIn,
+  decodeKeyLeaseTtl,
 } from '../../kv/operation.ts';
 
 /**
@@ -41,7 +41,7 @@ export function withLeases<O extends Operation | TxnStep>(operation: O): Leased<
       },
     };
   }
-  const ttlMs = operation.kind === 'put' ? ttlMsIn(operation.lease) : undefined;
+  const ttlMs = operation.kind === 'put' ? decodeKeyLeaseTtl(operation.lease) : undefined;
   if (ttlMs === undefined) return { grants: [], operation };
   const id = newId();
   const grant = { kind: 'leaseGrant', id, ttlSeconds: Math.ceil(ttlMs / 1000) } as const;

@@ -26,11 +26,11 @@ import {
   type Put,
   type Txn,
   type TxnStep,
-  deletionOf,
-  isAt,
-  isEmpty,
-  putOf,
-  txnOf,
+  createDelete,
+  compareModRevision,
+  compareEmpty,
+  createPut,
+  createTxn,
 } from '../../kv/operation.ts';
 import { LOCK, TIME } from './reserved-keys.ts';
 import type { Footprint } from '../transaction.ts';
@@ -71,13 +71,13 @@ export function locksIn({ start, end }: KeyRange): KeyRange {
 
 /** Builds the condition that no key in a range is locked. */
 export function isFree(range: KeyRange): Compare {
-  return isEmpty(locksIn(range));
+  return compareEmpty(locksIn(range));
 }
 
 /** Builds the put that holds the future lease of a key. The list is empty if the key will not expire. */
 export function timeFor(key: string, { writes }: Footprint): readonly Put[] {
   const lease = writes.get(key)?.lease ?? 0n;
-  return lease === 0n ? [] : [putOf(TIME + key, '', lease)];
+  return lease === 0n ? [] : [createPut(TIME + key, '', lease)];
 }
 
 /** Builds the put that locks a key for a transaction. */
@@ -87,7 +87,7 @@ export function lockFor(id: TransactionId, key: string, { reads, writes }: Footp
   const does = !writes.has(key) ? 'read' : put === undefined ? 'delete' : put.ignoreLease ? 'update' : 'put';
   const isTimed = put !== undefined && put.lease !== 0n ? true : undefined;
   const line = JSON.stringify({ coordinator, number, home, does, revision: reads.get(key), isTimed });
-  return putOf(LOCK + key, `${line}\n${put?.value ?? ''}`);
+  return createPut(LOCK + key, `${line}\n${put?.value ?? ''}`);
 }
 
 export function lockIn(shard: number, key: string, value: string, lockedAt: number): Lock {
@@ -108,9 +108,12 @@ export function locksOf(shard: number, rows: readonly KeyValue[]): readonly Lock
  * @param times undefined to roll the write back. To apply the write, pass the keys from {@link timeFor} that have not expired
  */
 export function endOf(lock: Lock, times: readonly KeyValue[] | undefined): Txn {
-  const time = lock.isTimed === true ? [deletionOf(TIME + lock.key)] : [];
+  const time = lock.isTimed === true ? [createDelete(TIME + lock.key)] : [];
   const writes = times === undefined ? [] : writesOf(lock, times);
-  return txnOf([isAt(LOCK + lock.key, lock.lockedAt)], [deletionOf(LOCK + lock.key), ...writes, ...time]);
+  return createTxn(
+    [compareModRevision(LOCK + lock.key, lock.lockedAt)],
+    [createDelete(LOCK + lock.key), ...writes, ...time],
+  );
 }
 
 function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
@@ -119,18 +122,23 @@ function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
     case 'read':
       return [];
     case 'delete':
-      return [deletionOf(key)];
+      return [createDelete(key)];
     case 'put': {
-      if (!isTimed) return [putOf(key, value, 0n)];
+      if (!isTimed) return [createPut(key, value, 0n)];
       const time = times.find((row) => row.key === TIME + key);
-      if (time === undefined) return [deletionOf(key)];
+      if (time === undefined) return [createDelete(key)];
       // The lease may expire before this transaction arrives.
-      const inTime = txnOf([isAt(time.key, time.modRevision)], [putOf(key, value, time.lease)]);
-      return [{ ...inTime, failure: [deletionOf(key)] }];
+      const inTime = createTxn(
+        [compareModRevision(time.key, time.modRevision)],
+        [createPut(key, value, time.lease)],
+      );
+      return [{ ...inTime, failure: [createDelete(key)] }];
     }
     case 'update':
       // If the key has expired meanwhile, its new value has expired too.
-      return [txnOf([isAt(key, revision)], [{ ...putOf(key, value), ignoreLease: true }])];
+      return [
+        createTxn([compareModRevision(key, revision)], [{ ...createPut(key, value), ignoreLease: true }]),
+      ];
     default:
       return unreachable(does);
   }

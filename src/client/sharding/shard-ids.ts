@@ -11,7 +11,14 @@ import { at } from '../../lib/assert.ts';
 import { latin1 } from '../../lib/bytes.ts';
 import { OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
 import { type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
-import { type OperationResult, type QueryResult, isEmpty, putOf, rowsIn, txnOf } from '../../kv/operation.ts';
+import {
+  type OperationResult,
+  type QueryResult,
+  compareEmpty,
+  createPut,
+  createRangeQuery,
+  createTxn,
+} from '../../kv/operation.ts';
 import { refusal } from '../../net/rejection.ts';
 import type { Clock } from '../clock.ts';
 import { MARK } from './reserved-keys.ts';
@@ -29,7 +36,7 @@ interface Mark {
   readonly all: string;
 }
 
-const LOOK = rowsIn(createPrefixRange(MARK));
+const LOOK = createRangeQuery(createPrefixRange(MARK));
 
 /**
  * Maps shard numbers, in ascending order, to these clusters. An unreachable cluster is represented by its error. New clusters are
@@ -99,7 +106,7 @@ async function agree(tx: Attempt, numbers: readonly number[], all: string): Prom
 async function markOf(cluster: ShardHost): Promise<Mark | OxideError | undefined> {
   try {
     await cluster.open?.();
-    return markIn(await cluster.query(txnOf([], [LOOK])));
+    return markIn(await cluster.query(createTxn([], [LOOK])));
   } catch (error) {
     if (error instanceof OxideError) return error;
     throw error;
@@ -108,8 +115,8 @@ async function markOf(cluster: ShardHost): Promise<Mark | OxideError | undefined
 
 /** Assigns a shard number to an empty cluster. @param i the cluster's index in the user's list, for error messages */
 async function newNumber(cluster: ShardHost, i: number): Promise<number> {
-  const mark = putOf(`${MARK}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
-  const txn = { ...txnOf([isEmpty(createPrefixRange(''))], [mark, LOOK]), failure: [LOOK] };
+  const mark = createPut(`${MARK}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
+  const txn = { ...createTxn([compareEmpty(createPrefixRange(''))], [mark, LOOK]), failure: [LOOK] };
   const found = markIn(await cluster.operate(txn));
   return (
     found?.number ??

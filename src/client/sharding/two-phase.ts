@@ -31,12 +31,12 @@ import {
   type TxnResult,
   type TxnStep,
   type TxnStepResult,
-  deletionOf,
-  isAt,
-  isOlder,
-  putOf,
-  rowsIn,
-  txnOf,
+  createDelete,
+  compareModRevision,
+  compareUnchangedSince,
+  createPut,
+  createRangeQuery,
+  createTxn,
 } from '../../kv/operation.ts';
 import { refusal } from '../../net/rejection.ts';
 import { pause } from '../clock.ts';
@@ -217,8 +217,8 @@ export class TwoPhaseCommit {
   /** The second phase writes the decision together with all writes on the home shard, and returns their revision. */
   async #decide(home: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
     const record = RECORD + id.coordinator;
-    const compares = [isAt(record, id.revision), ...home.compares];
-    const writes = [...home.writes, putOf(record, `${id.number} committed`)];
+    const compares = [compareModRevision(record, id.revision), ...home.compares];
+    const writes = [...home.writes, createPut(record, `${id.number} committed`)];
     try {
       const { revision } = await this.#write({ ...home, compares, writes }, [createSingleKeyRange(record)]);
       this.#finish(locks, { ...id, revision });
@@ -266,7 +266,7 @@ export class TwoPhaseCommit {
       const ranges = timed.map(({ key }) => createSingleKeyRange(TIME + key));
       const times = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).rows;
       const steps = own.map((lock) => endOf(lock, isCommitted ? times : undefined));
-      await this.#operate(shard, txnOf([], steps));
+      await this.#operate(shard, createTxn([], steps));
     };
     await Promise.all(Array.from(new Set(locks.map(({ shard }) => shard)), end));
   }
@@ -352,8 +352,8 @@ export class TwoPhaseCommit {
       if (Number(last) > id.number) return 'forgotten';
       if (Number(last) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
       if (!isImpatient) return 'undecided';
-      const abort = putOf(record.key, `${id.number} aborted`);
-      await this.#operate(id.home, txnOf([isAt(record.key, record.modRevision)], [abort]));
+      const abort = createPut(record.key, `${id.number} aborted`);
+      await this.#operate(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abort]));
     }
   }
 
@@ -375,7 +375,7 @@ export class TwoPhaseCommit {
     const idle = this.#idle.findIndex((each) => each.home === home);
     if (idle >= 0) return at(this.#idle.splice(idle, 1), 0);
     const coordinator = this.#options.newName?.() ?? crypto.randomUUID().slice(0, 13);
-    const record = txnOf([], [putOf(RECORD + coordinator, '0')]);
+    const record = createTxn([], [createPut(RECORD + coordinator, '0')]);
     const { revision } = await this.#operate(home, record).catch(withoutEffect);
     return { coordinator, number: 0, home, revision };
   }
@@ -396,11 +396,13 @@ export class TwoPhaseCommit {
     for (const key of new Set([...reads.keys(), ...writes.keys()])) {
       const part = partWith(createSingleKeyRange(key));
       const revision = reads.get(key);
-      if (revision !== undefined) part.compares.push(isAt(key, revision));
-      if (writes.has(key)) part.writes.push(writes.get(key) ?? deletionOf(key));
+      if (revision !== undefined) part.compares.push(compareModRevision(key, revision));
+      if (writes.has(key)) part.writes.push(writes.get(key) ?? createDelete(key));
     }
     for (const [prefix, revision] of prefixes)
-      partWith(createPrefixRange(prefix)).compares.push(isOlder(createPrefixRange(prefix), revision));
+      partWith(createPrefixRange(prefix)).compares.push(
+        compareUnchangedSince(createPrefixRange(prefix), revision),
+      );
     if (prefixes.size > 0 && parts.size > 1)
       throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
     const most = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
@@ -450,7 +452,7 @@ export class TwoPhaseCommit {
 
   /** Deletes a record, unless it has been used again. */
   #forget(home: number, key: string, revision: number): Promise<TxnResult> {
-    return this.#operate(home, txnOf([isAt(key, revision)], [deletionOf(key)]));
+    return this.#operate(home, createTxn([compareModRevision(key, revision)], [createDelete(key)]));
   }
 
   /**
@@ -462,7 +464,7 @@ export class TwoPhaseCommit {
   async #write(part: ShardPart, also: readonly KeyRange[] = []): Promise<TxnResult> {
     const { shard, ranges, writes: success } = part;
     const compares = [...ranges.map(isFree), ...part.compares];
-    const failure = [...ranges.map(locksIn), ...also].map(rowsIn);
+    const failure = [...ranges.map(locksIn), ...also].map(createRangeQuery);
     const result = await this.#operate(shard, { kind: 'txn', compares, success, failure });
     if (!result.succeeded) throw new Refused(shard, rowsOf(result));
     return result;
@@ -479,8 +481,8 @@ export class TwoPhaseCommit {
   }
 
   async #read(shard: number, ranges: readonly KeyRange[], keysOnly = false): Promise<Rows> {
-    const steps = ranges.map((range) => ({ ...rowsIn(range), keysOnly }));
-    const result = await this.#host(shard).query(txnOf([], steps));
+    const steps = ranges.map((range) => ({ ...createRangeQuery(range), keysOnly }));
+    const result = await this.#host(shard).query(createTxn([], steps));
     if (result.kind !== 'txn') throw refusal(result);
     return { revision: result.revision, rows: rowsOf(result) };
   }

@@ -56,7 +56,7 @@ export interface SnapshotterContext extends EventSink {
   readonly safetyHooks: Pick<SafetyHooks, 'snapshotState'>;
   readonly checkpoints: Checkpoints;
   readonly store: Pick<LogStore, 'compact' | 'isRemoving' | 'removeSlice'>;
-  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'stateLines'>;
+  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'formatStateLines'>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
   readonly quota: Pick<
     DiskQuota,
@@ -199,7 +199,7 @@ export class Snapshotter {
       return;
     }
     const begunMs = env.nowMs();
-    const state = safetyHooks.snapshotState(machine.stateLines());
+    const state = safetyHooks.snapshotState(machine.formatStateLines());
     busyHeartbeat.finishWork(begunMs);
     const costBytes = this.#costBytes;
     const writer = checkpoints.begin({ index: applied, term }, raft.log.configAt(applied), state);

@@ -1,5 +1,5 @@
 /** etcd's services for locks and elections, for clients that do not build them from keys themselves. */
-import { KEY_LEASES_END, deletionOf, isHeldWith, putOf, txnOf } from '../../kv/operation.ts';
+import { KEY_LEASES_END, createDelete, compareLockToken, createPut, createTxn } from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, answer, unary } from './context.ts';
 import { EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
@@ -36,7 +36,7 @@ export const Lock = {
     key,
   })),
   Unlock: unary(m.UnlockRequest, m.HeaderOnly, (context, { key }, output) =>
-    context.write(deletionOf(checkedKey(key)), callerOf(output), ({ revision }) =>
+    context.write(createDelete(checkedKey(key)), callerOf(output), ({ revision }) =>
       answer(output, { header: context.header(revision) }),
     ),
   ),
@@ -51,11 +51,15 @@ export const Election = {
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = leaderIn(leader);
     if (lease < KEY_LEASES_END) throw secondHand(REFUSALS.leaseNotFound);
-    const put = { ...putOf(key, value, lease), ignoreLease: lease === 0n };
-    context.write(txnOf([isHeldWith(key, rev)], [put]), callerOf(output), ({ revision, succeeded }) => {
-      if (succeeded) answer(output, { header: context.header(revision) });
-      else output.fail(NOT_LEADER);
-    });
+    const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
+    context.write(
+      createTxn([compareLockToken(key, rev)], [put]),
+      callerOf(output),
+      ({ revision, succeeded }) => {
+        if (succeeded) answer(output, { header: context.header(revision) });
+        else output.fail(NOT_LEADER);
+      },
+    );
   }),
   Leader: unary(m.LeaderRequest, m.LeaderResponse, (context, { name }, output) =>
     context.read(
@@ -77,8 +81,10 @@ export const Election = {
   },
   Resign: unary(m.ResignRequest, m.HeaderOnly, (context, { leader }, output) => {
     const { key, rev } = leaderIn(leader);
-    context.write(txnOf([isHeldWith(key, rev)], [deletionOf(key)]), callerOf(output), ({ revision }) =>
-      answer(output, { header: context.header(revision) }),
+    context.write(
+      createTxn([compareLockToken(key, rev)], [createDelete(key)]),
+      callerOf(output),
+      ({ revision }) => answer(output, { header: context.header(revision) }),
     );
   }),
 };

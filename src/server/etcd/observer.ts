@@ -2,7 +2,7 @@
  * Sends a client the leader of an election, and each value that the leader announces. A slow client skips values: it gets the newest one
  * when it has read the rest.
  */
-import { type KeyValue, type RangeQuery, rowsIn } from '../../kv/operation.ts';
+import { type KeyValue, type RangeQuery, createRangeQuery } from '../../kv/operation.ts';
 import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import { ENDED_WATCH, type WatchEvent } from '../../net/protocol.ts';
@@ -20,7 +20,7 @@ const UNREAD_BYTES_MAX = 1_048_576;
 export function leaderOf(name: string): RangeQuery {
   // Without an explicit order, a query sorts only the first keys of its range, as in etcd.
   return {
-    ...rowsIn(createPrefixRange(`${name}/`)),
+    ...createRangeQuery(createPrefixRange(`${name}/`)),
     sortTarget: 'createRevision',
     sortOrder: 'ascending',
     limit: 1,

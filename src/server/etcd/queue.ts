@@ -3,7 +3,15 @@
  * first holds the lock or leads. Clients that implement locks themselves, as `etcdctl` does, create the same keys and wait in the
  * same queue.
  */
-import { KEY_LEASES_END, deletionOf, isAt, isEmpty, putOf, rowsIn, txnOf } from '../../kv/operation.ts';
+import {
+  KEY_LEASES_END,
+  createDelete,
+  compareModRevision,
+  compareEmpty,
+  createPut,
+  createRangeQuery,
+  createTxn,
+} from '../../kv/operation.ts';
 import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import type { Watch, WatchEvent } from '../../net/protocol.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
@@ -80,17 +88,17 @@ export class Queueing implements Input<Candidate> {
     if (place === undefined) return;
     // Another call with the same lease, perhaps at another node, may have taken over the key. That call has then rewritten the
     // key.
-    const isOurs = isAt(place.key, place.enteredRevision);
-    this.#context.write(txnOf([isOurs], [deletionOf(place.key)]), NOBODY, () => undefined);
+    const isOurs = compareModRevision(place.key, place.enteredRevision);
+    this.#context.write(createTxn([isOurs], [createDelete(place.key)]), NOBODY, () => undefined);
   }
 
   /** A lease has one entry in a queue, and keeps its position when the client asks again. */
   #enter(name: string, lease: bigint, value: string): void {
     if (lease < KEY_LEASES_END) return this.#caller.fail(REFUSALS.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;
-    const put = putOf(key, value, lease);
-    const failure = [put, { ...rowsIn(createSingleKeyRange(key)), keysOnly: true }];
-    const txn = { ...txnOf([isEmpty(createPrefixRange(`${name}/`))], [put]), failure };
+    const put = createPut(key, value, lease);
+    const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];
+    const txn = { ...createTxn([compareEmpty(createPrefixRange(`${name}/`))], [put]), failure };
     this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, own] }) => {
       const row = own?.kind === 'range' ? own.rows[0] : undefined;
       const createRevision = row?.createRevision ?? revision;
@@ -105,9 +113,9 @@ export class Queueing implements Input<Candidate> {
 
   /** Finds the preceding key in the queue, and waits until that key or the call's own key is deleted. */
   #look(place: Place, hasWaited: boolean): void {
-    const own = { ...rowsIn(createSingleKeyRange(place.key)), keysOnly: true };
+    const own = { ...createRangeQuery(createSingleKeyRange(place.key)), keysOnly: true };
     const ahead = {
-      ...rowsIn(createPrefixRange(`${place.name}/`)),
+      ...createRangeQuery(createPrefixRange(`${place.name}/`)),
       maxCreateRevision: place.createRevision - 1,
       sortTarget: 'createRevision',
       sortOrder: 'descending',
@@ -115,7 +123,7 @@ export class Queueing implements Input<Candidate> {
       keysOnly: true,
     } as const;
     const caller = { ...this.#caller, isInternal: true };
-    this.#context.read(txnOf([], [own, ahead]), false, caller, ({ revision, responses }) => {
+    this.#context.read(createTxn([], [own, ahead]), false, caller, ({ revision, responses }) => {
       if (this.#output.isOver) return;
       const [mine, next] = responses.map((found) => (found.kind === 'range' ? found.rows[0] : undefined));
       if (mine?.createRevision !== place.createRevision) {

@@ -3,7 +3,7 @@
  * one revision. The next page is read when the client has consumed the previous one, so any list needs only the memory of one
  * page.
  */
-import { PAGE_ROWS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
+import { PAGE_KEYS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { Caller, Context, Output } from './context.ts';
 import { REFUSALS } from '../../net/etcd-errors.ts';
@@ -45,7 +45,7 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
     const readParts = (take: (part: Sparse<Response>) => void, done: () => void): void => {
       const readFrom = (start: string, rowsLeft: number): void => {
         const range = { start, end: query.range.end };
-        const limit = Math.min(rowsLeft, PAGE_ROWS_MAX);
+        const limit = Math.min(rowsLeft, PAGE_KEYS_MAX);
         context.read({ kind: 'page', range, revision, limit }, isLocal, output, ({ rows }) => {
           if (output.isOver) return;
           const kvs = rows.map(rowOf);

@@ -64,15 +64,15 @@ import {
   TXN_OPERATIONS_MAX,
   type Put,
   type TxnStep,
-  casOf,
-  deletionOf,
-  freeLock,
-  hasValue,
-  isHeldWith,
-  leaseFor,
-  putOf,
-  rowsIn,
-  takeLock,
+  createCas,
+  createDelete,
+  createUnlockTxn,
+  compareValue,
+  compareLockToken,
+  encodeKeyLeaseTtl,
+  createPut,
+  createRangeQuery,
+  createLockTxn,
 } from '../../kv/operation.ts';
 import {
   type ParsedRequest,
@@ -154,8 +154,8 @@ function putIn(body: {
   readonly value: Uint8Array;
   readonly ttl_ms?: number;
 }): Put {
-  const lease = body.ttl_ms === undefined ? 0n : leaseFor(body.ttl_ms);
-  return putOf(latin1(body.key), latin1(body.value), lease);
+  const lease = body.ttl_ms === undefined ? 0n : encodeKeyLeaseTtl(body.ttl_ms);
+  return createPut(latin1(body.key), latin1(body.value), lease);
 }
 
 const txId = within(anyText, ({ length }) => length, 'keyBytesMax');
@@ -173,7 +173,7 @@ function operationsWith(data: Validator<Uint8Array>, isBase64: boolean): Operati
   const limit = allowMissing(within(expectNatural(1), (rows) => rows, 'scanRowsMax'));
   const writes: Readonly<Record<string, Validator<Put | DeleteRange>>> = {
     Put: mapValidator(expectFields({ key, value }), putIn),
-    Delete: mapValidator(expectFields({ key }), (it) => deletionOf(latin1(it.key))),
+    Delete: mapValidator(expectFields({ key }), (it) => createDelete(latin1(it.key))),
   };
   return {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...manner }), (body) =>
@@ -181,7 +181,7 @@ function operationsWith(data: Validator<Uint8Array>, isBase64: boolean): Operati
     ),
     Get: mapValidator(expectFields({ key, serializable, ...manner }), (body) => getOf(body, isBase64)),
     Delete: mapValidator(expectFields({ key, session, ...manner }), (body) =>
-      operate(deletionOf(latin1(body.key)), body.session, isBase64),
+      operate(createDelete(latin1(body.key)), body.session, isBase64),
     ),
     Scan: mapValidator(
       expectFields({ prefix: key, after: allowMissing(key), limit, serializable, ...manner }),
@@ -193,7 +193,7 @@ function operationsWith(data: Validator<Uint8Array>, isBase64: boolean): Operati
         const { key: name, value: wanted, lease } = putIn(body);
         const expected = body.expected === null ? undefined : latin1(body.expected);
         // A failed comparison reports the current value.
-        return operate({ ...casOf(name, expected, wanted, lease), prevKv: true }, body.session, isBase64);
+        return operate({ ...createCas(name, expected, wanted, lease), prevKv: true }, body.session, isBase64);
       },
     ),
     Txn: transactionOf({ key, value }, isBase64),
@@ -207,10 +207,11 @@ function operationsWith(data: Validator<Uint8Array>, isBase64: boolean): Operati
     AbortTx: mapValidator(expectFields({ tx_id: txId, ...manner }), (body) => abortTx(body.tx_id)),
     Lock: mapValidator(
       expectFields({ name: key, ttl_ms: ttl, token: allowMissing(expectNatural(1)), session, ...manner }),
-      (body) => lockOf(takeLock(latin1(body.name), body.ttl_ms, body.token ?? 0), body.token, body.session),
+      (body) =>
+        lockOf(createLockTxn(latin1(body.name), body.ttl_ms, body.token ?? 0), body.token, body.session),
     ),
     Unlock: mapValidator(expectFields({ name: key, token: expectNatural(1), session, ...manner }), (body) =>
-      lockOf(freeLock(latin1(body.name), body.token), body.token, body.session),
+      lockOf(createUnlockTxn(latin1(body.name), body.token), body.token, body.session),
     ),
     Watch: mapValidator(
       expectFields({
@@ -247,18 +248,18 @@ function transactionOf(
   isBase64: boolean,
 ): Validator<ParsedRequest> {
   const valued = mapValidator(expectFields({ key, value: orAbsent(value) }), (it) =>
-    hasValue(latin1(it.key), it.value === null ? undefined : latin1(it.value)),
+    compareValue(latin1(it.key), it.value === null ? undefined : latin1(it.value)),
   );
   const held = mapValidator(expectFields({ key, token: expectNatural(1) }), (it) =>
-    isHeldWith(latin1(it.key), it.token),
+    compareLockToken(latin1(it.key), it.token),
   );
   const compare: Validator<Compare> = (of, name) =>
     (isObject(of) && of['token'] !== undefined ? held : valued)(of, name);
   /** Each step has the same form as the request of the same name. */
   const steps: Readonly<Record<string, Validator<TxnStep>>> = {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), putIn),
-    Get: mapValidator(expectFields({ key }), (it) => rowsIn(createSingleKeyRange(latin1(it.key)))),
-    Delete: mapValidator(expectFields({ key }), (it) => deletionOf(latin1(it.key))),
+    Get: mapValidator(expectFields({ key }), (it) => createRangeQuery(createSingleKeyRange(latin1(it.key)))),
+    Delete: mapValidator(expectFields({ key }), (it) => createDelete(latin1(it.key))),
   };
   const branch = expectList(taggedOf(steps), TXN_OPERATIONS_MAX);
   const txn = expectFields({

@@ -5,7 +5,14 @@
  */
 import { latin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createSingleKeyRange } from '../../lib/key-range.ts';
-import { type DeleteRange, type Put, hasValue, leaseFor, putOf, rowsIn } from '../../kv/operation.ts';
+import {
+  type DeleteRange,
+  type Put,
+  compareValue,
+  encodeKeyLeaseTtl,
+  createPut,
+  createRangeQuery,
+} from '../../kv/operation.ts';
 import { type ParsedRequest, operate } from './operations.ts';
 
 const RECORD_MS = 86_400_000;
@@ -25,12 +32,12 @@ function decide(
   answer: (found: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${textToLatin1(id)}`;
-  const record = outcome === undefined ? [] : [putOf(key, outcome, leaseFor(RECORD_MS))];
+  const record = outcome === undefined ? [] : [createPut(key, outcome, encodeKeyLeaseTtl(RECORD_MS))];
   const txn = {
     kind: 'txn',
-    compares: [hasValue(key, undefined)],
+    compares: [compareValue(key, undefined)],
     success: [...writes, ...record],
-    failure: [rowsIn(createSingleKeyRange(key))],
+    failure: [createRangeQuery(createSingleKeyRange(key))],
   } as const;
   return operate(txn, undefined, false, ({ responses, succeeded, revision }) => {
     const [found] = responses;

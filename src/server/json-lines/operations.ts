@@ -13,7 +13,7 @@ import {
   type Txn,
   type TxnResult,
   type TxnStepResult,
-  factsOf,
+  toKeyMetadata,
 } from '../../kv/operation.ts';
 import { refusal } from '../../net/rejection.ts';
 import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protocol.ts';
@@ -149,7 +149,7 @@ export function watchOf(
 /** Encodes a change, with the previous value if requested. If the key or a value is not UTF-8, all of them are in base64. */
 function changeLine(change: Change, isBase64: boolean, hasPrevious: boolean): string {
   const { version, previous } = change;
-  const { revision, ...facts } = factsOf(change);
+  const { revision, ...facts } = toKeyMetadata(change);
   const data = [fromLatin1(change.key), version === 0 ? undefined : change.value, previous?.value];
   const texts = data.map((bytes) => (bytes === undefined ? null : decodeUtf8(bytes)));
   const inBase64 = isBase64 || texts.includes(undefined);

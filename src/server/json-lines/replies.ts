@@ -1,7 +1,7 @@
 /** Writes replies as JSON lines. Names are in snake_case. */
 import { unreachable } from '../../lib/assert.ts';
 import { fromLatin1, decodeUtf8, toBase64 } from '../../lib/bytes.ts';
-import { type PageResult, factsOf } from '../../kv/operation.ts';
+import { type PageResult, toKeyMetadata } from '../../kv/operation.ts';
 import type { NodeStatus, Reply } from '../../net/protocol.ts';
 
 /** Encodes a reply as one line without its newline. The line omits the result, which each kind of request encodes itself. */
@@ -42,7 +42,7 @@ export function encodePage(page: PageResult, base64: boolean): string {
       ? [toBase64(bytes), toBase64(row.value)]
       : [decodeUtf8(bytes), decodeUtf8(row.value)];
     if (key === undefined || value === undefined) return encodePage(page, true);
-    lines.push(JSON.stringify({ key, value, ...factsOf(row) }));
+    lines.push(JSON.stringify({ key, value, ...toKeyMetadata(row) }));
   }
   const encoding = base64 ? ',"encoding":"base64"' : '';
   return `{"status":"ok","revision":${page.revision},"data":[${lines.join(',')}],"more":${page.more}${encoding}}`;

@@ -3,7 +3,7 @@
  * at random times.
  */
 import type { Random } from '../../lib/random.ts';
-import { type Put, leaseFor, putOf } from '../../kv/operation.ts';
+import { type Put, encodeKeyLeaseTtl, createPut } from '../../kv/operation.ts';
 import { writeOf } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
@@ -65,7 +65,7 @@ export class ExpiringKeys {
   #put(node: NodeId, it: Expiring, isRenewal: boolean): void {
     const sentMs = this.#options.nowMs();
     const value = isRenewal ? '' : 'v';
-    const put: Put = { ...putOf(it.key, value, leaseFor(it.ttlMs)), ignoreValue: isRenewal };
+    const put: Put = { ...createPut(it.key, value, encodeKeyLeaseTtl(it.ttlMs)), ignoreValue: isRenewal };
     const done: Done = (answer) => {
       if (answer === 'lost' || answer.kind !== 'done') return;
       if (answer.result.kind !== 'put') return;

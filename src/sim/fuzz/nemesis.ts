@@ -2,7 +2,7 @@
  * Injects the faults of a run at their planned times. Each fault has a random stream of its own, depends only on the state of the
  * cluster at that moment, and ends by itself. So any fault can be omitted without changing the random choices of the others.
  */
-import { putOf } from '../../kv/operation.ts';
+import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
 import type { Request } from '../../net/protocol.ts';
 import { writeOf } from '../../net/request-kinds.ts';
@@ -154,7 +154,7 @@ export class Nemesis {
     const writes = random.int(1, DEPOSED_WRITES_MAX);
     this.#cut(partition('isolate', plan.nodes, leader, random), durationMs);
     for (let i = 0; i < writes; i++) {
-      const request = writeOf(putOf('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
+      const request = writeOf(createPut('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
       this.disturbances.later((random.ratio() * plan.electionMs) / 4, () => {
         if (scheduler.node(leader).isUp) scheduler.submit(leader, request);
       });

@@ -3,7 +3,7 @@
  * While all disks are full, the leader stays, reads succeed, and writes get a response soon. Afterwards, writes succeed under the
  * same leader. Resource exhaustion never stops a node permanently.
  */
-import { putOf } from '../../kv/operation.ts';
+import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
 import type { Request } from '../../net/protocol.ts';
 import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
@@ -56,7 +56,7 @@ function checkShortage(
     const { id } = random.pick(nodes);
     scheduler.after(random.ratio() * shortageMs, () => {
       if (isRead) watch.ask(id, READ, shortage.keepsLeader ? 'read' : undefined);
-      else watch.ask(id, writeOf(putOf(KEY, `${i}`)), undefined);
+      else watch.ask(id, writeOf(createPut(KEY, `${i}`)), undefined);
     });
   }
   watch.run(shortageMs + ANSWER_ELECTIONS * plan.electionMs, true);
@@ -66,7 +66,7 @@ function checkShortage(
   watch.run((shortage.keepsLeader ? ANSWER_ELECTIONS : ELECTIONS) * plan.electionMs, false);
   for (let i = 0; i < WRITES_AFTER; i++) {
     const { id } = random.pick(nodes);
-    watch.ask(id, writeOf(putOf(KEY, `after ${i}`)), 'done');
+    watch.ask(id, writeOf(createPut(KEY, `after ${i}`)), 'done');
   }
   watch.run(ANSWER_ELECTIONS * plan.electionMs, false);
 }

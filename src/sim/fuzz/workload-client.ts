@@ -4,7 +4,7 @@
  */
 import type { Action, Outcome, Operation } from '../linearizability/history.ts';
 import type { CommandSession } from '../../kv/command.ts';
-import { type KeyValue, type Query, casOf, deletionOf, putOf } from '../../kv/operation.ts';
+import { type KeyValue, type Query, createCas, createDelete, createPut } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
@@ -129,12 +129,12 @@ export class WorkloadClient {
       case 'get':
         return { kind: 'query', query: { kind: 'row', key: textToLatin1(plan.key) } };
       case 'delete':
-        return writeOf(deletionOf(textToLatin1(plan.key)), this.#tag());
+        return writeOf(createDelete(textToLatin1(plan.key)), this.#tag());
       case 'set':
-        return writeOf(putOf(textToLatin1(plan.key), textToLatin1(plan.value)), this.#tag());
+        return writeOf(createPut(textToLatin1(plan.key), textToLatin1(plan.value)), this.#tag());
       case 'cas': {
         const expected = plan.expected === undefined ? undefined : textToLatin1(plan.expected);
-        const put = casOf(textToLatin1(plan.key), expected, textToLatin1(plan.value));
+        const put = createCas(textToLatin1(plan.key), expected, textToLatin1(plan.value));
         return writeOf({ ...put, prevKv: true }, this.#tag());
       }
       default:

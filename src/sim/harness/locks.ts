@@ -9,7 +9,7 @@ import {
   type Put,
   type TxnStep,
   type TxnStepResult,
-  ttlMsIn,
+  decodeKeyLeaseTtl,
 } from '../../kv/operation.ts';
 import { contains, getSingleKey } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
@@ -79,7 +79,7 @@ export class Locks {
   }
 
   #take({ key, lease }: Put, { holder, atMs }: Caller): void {
-    const ttlMs = ttlMsIn(lease) ?? Infinity;
+    const ttlMs = decodeKeyLeaseTtl(lease) ?? Infinity;
     this.#held.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
   }
 
@@ -87,7 +87,7 @@ export class Locks {
   #rewrite({ key, lease, ignoreLease }: Put, { holder, atMs }: Caller): void {
     const lock = this.#held.get(key);
     if (lock === undefined || ignoreLease) return;
-    const ttlMs = ttlMsIn(lease) ?? Infinity;
+    const ttlMs = decodeKeyLeaseTtl(lease) ?? Infinity;
     if (lock.holder === holder) this.#held.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
     else this.#held.delete(key);
   }

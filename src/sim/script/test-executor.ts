@@ -2,7 +2,7 @@
 import { pause } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import { compactHistory } from '../../cluster/calls.ts';
-import { NEWEST_REVISION, deletionOf, putOf } from '../../kv/operation.ts';
+import { NEWEST_REVISION, createDelete, createPut } from '../../kv/operation.ts';
 import { ignoreExpectedError } from '../../lib/errors.ts';
 import type { NodeService } from '../../net/protocol.ts';
 import { type WatchFault, WatchFaults } from '../../net/watch-faults.ts';
@@ -192,9 +192,9 @@ export class TestExecutor implements TestServerContext {
       const { revision } = await this.#client.query(NEWEST_REVISION);
       if (revision > lastRevision) break;
       const length = Math.min(BATCH_WRITES, lastRevision + 1 - revision);
-      await Promise.all(Array.from({ length }, () => this.#client.operate(putOf('', ''))));
+      await Promise.all(Array.from({ length }, () => this.#client.operate(createPut('', ''))));
     }
-    await this.#client.operate(deletionOf(''));
+    await this.#client.operate(createDelete(''));
     await this.compact(undefined);
     this.injectWatchFault('release');
   }

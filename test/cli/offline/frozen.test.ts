@@ -2,7 +2,7 @@
  * Tests data directories that earlier versions wrote. Every later version must find exactly the stored data in them. A new format
  * gets a new fixture, and the old fixtures never change.
  */
-import { type Txn, isOlder, putOf, txnOf } from '../../../src/kv/operation.ts';
+import { type Txn, compareUnchangedSince, createPut, createTxn } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { readFileSync, readdirSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
@@ -125,7 +125,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       solo.turn();
       const [reply] = replies;
       expect(rowsIn(reply)?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
-      const written = solo.ask(writeOf(putOf('color', 'red')));
+      const written = solo.ask(writeOf(createPut('color', 'red')));
       solo.turn();
       expect(written).toMatchObject([{ kind: 'done' }]);
     }
@@ -133,7 +133,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
 });
 
 function nest(create: (i: number) => Txn): Txn {
-  return txnOf(
+  return createTxn(
     [],
     Array.from({ length: 10 }, (_, i) => create(i)),
   );
@@ -156,14 +156,14 @@ test('entries without a budget are replayed without a limit, and the same reques
   expect(rowsIn(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
 
   const puts = nest((i) =>
-    txnOf(
+    createTxn(
       [],
-      Array.from({ length: 100 }, (_, j) => putOf(`k/${i}/${j}`, '')),
+      Array.from({ length: 100 }, (_, j) => createPut(`k/${i}/${j}`, '')),
     ),
   );
   const compares = nest(() =>
-    txnOf(
-      Array.from({ length: 60 }, () => isOlder(createPrefixRange('k/'), 1000)),
+    createTxn(
+      Array.from({ length: 60 }, () => compareUnchangedSince(createPrefixRange('k/'), 1000)),
       [],
     ),
   );

@@ -6,9 +6,9 @@ import { concatBytes, latin1, utf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
-import { rowOfLease, rowOfVersion } from '../../../src/kv/etcd-rows.ts';
+import { encodeLeaseRow, encodeVersionRow } from '../../../src/kv/etcd-rows.ts';
 import type { KeyValue } from '../../../src/kv/operation.ts';
-import { type Query, type QueryResult, leaseFor, putOf } from '../../../src/kv/operation.ts';
+import { type Query, type QueryResult, encodeKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import type { WatchEvent } from '../../../src/net/protocol.ts';
 import { SnapshotToRestore, revisionOfRestore } from '../../../src/cli/offline/restore.ts';
@@ -66,8 +66,8 @@ function etcdBackupOf(rows: readonly KeyValue[]): Uint8Array {
   const lease = { id: -7n, ttlSeconds: 60, remainingSeconds: 42 };
   return sealed([
     { name: 'auth', keyValues: () => [{ key: utf8('authEnabled'), value: Uint8Array.of(1) }] },
-    { name: 'key', keyValues: () => versions.toSorted(compareRevisions).map(rowOfVersion) },
-    { name: 'lease', keyValues: () => [rowOfLease(lease)] },
+    { name: 'key', keyValues: () => versions.toSorted(compareRevisions).map(encodeVersionRow) },
+    { name: 'lease', keyValues: () => [encodeLeaseRow(lease)] },
   ]);
 }
 
@@ -128,7 +128,7 @@ function start(fs: CrashFileSystem, engine: EngineKind): Solo {
 }
 
 function write(solo: Solo): void {
-  const replies = solo.ask(writeOf(putOf('a', '')));
+  const replies = solo.ask(writeOf(createPut('a', '')));
   solo.turn();
   expect(replies).toMatchObject([{ kind: 'done' }]);
 }
@@ -165,7 +165,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
       expect(ask(solo, { kind: 'leaseTimeToLive', id: -7n, keys: true })).toMatchObject({ lease });
       expect(ask(solo, { ...EVERYTHING, revision: 8 })).toMatchObject({ reason: 'compacted' });
       expect(watch(solo, 1000)).toMatchObject({ reason: 'compacted' });
-      const replies = solo.ask(writeOf(putOf('\xff', '')));
+      const replies = solo.ask(writeOf(createPut('\xff', '')));
       solo.turn();
       expect(replies).toMatchObject([{ kind: 'done' }]);
       const undone = ROWS.findIndex(({ key }) => key === '\xff');
@@ -179,7 +179,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     restore(fs, engine);
     const solo = start(fs, engine);
     const replies = ['soon', 'sooner'].flatMap((key) => {
-      const operation = putOf(key, '1', leaseFor(5000));
+      const operation = createPut(key, '1', encodeKeyLeaseTtl(5000));
       return [solo.ask(writeOf(operation)), solo.ask({ kind: 'compact' })];
     });
     for (let i = 0; i < 20; i++) solo.turn();

@@ -1,7 +1,7 @@
 /** Tests locks and elections whose clients wait, give up, or read slowly. scripts/calls compares the responses with etcd's. */
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { putOf } from '../../../src/kv/operation.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { failed } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
@@ -173,11 +173,11 @@ describe('an observer of an election', () => {
     const call = client.open(OBSERVE);
     call.send({ name: b('l') });
     await until(() => service.requests.length === 1);
-    for (const value of ['one', 'two', 'three']) service.apply(putOf('l/7', value, 7n));
+    for (const value of ['one', 'two', 'three']) service.apply(createPut('l/7', value, 7n));
     await until(() => values(call).at(-1) === 'three');
-    service.apply(putOf('l/8', 'next', 8n));
-    service.apply(putOf('l/7', 'four', 7n));
-    service.apply(putOf('l/7', 'five', 7n));
+    service.apply(createPut('l/8', 'next', 8n));
+    service.apply(createPut('l/7', 'four', 7n));
+    service.apply(createPut('l/7', 'five', 7n));
     await until(() => values(call).at(-1) === 'five');
     service.apply({ kind: 'leaseRevoke', id: 7n });
     await until(() => values(call).at(-1) === 'next');
@@ -185,13 +185,13 @@ describe('an observer of an election', () => {
   });
 
   test('uses little memory while it does not read, and gets the newest value when it resumes', async () => {
-    service.apply(putOf('l/7', 'x', 7n));
+    service.apply(createPut('l/7', 'x', 7n));
     const call = client.open(OBSERVE);
     call.send({ name: b('l') });
     await until(() => call.answers.length === 1);
     call.stream.pause();
     for (let i = 0; i < 40; i++) {
-      service.apply(putOf('l/7', `${i}`.padEnd(1_000_000), 7n));
+      service.apply(createPut('l/7', `${i}`.padEnd(1_000_000), 7n));
       await tick();
     }
     call.stream.resume();

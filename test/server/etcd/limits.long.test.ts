@@ -1,6 +1,6 @@
 /** Tests etcd's API with very large responses and after the loss of the leader. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { putOf } from '../../../src/kv/operation.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { GrpcClient } from './grpc-client.ts';
@@ -29,13 +29,13 @@ afterEach(async () => {
 describe('responses', () => {
   test('a list of 50 MiB arrives complete, and is read in pages at one revision', async () => {
     const value = '\x07'.repeat(MIB);
-    for (let i = 0; i < 50; i++) service.apply(putOf(`k${String(i).padStart(2, '0')}`, value));
-    service.apply(putOf('l', value));
+    for (let i = 0; i < 50; i++) service.apply(createPut(`k${String(i).padStart(2, '0')}`, value));
+    service.apply(createPut('l', value));
     let pages = 0;
     service.intercept = (request) => {
       // Another client writes meanwhile.
       if (request.kind === 'query' && request.query.kind === 'page' && ++pages === 3)
-        service.apply(putOf('k10', '1'));
+        service.apply(createPut('k10', '1'));
       return undefined;
     };
     const range = { key: b('k'), range_end: b('l') };
@@ -51,7 +51,7 @@ describe('responses', () => {
   });
 
   test('a list that exceeds one result of the node also arrives complete through the gateway', async () => {
-    for (let i = 0; i < 17; i++) service.apply(putOf(`k${i}`, 'v'.repeat(MIB)));
+    for (let i = 0; i < 17; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
     const range = { key: b('k'), range_end: b('l') };
     const { answers } = await client.call('/etcdserverpb.KV/Range', range);
     const init = { method: 'POST', body: JSON.stringify(range) };
@@ -60,7 +60,7 @@ describe('responses', () => {
   });
 
   test('a client may keep the flow-control window of its stream closed indefinitely', async () => {
-    for (let i = 0; i < 6; i++) service.apply(putOf(`k${i}`, 'v'.repeat(MIB)));
+    for (let i = 0; i < 6; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
     const call = client.open('/etcdserverpb.KV/Range');
     call.stream.pause();
     call.send({ key: b('k'), range_end: b('l') });
@@ -77,7 +77,7 @@ describe('responses', () => {
   test('a long list that is read slowly delays no other call on its connection', async () => {
     const patient = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
     const reader = new GrpcClient(patient.port);
-    for (let i = 0; i < 40; i++) service.apply(putOf(`k${i}`, 'v'.repeat(MIB)));
+    for (let i = 0; i < 40; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
     const everything = { key: b('k'), range_end: b('l') };
     expect(await reader.call('/etcdserverpb.KV/Range', everything)).toMatchObject({ code: 0 });
     const list = reader.open('/etcdserverpb.KV/Range');

@@ -2,7 +2,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
-import { putOf } from '../../../src/kv/operation.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
@@ -114,7 +114,7 @@ function isBehind({ answers }: Call): boolean {
 
 describe('responses', () => {
   test('a client that reads nothing is sent only a few responses, and is reset', async () => {
-    service.apply(putOf('k', 'v'.repeat(MIB)));
+    service.apply(createPut('k', 'v'.repeat(MIB)));
     // The client's flow-control windows are wide open, so the socket fills up first.
     const get = { key: b('k') };
     for (let i = 0; i < 500; i++) void client.call('/etcdserverpb.KV/Range', get);
@@ -132,7 +132,7 @@ describe('responses', () => {
     while (calls.some(({ answers }) => answers.length === 0)) await tick();
     for (const { stream } of calls) stream.pause();
     for (let i = 0; i < 3; i++) {
-      service.apply(putOf('k', 'v'.repeat(MIB)));
+      service.apply(createPut('k', 'v'.repeat(MIB)));
       await tick();
     }
     expect(await reader.call('/etcdserverpb.KV/Put', { key: b('a') })).toMatchObject({ code: 0 });
@@ -144,7 +144,7 @@ describe('responses', () => {
   });
 
   test('a client that reads gets all responses', async () => {
-    service.apply(putOf('k', 'v'.repeat(MIB)));
+    service.apply(createPut('k', 'v'.repeat(MIB)));
     const calls = Array.from({ length: 30 }, () => client.call('/etcdserverpb.KV/Range', { key: b('k') }));
     for (const { code } of await Promise.all(calls)) expect(code).toBe(0);
   });

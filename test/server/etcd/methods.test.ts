@@ -1,6 +1,6 @@
 /** Every method of etcd's API gives the same response over gRPC and through the JSON gateway. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { leaseFor, putOf } from '../../../src/kv/operation.ts';
+import { encodeKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { failed } from '../../../src/net/protocol.ts';
 import { NO_LEADER, TIMED_OUT } from '../../../src/net/request-kinds.ts';
@@ -25,9 +25,9 @@ beforeEach(async () => {
     limits: { lingerMs: 100 },
   });
   client = new GrpcClient(server.port);
-  service.apply(putOf('a', '1'));
+  service.apply(createPut('a', '1'));
   service.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
-  service.apply(putOf('b', '2', 7n));
+  service.apply(createPut('b', '2', 7n));
 });
 
 afterEach(async () => {
@@ -322,7 +322,7 @@ describe('LeaseKeepAlive', () => {
 
 describe('data that only native clients can create', () => {
   test('the empty key is in no range, and survives the deletion of all keys', async () => {
-    service.apply(putOf('', 'own'));
+    service.apply(createPut('', 'own'));
     const everything = { key: b('\0'), range_end: b('\0') };
     expect(await client.call('/etcdserverpb.KV/Range', everything)).toMatchObject({
       answers: [{ count: '2', kvs: [A, B] }],
@@ -334,7 +334,7 @@ describe('data that only native clients can create', () => {
   });
 
   test('neither a put nor a lease grant can use an id that is reserved for per-key leases', async () => {
-    const lease = String(leaseFor(5000));
+    const lease = String(encodeKeyLeaseTtl(5000));
     const put = { key: b('a'), lease };
     for (const [path, request] of [
       ['KV/Put', put],

@@ -4,7 +4,7 @@
  */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
-import { type Operation, putOf } from '../../../src/kv/operation.ts';
+import { type Operation, createPut } from '../../../src/kv/operation.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -75,7 +75,7 @@ class Store implements NodeService {
   }
 
   put(key: string, valueBytes = 1): void {
-    this.apply(putOf(key, 'v'.repeat(valueBytes)));
+    this.apply(createPut(key, 'v'.repeat(valueBytes)));
   }
 
   /** Runs one turn of the node. */

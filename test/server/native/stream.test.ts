@@ -1,7 +1,7 @@
 /** Tests the native protocol's stream with clients that are broken, slow or malicious. */
 import { type Socket, connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { putOf } from '../../../src/kv/operation.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import {
@@ -97,7 +97,7 @@ class Talk {
 const message = (...bytes: readonly number[]): Uint8Array =>
   Uint8Array.of(0, 0, 0, 0, bytes.length, ...bytes);
 
-const PUT = writeOf(putOf('smuggled', '1'));
+const PUT = writeOf(createPut('smuggled', '1'));
 
 let service: StoreService;
 let server: NodeServer;
@@ -216,7 +216,7 @@ describe('a client costs a bounded amount of memory', () => {
     const held: (() => void)[] = [];
     service.deliver = (send) => held.push(send);
     // These messages exceed the stream's flow-control window.
-    const large = writeOf(putOf('k', 'v'.repeat(1_000_000)));
+    const large = writeOf(createPut('k', 'v'.repeat(1_000_000)));
     for (let i = 0; i < 6; i++) call.ask(large);
     await until(() => held.length === 1);
     await waitForServerClock(400);
@@ -228,7 +228,7 @@ describe('a client costs a bounded amount of memory', () => {
 
   test('with responses that it does not read', async () => {
     const wire = await open({ writeStallMs: 100 });
-    service.apply(putOf('k', 'v'.repeat(MIB)));
+    service.apply(createPut('k', 'v'.repeat(MIB)));
     const call = wire.call('test').ask(getOf('k'), 500);
     await until(() => service.requests.length > 0);
     wire.socket.pause();
@@ -255,7 +255,7 @@ describe('a client that reads slowly', () => {
     call.stream.pause();
     const before = service.machine.store.revision;
     for (let i = 0; i < 9; i++) {
-      service.apply(putOf(`w${i % 3}`, 'v'.repeat(5_000)));
+      service.apply(createPut(`w${i % 3}`, 'v'.repeat(5_000)));
       await tick();
     }
     // Another connection is not delayed.

@@ -1,6 +1,6 @@
 /** Tests a single simulated node, with the results of its calls and the effects of disk faults. */
 import { getOf, valueIn } from '../../support/requests.ts';
-import { putOf } from '../../../src/kv/operation.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { breaker } from '../../../src/sim/mutants/index.ts';
@@ -95,7 +95,7 @@ function up(result: HostResult): Up {
 }
 
 function set(key: string, value: string): Request {
-  return writeOf(putOf(key, value));
+  return writeOf(createPut(key, value));
 }
 
 function answerIn({ replies }: Up): string {

@@ -2,7 +2,7 @@
  * Tests the checks of responses. Each request gets one response of the right kind, and a retried command gets the same response.
  */
 import { found, getOf, unmet, wrote } from '../../support/requests.ts';
-import { casOf, putOf } from '../../../src/kv/operation.ts';
+import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
@@ -11,7 +11,7 @@ import { expectViolation } from './story.ts';
 import { writeOf } from '../../../src/net/request-kinds.ts';
 
 function set(session?: readonly [id: number, seq: number, ackedBelow?: number]): Request {
-  const put = putOf('k', 'v');
+  const put = createPut('k', 'v');
   if (session === undefined) return writeOf(put);
   const [id, seq, ackedBelow = 0] = session;
   return writeOf(put, { id, seq, ackedBelow });
@@ -66,7 +66,7 @@ describe('exactly once', () => {
   });
 
   test('compares responses byte by byte', () => {
-    const cas: Request = writeOf(casOf('k', undefined, 'v'), { id: 1, seq: 1, ackedBelow: 0 });
+    const cas: Request = writeOf(createCas('k', undefined, 'v'), { id: 1, seq: 1, ackedBelow: 0 });
     judgeOf([cas, saw('a')], [cas, saw('a')]);
     expectViolation('exactly once', () => judgeOf([cas, saw('a')], [cas, saw('b')]));
   });

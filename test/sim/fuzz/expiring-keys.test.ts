@@ -2,7 +2,7 @@
 import { found, wrote } from '../../support/requests.ts';
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
-import { ttlMsIn } from '../../../src/kv/operation.ts';
+import { decodeKeyLeaseTtl } from '../../../src/kv/operation.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { operationIn } from '../../../src/net/request-kinds.ts';
 import { ExpiringKeys } from '../../../src/sim/fuzz/expiring-keys.ts';
@@ -32,7 +32,7 @@ function run(part: number): ReadonlyMap<string, number> {
       const refused = { kind: 'refused', reason, revision, compactedRevision: 0 } as const;
       return { kind: 'done', index: 1, result: refused };
     }
-    endsMs.set(key, nowMs + (ttlMsIn(lease) ?? 0) * part);
+    endsMs.set(key, nowMs + (decodeKeyLeaseTtl(lease) ?? 0) * part);
     return wrote(1, revision);
   };
   const keys = new ExpiringKeys(new Random('expiring'), {

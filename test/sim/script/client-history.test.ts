@@ -3,7 +3,7 @@
  * violations.
  */
 import { wrote } from '../../support/requests.ts';
-import { putOf } from '../../../src/kv/operation.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { type Operation, stepsOf } from '../../../src/sim/linearizability/history.ts';
 import type { Clock } from '../../../src/client/clock.ts';
@@ -100,7 +100,7 @@ describe('a long history', () => {
 describe('requests of external clients', () => {
   const tag = { id: 7, seq: 1, ackedBelow: 1 };
   const set = (value: string, session = tag): Parameters<VisitListener>[0] =>
-    writeOf(putOf('k', value), session);
+    writeOf(createPut('k', value), session);
 
   test('explain the values that the user reads', () => {
     const history = newHistory();

@@ -1,5 +1,5 @@
 /** Tests that a run encoded as text replays identically elsewhere, and that an invalid text is rejected with a reason. */
-import { casOf } from '../../../src/kv/operation.ts';
+import { createCas } from '../../../src/kv/operation.ts';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -192,7 +192,7 @@ describe('a run as text', () => {
   });
 
   test('preserves every kind of action', async () => {
-    const request = writeOf(casOf('a', undefined, 'b'));
+    const request = writeOf(createCas('a', undefined, 'b'));
     const run = runOf(
       { kind: 'start', node: 1, bootMs: 50 },
       { kind: 'partition', groups: [[1, 2], [3]] },

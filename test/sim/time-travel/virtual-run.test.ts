@@ -1,5 +1,5 @@
 /** Tests that a run in virtual time can be replayed from its seed and its actions. */
-import { putOf } from '../../../src/kv/operation.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -47,7 +47,7 @@ function begin(): VirtualRun {
 }
 
 function write(run: VirtualRun, id: number): void {
-  const request = writeOf(putOf('color', `${id}`));
+  const request = writeOf(createPut('color', `${id}`));
   run.act({ kind: 'request', node: run.scheduler.leader || 1, id, request, forward: true });
 }
 
