@@ -9,7 +9,7 @@ import { encodeBatch } from '../../src/net/peer-messages.ts';
 import { readArgs } from '../../src/cli/args.ts';
 import { command as node, readPlan } from '../../src/cli/commands/node.ts';
 import { until } from '../cluster/support.ts';
-import { numbered } from '../conformance/transport.ts';
+import { createNumberedEnvelope } from '../conformance/transport.ts';
 import { freePorts } from '../support/ports.ts';
 import { runHere } from './fake-context.ts';
 import { Cli } from './processes.ts';
@@ -118,7 +118,7 @@ test('proto prints a schema with which another protobuf library decodes a batch'
   const { requestStream, responseStream, requestType } = root.lookupService('Peers').methods['Talk'] ?? {};
   expect([requestStream, responseStream, requestType]).toEqual([true, true, 'Batch']);
   const batch = root.lookupType('Batch');
-  const read = batch.toObject(batch.decode(encodeBatch([numbered(7)]).subarray(PREFIX_BYTES)), {
+  const read = batch.toObject(batch.decode(encodeBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)), {
     longs: Number,
   });
   expect(read).toMatchObject({ crc32: expect.any(Number), envelopes: [{ forward: { id: 7 } }] });

@@ -31,25 +31,25 @@ const FAULTS: readonly Fault[] = [
   { kind: 'shortWrite', errno: 'ENOSPC', bytes: 100 },
   { kind: 'dropPages', errno: 'EIO' },
 ];
-const SEEDS_A_CALL_MAX = 3;
+const SEEDS_PER_CALL_MAX = 3;
 
 /** An operation into which faults are injected. It replaces the durable checkpoint at index 5 with one at index 9. */
-interface Attack {
+interface Scenario {
   readonly name: string;
   readonly run: (store: CheckpointStore) => void;
 }
 
 /** Whether the fault can happen in a call of this kind. */
-function suits(fault: Fault, kind: string): boolean {
+function canInjectFault(fault: Fault, kind: string): boolean {
   if (fault.kind === 'shortWrite') return kind === 'write';
   return fault.kind === 'dropPages' ? kind === 'sync' : true;
 }
 
-export function checkpointCrashes(name: string, make: StoreFactory): void {
+export function describeCheckpointCrashes(name: string, make: StoreFactory): void {
   const open = (fs: CrashFileSystem): CheckpointStore => make(fs, DIRECTORY, new Random('crash'));
 
   /** Creates a store with a checkpoint at index 5 on disk, and further writes that are only in memory. */
-  const prepared = (): { fs: CrashFileSystem; store: CheckpointStore; old: Contents } => {
+  const prepareStore = (): { fs: CrashFileSystem; store: CheckpointStore; old: Contents } => {
     const fs = newDisk();
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
@@ -71,7 +71,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
   const identity = identityOf(sender, source);
   const parts = partsOf(source);
 
-  const attacks: readonly Attack[] = [
+  const scenarios: readonly Scenario[] = [
     { name: 'a checkpoint', run: (store) => void save(store, { index: 9, term: 2 }, ['new']) },
     {
       name: 'receiving and installing',
@@ -85,18 +85,18 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
   ];
 
   describe(`Interrupted checkpoints: ${name}`, () => {
-    for (const { name: what, run } of attacks) {
+    for (const { name: what, run } of scenarios) {
       test.each(FAULTS.map((fault) => [fault.kind, fault] as const))(
         `${what}, with %s at each call in turn, leaves the old state or the new one`,
         (_kind, fault) => {
           let failures = 0;
           for (let n = 1, isThrough = false; !isThrough; n++) {
-            for (let seed = 0; seed < often(SEEDS_A_CALL_MAX) && !isThrough; seed++) {
-              const { fs, store, old } = prepared();
+            for (let seed = 0; seed < often(SEEDS_PER_CALL_MAX) && !isThrough; seed++) {
+              const { fs, store, old } = prepareStore();
               let left = n;
               fs.intercept = (call) => {
-                if (suits(fault, call.kind)) left -= 1;
-                return left === 0 && suits(fault, call.kind) ? fault : undefined;
+                if (canInjectFault(fault, call.kind)) left -= 1;
+                return left === 0 && canInjectFault(fault, call.kind) ? fault : undefined;
               };
               let isDone = false;
               try {
@@ -108,7 +108,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
                 failures += 1;
               }
               fs.intercept = undefined;
-              judge(fs, { old, isDone, seed: `${what}/${n}/${seed}` });
+              checkRecovery(fs, { old, isDone, seed: `${what}/${n}/${seed}` });
             }
             if (n > 5000) expect.fail('It never gets through');
           }
@@ -125,7 +125,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
       (_what, isFollowed) => {
         let failures = 0;
         for (let n = 1, isThrough = false; !isThrough; n++) {
-          const { fs, store, old } = prepared();
+          const { fs, store, old } = prepareStore();
           const incoming = store.receive(identity);
           deliver(incoming, parts, new Random('way'));
           while (incoming.verify().kind === 'more');
@@ -134,20 +134,20 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
             left -= 1;
             return left > 0 ? undefined : { kind: kind === 'sync' ? 'dropPages' : 'error', errno: 'ENOSPC' };
           };
-          const refusal = refusalOf(() => store.install(incoming));
-          isThrough = refusal === undefined;
-          const isFinal = refusal instanceof InterruptedError || refusal?.isResourceExhausted === false;
-          if (refusal !== undefined && !isFinal) {
+          const failure = catchStorageError(() => store.install(incoming));
+          isThrough = failure === undefined;
+          const isFinal = failure instanceof InterruptedError || failure?.isResourceExhausted === false;
+          if (failure !== undefined && !isFinal) {
             failures += 1;
             expect(() => store.install(incoming)).toThrow(StorageError);
           }
           fs.intercept = undefined;
           if (isFinal) {
             // The installation cannot be retried, because a directory sync has failed or the engine has already installed a part.
-            judge(fs, { old, isDone: false, seed: `final/${n}` });
+            checkRecovery(fs, { old, isDone: false, seed: `final/${n}` });
             continue;
           }
-          if (refusal !== undefined) store.install(incoming);
+          if (failure !== undefined) store.install(incoming);
           const installed = contentsOf(store);
           expect(newStates.some((state) => isEqual(state, installed))).toBe(true);
           while (store.engine.work());
@@ -156,7 +156,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
             const next = open(fs.crash(new Random(n), 'worst'));
             expect(next.newest).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
             expect(answersOf(next.engine)).toEqual(installed.answers);
-          } else judge(fs, { old: installed, isDone: true, seed: `room/${n}` });
+          } else checkRecovery(fs, { old: installed, isDone: true, seed: `room/${n}` });
         }
         expect(failures).toBeGreaterThan(0);
       },
@@ -164,7 +164,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
 
     test('a power cut while the store is being opened does not change what the next open finds', () => {
       for (let n = 1, isThrough = false; !isThrough; n++) {
-        const { fs, store, old } = prepared();
+        const { fs, store, old } = prepareStore();
         const random = new Random(`open/${n}`);
         const steps = store.begin({ index: 9, term: 2 }, ['new']);
         for (let i = random.int(0, 3); i > 0; i--) if (steps.advance()) break;
@@ -178,18 +178,18 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
           expect(error).toBeInstanceOf(PowerCut);
         }
         first.intercept = undefined;
-        judge(first, { old, isDone: false, seed: `again/${n}` });
+        checkRecovery(first, { old, isDone: false, seed: `again/${n}` });
       }
     });
 
     test('random scenarios with power cuts recover their last checkpoint', () => {
-      for (let i = 1; i <= often(50); i++) randomLife(make, `life/${i}`);
+      for (let i = 1; i <= often(50); i++) runRandomScenario(make, `life/${i}`);
     });
   });
 
   /** The state that each scenario produces without faults. */
-  const newStates = attacks.map(({ run }) => {
-    const { store } = prepared();
+  const newStates = scenarios.map(({ run }) => {
+    const { store } = prepareStore();
     run(store);
     return contentsOf(store);
   });
@@ -197,7 +197,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
   /**
    * Checks that a power cut leaves the old or the new state, that this state is durable, and that the next checkpoint succeeds.
    */
-  function judge(
+  function checkRecovery(
     fs: CrashFileSystem,
     what: { readonly old: Contents; readonly isDone: boolean; readonly seed: string },
   ): void {
@@ -217,7 +217,7 @@ export function checkpointCrashes(name: string, make: StoreFactory): void {
 }
 
 /** Returns the StorageError that `run` throws, or undefined if it succeeds. */
-function refusalOf(run: () => unknown): StorageError | undefined {
+function catchStorageError(run: () => unknown): StorageError | undefined {
   try {
     run();
     return undefined;
@@ -232,14 +232,14 @@ function isEqual(a: Contents, b: Contents): boolean {
 }
 
 /** The state that a restart must recover. */
-interface Promised {
+interface DurableState {
   readonly contents: Contents;
   readonly horizon: number;
   readonly revision: number;
 }
 
 /** Runs a replica that writes, saves and aborts checkpoints, compacts, sends snapshots and loses power, in random order. */
-function randomLife(make: StoreFactory, name: string): void {
+function runRandomScenario(make: StoreFactory, name: string): void {
   const random = new Random(name);
   const open = (on: CrashFileSystem): CheckpointStore => make(on, DIRECTORY, random.fork('open'));
   let fs = newDisk();
@@ -247,9 +247,9 @@ function randomLife(make: StoreFactory, name: string): void {
   let writer = new VersionWriter([store.engine]);
   let horizon = 0;
   let index = 0;
-  let promised: Promised = { contents: contentsOf(store), horizon, revision: 0 };
+  let promised: DurableState = { contents: contentsOf(store), horizon, revision: 0 };
   let writing:
-    | { readonly steps: ReturnType<CheckpointStore['begin']>; readonly promise: Promised }
+    | { readonly steps: ReturnType<CheckpointStore['begin']>; readonly promise: DurableState }
     | undefined;
 
   const begin = (): void => {
@@ -262,7 +262,7 @@ function randomLife(make: StoreFactory, name: string): void {
     };
     writing = { steps: store.begin(newest.meta, newest.state), promise };
   };
-  const goOn = (slices: number): void => {
+  const advance = (slices: number): void => {
     for (let i = 0; i < slices && writing !== undefined; i++) {
       if (!writing.steps.advance()) continue;
       promised = writing.promise;
@@ -285,7 +285,7 @@ function randomLife(make: StoreFactory, name: string): void {
     writer = new VersionWriter([store.engine], promised.revision);
   };
   const move = (): void => {
-    goOn(Infinity);
+    advance(Infinity);
     if (store.newest === undefined) return;
     const disk = newDisk();
     const other = open(disk);
@@ -308,7 +308,7 @@ function randomLife(make: StoreFactory, name: string): void {
     if (choice <= 2) scribble(writer, random, random.int(1, 60));
     else if (choice <= 4) {
       if (writing === undefined) begin();
-      else goOn(random.int(1, 4));
+      else advance(random.int(1, 4));
     } else if (choice === 5) {
       horizon = Math.max(horizon, writer.revision - random.int(0, 100));
       store.engine.compact(horizon);

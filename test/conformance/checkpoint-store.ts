@@ -29,7 +29,7 @@ import {
 } from '../support/checkpoints.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { NOW, VersionWriter, answersOf, workOut } from '../support/version-model.ts';
-import { checkpointCrashes } from './checkpoint-crashes.ts';
+import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
 const STATE = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
@@ -38,9 +38,9 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
   const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore =>
     make(fs, DIRECTORY, new Random(seed));
   /** Reopens a store after the worst possible power cut. */
-  const reopened = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'worst'));
+  const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'worst'));
   /** Creates a store with some history and a checkpoint at index 5. */
-  const written = (seed = 'written', fs: CrashFileSystem = newDisk()) => {
+  const createStoreWithCheckpoint = (seed = 'written', fs: CrashFileSystem = newDisk()) => {
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
     scribble(writer, new Random(seed), 200);
@@ -69,13 +69,13 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const before = contentsOf(store);
       expect(before.newest).toEqual({ meta, state: STATE });
       expect(store.engine).toBe(engine);
-      expect(contentsOf(reopened(fs))).toEqual(before);
+      expect(contentsOf(reopenAfterCrash(fs))).toEqual(before);
     });
 
     test('a checkpoint of an empty store is recovered too', () => {
       const fs = newDisk();
       save(open(fs), { index: 0, term: 0 });
-      expect(contentsOf(reopened(fs))).toEqual({
+      expect(contentsOf(reopenAfterCrash(fs))).toEqual({
         newest: { meta: { index: 0, term: 0 }, state: [] },
         answers: [],
       });
@@ -83,7 +83,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
 
     test('writes after begin() are not in that checkpoint, but are in the engine and in the next checkpoint', () => {
       for (const last of [6, 7]) {
-        const { fs, store, writer } = written();
+        const { fs, store, writer } = createStoreWithCheckpoint();
         let expected = answersOf(store.engine);
         const random = new Random('meanwhile');
         const steps = store.begin({ index: 6, term: 1 }, ['six']);
@@ -97,12 +97,12 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
           save(store, { index: 7, term: 1 }, ['six']);
         }
         const newest = { meta: { index: last, term: 1 }, state: ['six'] };
-        expect(contentsOf(reopened(fs))).toEqual({ newest, answers: expected });
+        expect(contentsOf(reopenAfterCrash(fs))).toEqual({ newest, answers: expected });
       }
     });
 
     test('a compaction after begin() removes nothing from the checkpoint', () => {
-      const { fs, store, writer } = written();
+      const { fs, store, writer } = createStoreWithCheckpoint();
       const kept = 120;
       store.engine.compact(kept);
       const before = answersOf(store.engine, kept);
@@ -111,7 +111,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       workOut(store.engine);
       while (!steps.advance()) workOut(store.engine);
       workOut(store.engine);
-      expect(answersOf(reopened(fs).engine, kept)).toEqual(before);
+      expect(answersOf(reopenAfterCrash(fs).engine, kept)).toEqual(before);
     });
 
     test('a large checkpoint is written in many bounded steps', () => {
@@ -129,11 +129,11 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         largest = Math.max(largest, fs.usedBytes - used);
       expect(count).toBeGreaterThan(10);
       expect(largest).toBeLessThan(3 * 2 ** 20);
-      expect(Array.from(reopened(fs).engine.scan(ALL_KEYS, NOW)).length).toBe(15_000);
+      expect(Array.from(reopenAfterCrash(fs).engine.scan(ALL_KEYS, NOW)).length).toBe(15_000);
     });
 
     test('abort() keeps the previous checkpoint and all versions in the engine', () => {
-      const { fs, store, writer } = written();
+      const { fs, store, writer } = createStoreWithCheckpoint();
       const first = contentsOf(store);
       scribble(writer, new Random('more'), 100);
       for (const advances of [0, 1, 2]) {
@@ -148,12 +148,12 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const now = answersOf(store.engine);
       save(store, { index: 7, term: 1 }, ['seven']);
       expect(answersOf(store.engine)).toEqual(now);
-      expect(contentsOf(reopened(fs)).answers).toEqual(now);
+      expect(contentsOf(reopenAfterCrash(fs)).answers).toEqual(now);
     });
 
     test('the newest checkpoint can be sent, whichever call failed while another was replacing it', () => {
       for (let nth = 1; nth <= 40; nth++) {
-        const { fs, store } = written();
+        const { fs, store } = createStoreWithCheckpoint();
         fs.intercept = nthCall(fs.calls + nth, { kind: 'error', errno: 'EMFILE' });
         try {
           save(store, { index: 9, term: 1 }, ['second']);
@@ -168,11 +168,11 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     });
 
     test('a restart discards the versions that were written after the newest checkpoint', () => {
-      const { fs, store, writer } = written();
+      const { fs, store, writer } = createStoreWithCheckpoint();
       const first = contentsOf(store);
       scribble(writer, new Random('lost'), 50);
       store.begin({ index: 6, term: 1 }, ['never']).advance();
-      const again = reopened(fs);
+      const again = reopenAfterCrash(fs);
       if (again.newest?.meta.index === 5) expect(contentsOf(again)).toEqual(first);
       // Replaying the log writes the same versions again.
       scribble(new VersionWriter([again.engine], 200), new Random('lost'), 50);
@@ -180,7 +180,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     });
 
     test('a source returns the same bytes on every read, each time in a new buffer', () => {
-      const { store } = written();
+      const { store } = createStoreWithCheckpoint();
       const source = openSource(store);
       const parts = partsOf(source);
       const whole = Buffer.concat(parts.map(([, bytes]) => bytes));
@@ -202,7 +202,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     });
 
     test('a source stays readable until it is closed, despite later checkpoints', () => {
-      const { store, writer } = written();
+      const { store, writer } = createStoreWithCheckpoint();
       const first = contentsOf(store);
       const identity = { ...store.newest?.meta };
       const source = openSource(store);
@@ -232,8 +232,8 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
 
     test('a checkpoint whose parts are lost and duplicated in transit is installed durably and unchanged', () => {
       for (const seed of ['a', 'b', 'c']) {
-        const { store } = written(seed);
-        const { fs, store: target, writer } = written('another');
+        const { store } = createStoreWithCheckpoint(seed);
+        const { fs, store: target, writer } = createStoreWithCheckpoint('another');
         scribble(writer, new Random('unsaved'), 20);
         const random = new Random(seed);
         save(store, { index: 9, term: 2, config: ['x'] }, STATE);
@@ -248,13 +248,13 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         expect(target.engine).toBe(engine);
         expect(iterator.next().done).toBe(true);
         expect(contentsOf(target)).toEqual(contentsOf(store));
-        expect(contentsOf(reopened(fs))).toEqual(contentsOf(store));
+        expect(contentsOf(reopenAfterCrash(fs))).toEqual(contentsOf(store));
       }
     });
 
     test('an engine accepts writes after an installation, and its checkpoint can be sent on', () => {
-      const { store } = written();
-      const { fs, store: target } = written('another');
+      const { store } = createStoreWithCheckpoint();
+      const { fs, store: target } = createStoreWithCheckpoint('another');
       save(store, { index: 9, term: 2 });
       target.install(transfer(store, target, new Random(1)));
       for (const each of [store, target])
@@ -263,11 +263,11 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       save(target, { index: 11, term: 2 }, ['on']);
       store.install(transfer(target, store, new Random(2)));
       expect(contentsOf(store)).toEqual(contentsOf(target));
-      expect(answersOf(reopened(fs).engine)).toEqual(answersOf(store.engine));
+      expect(answersOf(reopenAfterCrash(fs).engine)).toEqual(answersOf(store.engine));
     });
 
     test('receiving resumes after a restart and after a power cut, and a partial checkpoint is never used', () => {
-      const { store, writer } = written();
+      const { store, writer } = createStoreWithCheckpoint();
       for (let i = 0; i < 30; i++) {
         writer.next();
         writer.put(`big ${i}`, new Uint8Array(400_000).fill(65));
@@ -278,7 +278,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const parts = partsOf(source);
       // The last UNSYNCED_BYTES_MAX bytes are not trusted after a crash, so the transfer must be longer than that.
       expect(source.totalBytes).toBeGreaterThan(1.1 * UNSYNCED_BYTES_MAX);
-      let { fs, store: target } = written('another');
+      let { fs, store: target } = createStoreWithCheckpoint('another');
       const first = contentsOf(target);
       const random = new Random('receiving');
       for (const end of ['restart', 'cut'] as const) {
@@ -298,12 +298,12 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       deliver(incoming, parts, random);
       expect(verdictOf(incoming)).toBe('whole');
       expect(target.install(incoming)).toEqual(store.newest);
-      expect(answersOf(reopened(fs).engine)).toEqual(answersOf(store.engine));
+      expect(answersOf(reopenAfterCrash(fs).engine)).toEqual(answersOf(store.engine));
       source.close();
     });
 
     test('corruption in transit is detected before anything is installed', () => {
-      const { store } = written();
+      const { store } = createStoreWithCheckpoint();
       save(store, { index: 9, term: 2 }, ['sent']);
       const source = openSource(store);
       const identity = identityOf(store, source);
@@ -335,7 +335,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     });
 
     test('receive() abandons another transfer, and discard() frees the disk space', () => {
-      const { store } = written();
+      const { store } = createStoreWithCheckpoint();
       save(store, { index: 9, term: 2 });
       const source = openSource(store);
       const identity = identityOf(store, source);
@@ -360,7 +360,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
 
     test('corruption on disk causes an error or has no effect on the contents', () => {
       const random = new Random('rot');
-      const { fs, store } = written();
+      const { fs, store } = createStoreWithCheckpoint();
       save(store, { index: 6, term: 1 }, ['six']);
       const right = contentsOf(store);
       store.close();
@@ -387,5 +387,5 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     });
   });
 
-  checkpointCrashes(name, make);
+  describeCheckpointCrashes(name, make);
 }

@@ -6,7 +6,7 @@ import { often } from '../support/often.ts';
 import { type EngineFactory, Story } from '../support/version-model.ts';
 
 /** @param size.stories the maximum number of random sequences. A failure names the seed that reproduces it */
-export function sameAnswers(
+export function describeEngineEquivalence(
   name: string,
   factories: { readonly a: EngineFactory; readonly b: EngineFactory },
   size: { readonly stories: number; readonly steps: number } = { stories: 100, steps: 400 },

@@ -39,7 +39,7 @@ export async function eventually(check: () => void): Promise<void> {
 }
 
 /** Creates an envelope that carries the number `id` and a payload of the given size. */
-export function numbered(id: number, bytes = 1): Envelope {
+export function createNumberedEnvelope(id: number, bytes = 1): Envelope {
   return {
     kind: 'forward',
     id,
@@ -47,8 +47,8 @@ export function numbered(id: number, bytes = 1): Envelope {
   };
 }
 
-/** Returns the number in an envelope from {@link numbered}. */
-export function numberOf(envelope: Envelope): number {
+/** Returns the number in an envelope from {@link createNumberedEnvelope}. */
+export function readEnvelopeNumber(envelope: Envelope): number {
   return envelope.kind === 'forward' ? envelope.id : -1;
 }
 
@@ -56,7 +56,7 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
   describe(`${name} is a transport`, () => {
     let rig: TransportRig;
     const numbers = (id: 1 | 2): readonly number[] =>
-      rig.received(id).map(({ envelope }) => numberOf(envelope));
+      rig.received(id).map(({ envelope }) => readEnvelopeNumber(envelope));
 
     beforeEach(async () => {
       rig = await open();
@@ -66,8 +66,8 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
 
     test('delivers everything once and in order on a healthy link, both ways', async () => {
       for (let i = 0; i < 500; i++) {
-        rig.transport(1).send(2, [numbered(i)]);
-        rig.transport(2).send(1, [numbered(1000 + i)]);
+        rig.transport(1).send(2, [createNumberedEnvelope(i)]);
+        rig.transport(2).send(1, [createNumberedEnvelope(1000 + i)]);
       }
       await eventually(() => expect([numbers(1).length, numbers(2).length]).toEqual([500, 500]));
       expect(numbers(2)).toEqual(Array.from({ length: 500 }, (_, i) => i));
@@ -76,18 +76,20 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
     });
 
     test('keeps the envelopes of one call together', async () => {
-      rig.transport(1).send(2, [numbered(1), numbered(2), numbered(3)]);
-      rig.transport(1).send(2, [numbered(4)]);
+      rig
+        .transport(1)
+        .send(2, [createNumberedEnvelope(1), createNumberedEnvelope(2), createNumberedEnvelope(3)]);
+      rig.transport(1).send(2, [createNumberedEnvelope(4)]);
       await eventually(() => expect(numbers(2)).toEqual([1, 2, 3, 4]));
     });
 
     test('carries frames of many megabytes unchanged', async () => {
       const sizes = [1_048_576, 3, 1_000_000, 1_048_575];
-      for (const [i, size] of sizes.entries()) rig.transport(1).send(2, [numbered(i, size)]);
-      const large = Array.from({ length: 9 }, (_, i) => numbered(10 + i, 1_048_576));
+      for (const [i, size] of sizes.entries()) rig.transport(1).send(2, [createNumberedEnvelope(i, size)]);
+      const large = Array.from({ length: 9 }, (_, i) => createNumberedEnvelope(10 + i, 1_048_576));
       rig.transport(1).send(2, large);
       await eventually(() => expect(numbers(2)).toHaveLength(sizes.length + large.length));
-      const sent = [...sizes.entries()].map(([i, size]) => numbered(i, size)).concat(large);
+      const sent = [...sizes.entries()].map(([i, size]) => createNumberedEnvelope(i, size)).concat(large);
       for (const [i, { envelope }] of rig.received(2).entries()) {
         const expected = sent[i];
         if (envelope.kind !== 'forward' || envelope.request.kind !== 'write')
@@ -103,7 +105,7 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       const bytes = 100_000;
       const failedCount = (): number => rig.transport(1).traffic?.get(2)?.failedCount ?? 0;
       const before = failedCount();
-      for (let i = 0; i < 3; i++) rig.transport(1).send(2, [numbered(i, bytes)]);
+      for (let i = 0; i < 3; i++) rig.transport(1).send(2, [createNumberedEnvelope(i, bytes)]);
       await eventually(() => expect(numbers(2)).toHaveLength(3));
       const sent = rig.transport(1).traffic?.get(2);
       const received = rig.transport(2).traffic?.get(1);
@@ -114,7 +116,7 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       expect(failedCount()).toBe(before);
       await rig.stop(2);
       await eventually(() => {
-        rig.transport(1).send(2, [numbered(4)]);
+        rig.transport(1).send(2, [createNumberedEnvelope(4)]);
         expect(failedCount()).toBeGreaterThan(before);
       });
     });
@@ -124,27 +126,27 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       const envelopes: Envelope[] = [{ kind: 'forward', id: 1, request: { kind: 'write', command } }];
       rig.transport(1).send(2, envelopes);
       command.set(utf8('after!'));
-      envelopes.push(numbered(2));
+      envelopes.push(createNumberedEnvelope(2));
       await eventually(() => expect(numbers(2)).toHaveLength(1));
       expect(rig.received(2)[0]?.envelope).toMatchObject({ request: { command: utf8('before') } });
     });
 
     test('silently drops envelopes that it cannot deliver', async () => {
-      rig.transport(1).send(9, [numbered(1)]);
-      rig.transport(1).send(1, [numbered(2)]);
+      rig.transport(1).send(9, [createNumberedEnvelope(1)]);
+      rig.transport(1).send(1, [createNumberedEnvelope(2)]);
       rig.transport(1).send(2, []);
       await rig.stop(2);
-      for (let i = 0; i < 100; i++) rig.transport(1).send(2, [numbered(i)]);
+      for (let i = 0; i < 100; i++) rig.transport(1).send(2, [createNumberedEnvelope(i)]);
       expect(numbers(1)).toEqual([]);
     });
 
     test('reconnects to a restarted peer, and delivers nothing from before the restart', async () => {
-      rig.transport(1).send(2, [numbered(1)]);
+      rig.transport(1).send(2, [createNumberedEnvelope(1)]);
       await eventually(() => expect(numbers(2)).toEqual([1]));
       for (const life of [2, 3]) {
         await rig.restart(2);
-        rig.transport(1).send(2, [numbered(life)]);
-        rig.transport(2).send(1, [numbered(life)]);
+        rig.transport(1).send(2, [createNumberedEnvelope(life)]);
+        rig.transport(2).send(1, [createNumberedEnvelope(life)]);
         await eventually(() => expect([numbers(1).at(-1), numbers(2)]).toEqual([life, [life]]));
       }
     });
@@ -152,8 +154,8 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
     test('neither sends nor receives after it was closed', async () => {
       await rig.stop(1);
       const before = rig.received(2).length;
-      rig.transport(1).send(2, [numbered(7)]);
-      rig.transport(2).send(1, [numbered(8)]);
+      rig.transport(1).send(2, [createNumberedEnvelope(7)]);
+      rig.transport(2).send(1, [createNumberedEnvelope(8)]);
       await new Promise((resolve) => setImmediate(resolve));
       expect([rig.received(1), rig.received(2).length]).toEqual([[], before]);
     });

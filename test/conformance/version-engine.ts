@@ -16,7 +16,7 @@ import {
   shown,
   workOut,
 } from '../support/version-model.ts';
-import { sameAnswers } from './same-answers.ts';
+import { describeEngineEquivalence } from './same-answers.ts';
 
 const NONE = new Uint8Array(0);
 const ODD_KEYS = [
@@ -46,7 +46,7 @@ function keys(versions: Iterable<Version>): readonly string[] {
   return Array.from(versions, (version) => version.key);
 }
 
-function changed(engine: VersionEngine, after: number, upTo: number): string {
+function formatChanges(engine: VersionEngine, after: number, upTo: number): string {
   return Array.from(engine.changes(ALL_KEYS, after, upTo), ({ key, revision }) => key + revision).join(' ');
 }
 
@@ -69,7 +69,7 @@ export function versionEngineConformance(
     afterEach(() => subject.close());
 
     /** Runs a check twice, because it must hold both for versions in memory and for versions that were flushed. */
-    const twice = (check: () => void): void => {
+    const checkBeforeAndAfterFlush = (check: () => void): void => {
       check();
       for (let i = 0; i < 3; i++) {
         subject.disturb();
@@ -87,7 +87,7 @@ export function versionEngineConformance(
     };
 
     test('an empty engine returns no versions', () => {
-      twice(() => {
+      checkBeforeAndAfterFlush(() => {
         expect(engine.get('a', NOW)).toBeUndefined();
         expect([...engine.scan(ALL_KEYS, NOW)]).toEqual([]);
         expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
@@ -119,7 +119,7 @@ export function versionEngineConformance(
         [NOW - 1, gone],
         [NOW, last],
       ];
-      twice(() => {
+      checkBeforeAndAfterFlush(() => {
         for (const [revision, version] of seen)
           expect(shown(engine.get('a', revision)), `at ${revision}`).toBe(shown(version));
         expect(engine.get('b', NOW)).toBeUndefined();
@@ -131,7 +131,7 @@ export function versionEngineConformance(
     test('keys are ordered by bytes and may be any bytes', () => {
       for (const key of ODD_KEYS.toReversed()) put(key);
       const ordered = ODD_KEYS.toSorted((a, b) => Buffer.compare(fromLatin1(a), fromLatin1(b)));
-      twice(() => {
+      checkBeforeAndAfterFlush(() => {
         expect(keys(engine.scan(ALL_KEYS, NOW))).toEqual(ordered);
         expect(keys(engine.changes(ALL_KEYS, 0, NOW))).toEqual(ordered);
         for (const key of ODD_KEYS) expect(engine.get(key, NOW)?.value).toBe(textToLatin1(key));
@@ -144,7 +144,7 @@ export function versionEngineConformance(
       const bounds = ['', '\0', '\0\0\0', 'a', 'a\0', 'b', '\x80', '\xff', '\xff\xff', '\xff\xff\xff'];
       const all = new ModelEngine();
       for (const version of engine.changes(ALL_KEYS, 0, NOW)) all.put(version);
-      twice(() => {
+      checkBeforeAndAfterFlush(() => {
         for (const start of bounds) {
           for (const end of [...bounds, undefined]) {
             const range: KeyRange = { start, end };
@@ -164,7 +164,7 @@ export function versionEngineConformance(
       put('a', 'again'); // 5
       remove('c'); // 6
       remove('never'); // 7
-      twice(() => {
+      checkBeforeAndAfterFlush(() => {
         expect(
           [0, 1, 2, 3, 4, 5, 6, 7, NOW].map((revision) => keys(engine.scan(ALL_KEYS, revision)).join('')),
         ).toEqual(['', 'a', 'ab', 'b', 'bc', 'abc', 'ab', 'ab', 'ab']);
@@ -180,13 +180,13 @@ export function versionEngineConformance(
       remove('b'); // 3
       put('b'); // 4
       put('a'); // 5
-      twice(() => {
-        expect(changed(engine, 0, NOW)).toBe('a5 a2 b4 b3 b1');
-        expect(changed(engine, 1, 4)).toBe('a2 b4 b3');
-        expect(changed(engine, 2, 3)).toBe('b3');
-        expect(changed(engine, 3, 3)).toBe('');
-        expect(changed(engine, 4, 2)).toBe('');
-        expect(changed(engine, 5, NOW)).toBe('');
+      checkBeforeAndAfterFlush(() => {
+        expect(formatChanges(engine, 0, NOW)).toBe('a5 a2 b4 b3 b1');
+        expect(formatChanges(engine, 1, 4)).toBe('a2 b4 b3');
+        expect(formatChanges(engine, 2, 3)).toBe('b3');
+        expect(formatChanges(engine, 3, 3)).toBe('');
+        expect(formatChanges(engine, 4, 2)).toBe('');
+        expect(formatChanges(engine, 5, NOW)).toBe('');
         expect([...engine.changes({ start: 'a', end: 'b' }, 0, 4)].map(shown)).toEqual([
           shown(engine.get('a', 2)),
         ]);
@@ -201,7 +201,7 @@ export function versionEngineConformance(
       writer.put('empty', NONE);
       writer.put('large', large);
       writer.put(longKey, large.subarray(5, 100_000));
-      twice(() => {
+      checkBeforeAndAfterFlush(() => {
         expect(engine.get('empty', NOW)?.value.length).toBe(0);
         expect(engine.get('large', NOW)?.value === latin1(large)).toBe(true);
         expect(engine.get(longKey, NOW)?.value.length).toBe(99_995);
@@ -306,7 +306,7 @@ export function versionEngineConformance(
       const scan = engine.scan(ALL_KEYS, 1);
       const changes = engine.changes(ALL_KEYS, 1, 3);
       engine.compact(3);
-      twice(() => {});
+      checkBeforeAndAfterFlush(() => {});
       expect(Array.from(scan, shown)[0]).toMatch(/^61@1\./);
       expect(Array.from(changes, (version) => version.revision)).toEqual([3, 2]);
     });
@@ -342,7 +342,7 @@ export function versionEngineConformance(
         engine.compact(revision);
         const horizon = Math.max(701, revision);
         const expected = answersOf(all, horizon);
-        twice(() => expect(answersOf(engine, horizon)).toEqual(expected));
+        checkBeforeAndAfterFlush(() => expect(answersOf(engine, horizon)).toEqual(expected));
       }
       put('later');
       remove('later');
@@ -357,7 +357,7 @@ export function versionEngineConformance(
         () => `r${random.uint32()}`,
       ];
       for (const keyOf of orders) for (let i = 0; i < 3000; i++) put(keyOf(i), '');
-      twice(() => {
+      checkBeforeAndAfterFlush(() => {
         const found = keys(engine.scan(ALL_KEYS, NOW));
         expect(found.length).toBe(new Set(found).size);
         expect(found.length).toBe(9000);
@@ -368,16 +368,16 @@ export function versionEngineConformance(
 
     test('a key with many versions can be read at each of its revisions', () => {
       for (let i = 0; i < 5000; i++) put('hot', String(i));
-      twice(() => {
+      checkBeforeAndAfterFlush(() => {
         for (let revision = 1; revision <= 5000; revision += 37)
           expect(engine.get('hot', revision)?.revision).toBe(revision);
         expect(Array.from(engine.changes(ALL_KEYS, 0, NOW)).length).toBe(5000);
       });
       engine.compact(4990);
-      twice(() => expect(engine.get('hot', 4990)?.revision).toBe(4990));
+      checkBeforeAndAfterFlush(() => expect(engine.get('hot', 4990)?.revision).toBe(4990));
       expect(engine.get('hot', NOW)?.version).toBe(5000);
     });
   });
 
-  sameAnswers(`${name} and a list of all versions`, { a: make, b: model }, size);
+  describeEngineEquivalence(`${name} and a list of all versions`, { a: make, b: model }, size);
 }

@@ -64,7 +64,7 @@ class Replica {
   }
 
   /** Flushes the engine, and lets it remove the compacted versions. */
-  tidy(): void {
+  flushAndCompact(): void {
     const flush = this.#lsm?.begin({ index: this.machine.applied, term: 1 }, []);
     while (flush?.advance() === false);
     while (this.#engine.work());
@@ -243,7 +243,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
       check(steps(...Array.from({ length: 100 }, (_, j) => createPut(formatKey(100 * i + j), ''))));
     for (let i = 0; i < 200; i++) {
       if (i % 5 === 0) check(remove(i % 20 === 0 ? ALL : drawRange()));
-      if (i % 50 === 0) replica.tidy();
+      if (i % 50 === 0) replica.flushAndCompact();
       check(steps(...Array.from({ length: 15 }, drawStep)));
     }
   });
@@ -277,7 +277,7 @@ describe('the budget', () => {
       expect(result.kind !== 'refused' || lazy.machine.stateHash() === before).toBe(true);
       for (const replica of eager) {
         expect(replica.apply(operation, limits)).toEqual(result);
-        if (random.chance(0.02)) replica.tidy();
+        if (random.chance(0.02)) replica.flushAndCompact();
       }
     }
     expect([...reasons]).toEqual(expect.arrayContaining(['tooManyVisits', 'tooManyChanges']));

@@ -31,7 +31,7 @@ function follow(machine: StateMachine, from: number): readonly (readonly number[
 }
 
 /** Converts an event to the change that a watch receives, which includes the previous key-value unless that is compacted. */
-function changeOf({ key, revision, row, previous }: LedgerEvent, compactedRevision: number): Change {
+function toChange({ key, revision, row, previous }: LedgerEvent, compactedRevision: number): Change {
   const gone = { key, createRevision: 0, modRevision: revision, version: 0, lease: 0n, value: NOTHING };
   const isKnown = previous !== undefined && revision >= compactedRevision;
   return { ...(row ?? gone), ...(isKnown ? { previous } : {}) };
@@ -69,7 +69,7 @@ describe('ChangeLog', () => {
           }
           const wanted = model.ledger
             .filter(({ revision, key }) => revision > after && contains(range, key))
-            .map((event) => changeOf(event, model.compactedRevision));
+            .map((event) => toChange(event, model.compactedRevision));
           expect(result, `seed ${seed}`).toEqual({
             kind: 'changes',
             revision: model.revision,

@@ -16,7 +16,7 @@ const LARGE_SESSION = {
   ackedBelow: Number.MAX_SAFE_INTEGER,
 };
 
-function commandsOf(key: string, bytes: Uint8Array): Command[] {
+function createCommands(key: string, bytes: Uint8Array): Command[] {
   const value = latin1(bytes);
   const plain: Command[] = [
     commandOf(createPut(key, value)),
@@ -35,9 +35,9 @@ const COMMANDS: readonly Command[] = [
   { kind: 'openSession', id: undefined },
   { kind: 'openSession', id: 2 ** 52 + 1 },
   ...HOSTILE_KEYS.flatMap((key, i) =>
-    commandsOf(key, HOSTILE_BYTES.at(HOSTILE_BYTES.length - 1 - i) ?? utf8('')),
+    createCommands(key, HOSTILE_BYTES.at(HOSTILE_BYTES.length - 1 - i) ?? utf8('')),
   ),
-  ...commandsOf('k'.repeat(65_536), new Uint8Array(3_000).fill(0xa5)),
+  ...createCommands('k'.repeat(65_536), new Uint8Array(3_000).fill(0xa5)),
 ];
 
 /** Returns the decoded command, or undefined if the bytes are rejected. Any other error is rethrown. */

@@ -7,28 +7,32 @@ import { describeCommand } from '../../src/kv/describe.ts';
 import { latin1, textToLatin1, utf8 } from '../../src/lib/bytes.ts';
 import { HOSTILE_BYTES, HOSTILE_KEYS } from './hostile.ts';
 
-function describeOf(command: Command): string {
+function encodeAndDescribe(command: Command): string {
   return describeCommand(encodeCommand(command));
 }
 
 describe('describeCommand()', () => {
   it('describes what a command does', () => {
     const session = { id: 1, seq: 1, ackedBelow: 0 };
-    expect(describeOf(commandOf(createPut('x', '5'), session))).toBe('x=5');
-    expect(describeOf(commandOf(createDelete('x')))).toBe('del x');
-    expect(describeOf(commandOf(createCas('x', '1', '2')))).toBe('cas x 1→2');
-    expect(describeOf(commandOf(createCas('x', undefined, '2')))).toBe('cas x ∅→2');
-    expect(describeOf({ kind: 'openSession', id: undefined })).toBe('open session');
-    expect(describeOf(commandOf(createPut(textToLatin1('größe'), textToLatin1('🦀'))))).toBe('größe=🦀');
+    expect(encodeAndDescribe(commandOf(createPut('x', '5'), session))).toBe('x=5');
+    expect(encodeAndDescribe(commandOf(createDelete('x')))).toBe('del x');
+    expect(encodeAndDescribe(commandOf(createCas('x', '1', '2')))).toBe('cas x 1→2');
+    expect(encodeAndDescribe(commandOf(createCas('x', undefined, '2')))).toBe('cas x ∅→2');
+    expect(encodeAndDescribe({ kind: 'openSession', id: undefined })).toBe('open session');
+    expect(encodeAndDescribe(commandOf(createPut(textToLatin1('größe'), textToLatin1('🦀'))))).toBe(
+      'größe=🦀',
+    );
   });
 
   it('shortens keys and values', () => {
     const value = '0123456789'.repeat(10);
-    expect(describeOf(commandOf(createPut('k', value)))).toBe('k=012345678901234567890…');
-    expect(describeOf(commandOf(createPut('a-very-long-key-indeed', value)))).toBe(
+    expect(encodeAndDescribe(commandOf(createPut('k', value)))).toBe('k=012345678901234567890…');
+    expect(encodeAndDescribe(commandOf(createPut('a-very-long-key-indeed', value)))).toBe(
       'a-very-long…=0123456789…',
     );
-    expect(describeOf(commandOf(createCas('a-long-key', value, value)))).toBe('cas a-long-… 0123…→0123…');
+    expect(encodeAndDescribe(commandOf(createCas('a-long-key', value, value)))).toBe(
+      'cas a-long-… 0123…→0123…',
+    );
   });
 
   it('stays within 24 characters for any bytes', () => {
@@ -45,7 +49,7 @@ describe('describeCommand()', () => {
           commandOf(createDelete(key)),
           commandOf(createCas(key, value, value)),
         ] satisfies Command[]) {
-          expect(Array.from(describeOf(command)).length).toBeLessThanOrEqual(24);
+          expect(Array.from(encodeAndDescribe(command)).length).toBeLessThanOrEqual(24);
         }
       }
     }

@@ -41,7 +41,7 @@ class Replica {
 }
 
 /** Three replicas with changing leaders, and one shared log that commits slowly. */
-class World {
+class LeaseCluster {
   readonly random: Random;
   readonly log: (LeaseGrant | LeaseKeepAlive | LeaseRevoke | LeaseClockCheckpoint)[] = [];
   readonly replicas: Replica[];
@@ -148,7 +148,11 @@ class World {
 }
 
 /** Creates the clock of a leader that granted a lease of 1,000 s and logged a checkpoint after 10 s. */
-function deposed(): { readonly table: LeaseTable; readonly clock: LeaseClock; readonly lease: Lease } {
+function createLeaderClock(): {
+  readonly table: LeaseTable;
+  readonly clock: LeaseClock;
+  readonly lease: Lease;
+} {
   const table = new LeaseTable();
   const clock = new LeaseClock(table);
   clock.promote(0, 0);
@@ -163,7 +167,7 @@ describe('LeaseClock', () => {
   it('never expires a lease early, despite slow commits, new leaders, restarts and clock drift', () => {
     let endedCount = 0;
     for (let seed = 1; seed <= often(100); seed++) {
-      const world = new World(seed);
+      const world = new LeaseCluster(seed);
       for (let i = 0; i < 800; i++) world.step();
       endedCount += world.endedCount;
     }
@@ -171,14 +175,14 @@ describe('LeaseClock', () => {
   });
 
   it('keeps running when its node is no longer the leader', () => {
-    const { clock, lease } = deposed();
+    const { clock, lease } = createLeaderClock();
     clock.demote();
     clock.follow(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(810_000);
   });
 
   it('follows a checkpoint of the next leader that was applied before this node was demoted', () => {
-    const { table, clock, lease } = deposed();
+    const { table, clock, lease } = createLeaderClock();
     // The next leader was restarted, and continued from the last checkpoint.
     table.applyCheckpoint(50_000, 2);
     clock.demote();

@@ -38,7 +38,7 @@ const QUERY_RESULT = createCodec('result of a query', queryResult);
 const PUT = createPut('k', 'v');
 
 /** Whether the bytes are rejected. Bytes that are accepted must be the canonical encoding of their value. */
-function isRefused<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean {
+function isRejected<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean {
   let value: T;
   try {
     value = decode(bytes);
@@ -51,22 +51,22 @@ function isRefused<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean 
 }
 
 /** Checks a round trip of the value, and the decoding of every truncation, of flipped bits and of a trailing byte. */
-function attack<T>(form: Codec<T>, value: T): void {
+function checkCodec<T>(form: Codec<T>, value: T): void {
   const bytes = form.encode(value);
   expect(form.decode(bytes)).toEqual(value);
   for (let length = 0; length < bytes.length; length++) {
-    if (!isRefused(form, bytes.subarray(0, length))) expect.fail(`cut to ${length} bytes`);
+    if (!isRejected(form, bytes.subarray(0, length))) expect.fail(`cut to ${length} bytes`);
   }
-  expect(isRefused(form, concatBytes([bytes, Uint8Array.of(0)]))).toBe(true);
+  expect(isRejected(form, concatBytes([bytes, Uint8Array.of(0)]))).toBe(true);
   for (let bit = 0; bit < bytes.length * 8; bit += stride()) {
     const flipped = bytes.slice();
     flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-    isRefused(form, flipped);
+    isRejected(form, flipped);
   }
 }
 
 /** Generates random operations and queries, together with the results that a state machine returns for them. */
-function draws(count: number): {
+function generateSamples(count: number): {
   operations: Operation[];
   queries: Query[];
   results: OperationResult[];
@@ -74,7 +74,7 @@ function draws(count: number): {
 } {
   const random = new Random('codec');
   const machine = new StateMachine(new ModelEngine());
-  const all = { operations: [], queries: [], results: [], answers: [] } as ReturnType<typeof draws>;
+  const all = { operations: [], queries: [], results: [], answers: [] } as ReturnType<typeof generateSamples>;
   for (let i = 0; i < count; i++) {
     const operation = drawOperation(random, machine.store.revision);
     const answer = machine.apply(i + 1, encodeCommand(commandOf(operation)));
@@ -101,22 +101,22 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const i64 = (value: number): string => `0${value}00000000000000`;
 
 describe('the codecs of operations, queries and results', () => {
-  const { operations, queries, results, answers } = draws(30);
+  const { operations, queries, results, answers } = generateSamples(30);
 
   it('round-trip every operation, and reject damaged bytes unless they are a canonical encoding', () => {
-    for (const operation of operations) attack(OPERATION, operation);
+    for (const operation of operations) checkCodec(OPERATION, operation);
   });
 
   it('round-trip every query, and reject damaged bytes unless they are a canonical encoding', () => {
-    for (const query of queries) attack(QUERY, query);
+    for (const query of queries) checkCodec(QUERY, query);
   });
 
   it('round-trip every operation result, and reject damaged bytes unless they are a canonical encoding', () => {
-    for (const result of results) attack(OPERATION_RESULT, result);
+    for (const result of results) checkCodec(OPERATION_RESULT, result);
   });
 
   it('round-trip every query result, and reject damaged bytes unless they are a canonical encoding', () => {
-    for (const answer of answers) attack(QUERY_RESULT, answer);
+    for (const answer of answers) checkCodec(QUERY_RESULT, answer);
   });
 
   it('keep the encoding of existing logs and snapshots', () => {
@@ -156,9 +156,9 @@ describe('the codecs of operations, queries and results', () => {
   it('accept numbers up to their limits', () => {
     const max = Number.MAX_SAFE_INTEGER;
     for (const revision of [max, -max, 0, -1, 2 ** 32, -(2 ** 32)]) {
-      attack(OPERATION, { kind: 'compact', revision });
+      checkCodec(OPERATION, { kind: 'compact', revision });
     }
-    for (const id of [2n ** 63n - 1n, -(2n ** 63n), 1n]) attack(OPERATION, { kind: 'leaseRevoke', id });
+    for (const id of [2n ** 63n - 1n, -(2n ** 63n), 1n]) checkCodec(OPERATION, { kind: 'leaseRevoke', id });
     const unsafe = OPERATION.encode({ kind: 'compact', revision: max });
     expect(() => OPERATION.decode(unsafe.fill(0xff, 1, 8).fill(0x7f, 8))).toThrow('safe range');
     expect(() => OPERATION.encode({ kind: 'compact', revision: 2 ** 53 })).toThrow('safe range');

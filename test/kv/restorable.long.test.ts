@@ -91,7 +91,7 @@ function toText(value: unknown): unknown {
 }
 
 /** Generates an operation whose numbers, sizes or depth are at a limit, or which shares the lease of another key. */
-function drawExtreme(random: Random, machine: StateMachine): Operation {
+function generateExtremeOperation(random: Random, machine: StateMachine): Operation {
   const key = random.pick([...HOSTILE_KEYS, '\xef\xbb\xbfa', '\xff'.repeat(LIMITS.keyBytesMax)]);
   const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
   const found = machine.query({ kind: 'row', key: random.pick(HOSTILE_KEYS) });
@@ -130,7 +130,7 @@ function applyRandomly(replica: Replica, random: Random, count: number): void {
     const seq = random.chance(0.05) ? MAX - random.int(0, 40) : machine.applied + 1;
     const ackedBelow = random.chance(0.02) ? machine.applied : 0;
     const operation = random.chance(0.5)
-      ? drawExtreme(random, machine)
+      ? generateExtremeOperation(random, machine)
       : drawOperation(random, machine.store.revision);
     // A deletion of a wide range would take the store away from its limits.
     if (

@@ -7,18 +7,18 @@ import type { Version } from '../../src/storage/version-engine.ts';
 
 const KEY = 'key-000000000001';
 
-function noise(bytes: number): string {
+function generateText(bytes: number): string {
   const random = new Random(bytes);
   return latin1(Uint8Array.from({ length: bytes }, () => random.int(0, 255)));
 }
 
-function versionOf(key: string, value: string): Version {
+function createVersion(key: string, value: string): Version {
   return { key, value, revision: 2 ** 40 + 7, sub: 1, created: 3, version: 2, lease: -5n };
 }
 
-function hashOf(value: string): string {
+function hashValue(value: string): string {
   const hash = new SetHash();
-  hash.addVersion(versionOf(KEY, value));
+  hash.addVersion(createVersion(KEY, value));
   return hash.hex();
 }
 
@@ -35,15 +35,15 @@ describe('SetHash', () => {
     [515, '4e7557e9a20c32ec'],
     [10_000, '9aa027d9e95d0ec2'],
   ])('hashes a value of %i bytes as earlier versions did', (bytes, expected) => {
-    expect(hashOf(noise(bytes))).toBe(expected);
+    expect(hashValue(generateText(bytes))).toBe(expected);
   });
 
   test('changes with every byte of a value and with its length', () => {
-    const value = noise(777);
-    const hashes = new Set([hashOf(value), hashOf(value.slice(0, 776)), hashOf(value.slice(1))]);
+    const value = generateText(777);
+    const hashes = new Set([hashValue(value), hashValue(value.slice(0, 776)), hashValue(value.slice(1))]);
     for (let i = 0; i < value.length; i++) {
       const other = String.fromCharCode(value.charCodeAt(i) ^ 1);
-      hashes.add(hashOf(value.slice(0, i) + other + value.slice(i + 1)));
+      hashes.add(hashValue(value.slice(0, i) + other + value.slice(i + 1)));
     }
     expect(hashes.size).toBe(value.length + 3);
   });

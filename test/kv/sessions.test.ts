@@ -36,22 +36,22 @@ function set(id: number, seq: number, value: string, ackedBelow = 0): Result {
   return apply(commandOf(createPut('x', value), { id, seq, ackedBelow }));
 }
 
-function stored(): string | undefined {
+function readStoredValue(): string | undefined {
   return machine.get('x');
 }
 
 /** Creates the response to a put in entry `index` that created `revision`. */
-function answerOf(index: number, revision: number): Result {
+function createPutResponse(index: number, revision: number): Result {
   return { kind: 'done', index, result: { kind: 'put', revision, previous: undefined } };
 }
 
 /** Creates a response that contains a value of the given size. */
-function answerWith(bytes: number): SessionResponse {
+function createResponseWithSize(bytes: number): SessionResponse {
   const previous = rowOf('x', new Uint8Array(bytes));
   return { kind: 'done', index: 1, result: { kind: 'put', revision: 1, previous } };
 }
 
-function tagOf(seq: number, ackedBelow = 0): CommandSession {
+function createSessionTag(seq: number, ackedBelow = 0): CommandSession {
   return { id: 1, seq, ackedBelow };
 }
 
@@ -72,11 +72,11 @@ describe('a session', () => {
   it('returns the first response to a retry, and applies nothing', () => {
     const id = open();
     const first = set(id, 1, 'a');
-    expect(first).toEqual(answerOf(2, 2));
+    expect(first).toEqual(createPutResponse(2, 2));
     set(id, 2, 'b');
     const hash = machine.stateHash();
     expect(set(id, 1, 'a')).toEqual(first);
-    expect(stored()).toBe('b');
+    expect(readStoredValue()).toBe('b');
     expect(machine.stateHash()).toBe(hash);
     expect(machine.applied).toBe(4);
   });
@@ -85,7 +85,7 @@ describe('a session', () => {
     const id = open();
     const first = set(id, 1, 'a');
     expect(apply(commandOf(createDelete('x'), { id, seq: 1, ackedBelow: 0 }))).toEqual(first);
-    expect(stored()).toBe('a');
+    expect(readStoredValue()).toBe('a');
   });
 
   it('returns the result of the first attempt to a retried delete', () => {
@@ -106,15 +106,15 @@ describe('a session', () => {
     expect(first).toMatchObject({ index: 3, result: { isUnmet: true, previous: { value: utf8('then') } } });
     set(id, 3, 'now');
     expect(apply(cas)).toEqual(first);
-    expect(stored()).toBe('now');
+    expect(readStoredValue()).toBe('now');
   });
 
   it('accepts sequence numbers in any order', () => {
     const id = open();
-    expect(set(id, 5, 'five')).toEqual(answerOf(2, 2));
-    expect(set(id, 3, 'three')).toEqual(answerOf(3, 3));
-    expect(set(id, 5, 'five')).toEqual(answerOf(2, 2));
-    expect(stored()).toBe('three');
+    expect(set(id, 5, 'five')).toEqual(createPutResponse(2, 2));
+    expect(set(id, 3, 'three')).toEqual(createPutResponse(3, 3));
+    expect(set(id, 5, 'five')).toEqual(createPutResponse(2, 2));
+    expect(readStoredValue()).toBe('three');
   });
 
   it('rejects a sequence number that was already acknowledged, and applies nothing', () => {
@@ -123,20 +123,20 @@ describe('a session', () => {
     set(id, 2, 'b', 2);
     const why = 'Answer 1 was already acknowledged: ackedBelow is 2';
     expect(set(id, 1, 'a')).toEqual({ kind: 'sessionRefused', id, why });
-    expect(stored()).toBe('b');
+    expect(readStoredValue()).toBe('b');
   });
 
   it('never lowers ackedBelow', () => {
     const id = open();
     set(id, 10, 'a', 10);
     expect(set(id, 9, 'b', 0).kind).toBe('sessionRefused');
-    expect(set(id, 10, 'c', 0)).toEqual(answerOf(2, 2));
+    expect(set(id, 10, 'c', 0)).toEqual(createPutResponse(2, 2));
   });
 
   it('drops acknowledged responses immediately, however far ackedBelow jumps', () => {
     const id = open();
     for (const seq of [1, 2, 1_000_000]) set(id, seq, 'a');
-    expect(set(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(answerOf(5, 5));
+    expect(set(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(createPutResponse(5, 5));
     const lines = [...machine.formatStateLines()];
     expect(lines.at(-1)).toMatch(
       `{"session":1,"ackedBelow":${Number.MAX_SAFE_INTEGER},"answers":[{"seq":${Number.MAX_SAFE_INTEGER},"index":5,"result":"`,
@@ -145,16 +145,16 @@ describe('a session', () => {
 
   it('is reported as expired if it was never opened, and applies nothing', () => {
     expect(set(99, 1, 'a')).toEqual({ kind: 'sessionExpired', id: 99 });
-    expect(stored()).toBeUndefined();
+    expect(readStoredValue()).toBeUndefined();
     expect(machine.applied).toBe(1);
   });
 
   it('shares nothing with another session', () => {
     const a = open();
     const b = open();
-    expect(set(a, 1, 'a')).toEqual(answerOf(3, 2));
-    expect(set(b, 1, 'b')).toEqual(answerOf(4, 3));
-    expect(stored()).toBe('b');
+    expect(set(a, 1, 'a')).toEqual(createPutResponse(3, 2));
+    expect(set(b, 1, 'b')).toEqual(createPutResponse(4, 3));
+    expect(readStoredValue()).toBe('b');
   });
 
   it('is reported as expired at SESSION_RESPONSES_MAX responses, until some are acknowledged', () => {
@@ -162,10 +162,10 @@ describe('a session', () => {
     for (let seq = 1; seq <= SESSION_RESPONSES_MAX; seq++) expect(set(id, seq, 'a').kind).toBe('done');
     const next = SESSION_RESPONSES_MAX + 1;
     expect(set(id, next, 'b').kind).toBe('sessionExpired');
-    expect(stored()).toBe('a');
-    expect(set(id, 1, 'a')).toEqual(answerOf(2, 2));
+    expect(readStoredValue()).toBe('a');
+    expect(set(id, 1, 'a')).toEqual(createPutResponse(2, 2));
     expect(set(id, next, 'b', 2).kind).toBe('done');
-    expect(stored()).toBe('b');
+    expect(readStoredValue()).toBe('b');
   });
 
   it('returns the same responses after a snapshot and a restore', () => {
@@ -181,7 +181,7 @@ describe('a session', () => {
     expect(set(id, 2, 'v2')).toEqual(answers[1]);
     expect(set(id, 3, 'v3')).toEqual(answers[2]);
     expect(apply(cas)).toEqual(mismatch);
-    expect(stored()).toBe('v3');
+    expect(readStoredValue()).toBe('v3');
   });
 });
 
@@ -231,18 +231,18 @@ function fill(table: SessionTable, id: number): void {
   table.open(id);
   const tag = { id, seq: 1, ackedBelow: 0 };
   expect(table.admit(tag)).toBeUndefined();
-  table.remember(tag, answerWith(SESSION_RESPONSE_BYTES_MAX));
+  table.remember(tag, createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
 }
 
 describe('SessionTable', () => {
   it('reports a session with SESSION_RESPONSE_BYTES_MAX of responses as expired, until some are acknowledged', () => {
     const table = new SessionTable();
     table.open(1);
-    expect(table.admit(tagOf(1))).toBeUndefined();
-    table.remember(tagOf(1), answerWith(SESSION_RESPONSE_BYTES_MAX));
-    expect(table.admit(tagOf(2))).toMatchObject({ kind: 'sessionExpired' });
-    expect(table.admit(tagOf(1))).toMatchObject({ kind: 'done' });
-    expect(table.admit(tagOf(2, 2))).toBeUndefined();
+    expect(table.admit(createSessionTag(1))).toBeUndefined();
+    table.remember(createSessionTag(1), createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
+    expect(table.admit(createSessionTag(2))).toMatchObject({ kind: 'sessionExpired' });
+    expect(table.admit(createSessionTag(1))).toMatchObject({ kind: 'done' });
+    expect(table.admit(createSessionTag(2, 2))).toBeUndefined();
   });
 
   it('evicts least recently used sessions beyond SESSIONS_BYTES_MAX', () => {

@@ -38,12 +38,12 @@ function put(key: string, value: string, lease = 0n): Put {
 }
 
 /** Creates a command for an operation in the session that was opened first. */
-function once(seq: number, operation: Operation): Command {
+function createSessionCommand(seq: number, operation: Operation): Command {
   return commandOf(operation, { id: 1, seq, ackedBelow: 0 });
 }
 
 /** Restores a new state machine from the state lines of another, on the same versions. */
-function restored(machine: StateMachine, versions: ModelEngine): StateMachine {
+function restoreCopy(machine: StateMachine, versions: ModelEngine): StateMachine {
   const engine = new ModelEngine();
   for (const version of versions.versions) engine.put(version);
   const copy = new StateMachine(engine);
@@ -151,7 +151,7 @@ describe('StateMachine', () => {
     const machine = new StateMachine(engine);
     for (let i = 0; i < 2; i++) expect(apply(machine, { kind: 'compact', revision: 0 }).kind).toBe('compact');
     expect(apply(machine, { kind: 'compactAtZero' }).kind).toBe('compactAtZero');
-    const copy = restored(machine, engine);
+    const copy = restoreCopy(machine, engine);
     for (const each of [machine, copy])
       expect(apply(each, { kind: 'compactAtZero' })).toMatchObject({ reason: 'compacted' });
     expect(apply(copy, { kind: 'compact', revision: 1 }).kind).toBe('compact');
@@ -161,18 +161,18 @@ describe('StateMachine', () => {
     const engine = new ModelEngine();
     let machine = new StateMachine(engine);
     applyCommand(machine, { kind: 'openSession', id: undefined });
-    const first = applyCommand(machine, once(1, { ...put('a', '1'), prevKv: true }));
-    const refused = applyCommand(machine, once(2, put('a', '2', 9n)));
+    const first = applyCommand(machine, createSessionCommand(1, { ...put('a', '1'), prevKv: true }));
+    const refused = applyCommand(machine, createSessionCommand(2, put('a', '2', 9n)));
     const deleted = applyCommand(
       machine,
-      once(3, { kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: true }),
+      createSessionCommand(3, { kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: true }),
     );
     apply(machine, { kind: 'leaseGrant', id: 9n, ttlSeconds: 5 });
-    machine = restored(machine, engine);
+    machine = restoreCopy(machine, engine);
     const { revision } = machine.store;
-    expect(applyCommand(machine, once(1, put('a', '1')))).toEqual(first);
-    expect(applyCommand(machine, once(2, put('a', '2', 9n)))).toEqual(refused);
-    expect(applyCommand(machine, once(3, put('a', '3')))).toEqual(deleted);
+    expect(applyCommand(machine, createSessionCommand(1, put('a', '1')))).toEqual(first);
+    expect(applyCommand(machine, createSessionCommand(2, put('a', '2', 9n)))).toEqual(refused);
+    expect(applyCommand(machine, createSessionCommand(3, put('a', '3')))).toEqual(deleted);
     expect(machine.store.revision).toBe(revision);
     expect(refused).toMatchObject({ result: { kind: 'refused', reason: 'leaseNotFound' } });
   });
@@ -226,7 +226,7 @@ describe('StateMachine', () => {
     note();
     applyCommand(machine, commandOf(createDelete('a')));
     note();
-    expect(restored(machine, engine).store.historyBytes).toBe(machine.store.historyBytes);
+    expect(restoreCopy(machine, engine).store.historyBytes).toBe(machine.store.historyBytes);
     apply(machine, { kind: 'compact', revision: 6 });
     note();
     apply(machine, { kind: 'compact', revision: machine.store.revision });
@@ -254,7 +254,7 @@ describe('StateMachine', () => {
     apply(machine, { kind: 'deleteRange', range: { start: 'd', end: undefined }, prevKv: false });
     expect(machine.recentKeys(2)).toEqual(['a', 'b']);
     expect(machine.recentKeys(9)).toEqual(['a', 'b', 'c']);
-    expect(restored(machine, engine).recentKeys(2)).toEqual(['a', 'b']);
+    expect(restoreCopy(machine, engine).recentKeys(2)).toEqual(['a', 'b']);
   });
 
   it('rejects a transaction that reads more than a response may hold, and writes nothing', () => {

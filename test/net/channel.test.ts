@@ -4,7 +4,12 @@ import { ChannelTransport } from '../../src/net/channel.ts';
 import type { FramePort } from '../../src/net/frame-port.ts';
 import { packFrame } from '../../src/net/msgpack.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
-import { type TransportRig, describeTransport, numberOf, numbered } from '../conformance/transport.ts';
+import {
+  type TransportRig,
+  describeTransport,
+  readEnvelopeNumber,
+  createNumberedEnvelope,
+} from '../conformance/transport.ts';
 
 /** One run of a node. */
 class Life {
@@ -87,7 +92,7 @@ function fake(): {
   const lost: number[] = [];
   const port = new FakePort();
   const transport = new ChannelTransport({
-    receive: (_from, envelopes) => void received.push(...envelopes.map(numberOf)),
+    receive: (_from, envelopes) => void received.push(...envelopes.map(readEnvelopeNumber)),
     disconnected: (peer) => void lost.push(peer),
   });
   transport.connect(2, port);
@@ -104,7 +109,7 @@ describe('ChannelTransport', () => {
     next.end();
     next.end();
     expect(lost).toEqual([2]);
-    transport.send(2, [numbered(1)]);
+    transport.send(2, [createNumberedEnvelope(1)]);
     expect(next.posted).toEqual([]);
     const last = new FakePort();
     transport.connect(2, last);
@@ -124,13 +129,13 @@ describe('ChannelTransport with malformed frames', () => {
   ])('ignores %s', (_name, frame) => {
     const { port, received } = fake();
     port.hear(frame);
-    port.hear(packFrame([numbered(5)]));
+    port.hear(packFrame([createNumberedEnvelope(5)]));
     expect(received).toEqual([5]);
   });
 
   test('ignores the whole of a frame that is truncated at any offset', () => {
     const { port, received } = fake();
-    const frame = packFrame([numbered(1), numbered(2)]);
+    const frame = packFrame([createNumberedEnvelope(1), createNumberedEnvelope(2)]);
     for (let end = 0; end < frame.length; end++) port.hear(frame.subarray(0, end));
     expect(received).toEqual([]);
   });
@@ -138,7 +143,7 @@ describe('ChannelTransport with malformed frames', () => {
   test('receives nothing more from a port that was replaced', () => {
     const { port, transport, received } = fake();
     transport.connect(2, new FakePort());
-    port.hear(packFrame([numbered(1)]));
+    port.hear(packFrame([createNumberedEnvelope(1)]));
     expect(received).toEqual([]);
   });
 });

@@ -3,7 +3,7 @@ import { Random } from '../../src/lib/random.ts';
 import { LinkTable, NODES_MAX } from '../../src/net/faults.ts';
 import { FaultyTransport } from '../../src/net/faulty-transport.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
-import { numberOf, numbered } from '../conformance/transport.ts';
+import { readEnvelopeNumber, createNumberedEnvelope } from '../conformance/transport.ts';
 
 const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
@@ -15,7 +15,7 @@ class Rig {
   readonly sent: number[] = [];
   readonly transport = new FaultyTransport({
     self: 1,
-    inner: { send: (_to, envelopes) => void this.sent.push(...envelopes.map(numberOf)) },
+    inner: { send: (_to, envelopes) => void this.sent.push(...envelopes.map(readEnvelopeNumber)) },
     links: this.links,
     random: new Random(1),
     later: (delayMs, run) => void this.timers.push({ delayMs, run }),
@@ -30,9 +30,9 @@ describe('FaultyTransport', () => {
   test('sends nothing over a cut link, counts that, and sends again after the repair', () => {
     const { links, transport, sent } = new Rig();
     links.set(1, 2, { ...HEALTHY, blocked: true });
-    transport.send(2, [numbered(1)]);
+    transport.send(2, [createNumberedEnvelope(1)]);
     links.set(1, 2, HEALTHY);
-    transport.send(2, [numbered(2)]);
+    transport.send(2, [createNumberedEnvelope(2)]);
     expect(sent).toEqual([2]);
     expect(transport.traffic.get(2)?.failedCount).toBe(1);
   });
@@ -40,7 +40,7 @@ describe('FaultyTransport', () => {
   test('a cut stops frames in flight, in its own direction only', () => {
     const { links, transport, sent } = new Rig();
     links.set(2, 1, { ...HEALTHY, blocked: true });
-    transport.send(2, [numbered(1)]);
+    transport.send(2, [createNumberedEnvelope(1)]);
     expect([transport.canReceive(2), sent]).toEqual([false, [1]]);
     links.set(2, 1, HEALTHY);
     expect(transport.canReceive(2)).toBe(true);
@@ -49,7 +49,7 @@ describe('FaultyTransport', () => {
   test('loses the given share of frames', () => {
     const { links, transport, sent } = new Rig();
     links.set(1, 2, { ...HEALTHY, loss: 0.3 });
-    for (let i = 0; i < 2000; i++) transport.send(2, [numbered(i)]);
+    for (let i = 0; i < 2000; i++) transport.send(2, [createNumberedEnvelope(i)]);
     expect(sent.length).toBeGreaterThan(1300);
     expect(sent.length).toBeLessThan(1500);
   });
@@ -57,9 +57,9 @@ describe('FaultyTransport', () => {
   test('delays a copy of the envelopes by the delay of the link', () => {
     const { links, transport, sent, timers } = new Rig();
     links.set(1, 2, { ...HEALTHY, delayMs: 40 });
-    const envelopes: Envelope[] = [numbered(1)];
+    const envelopes: Envelope[] = [createNumberedEnvelope(1)];
     transport.send(2, envelopes);
-    envelopes.push(numbered(2));
+    envelopes.push(createNumberedEnvelope(2));
     expect([sent, timers.map(({ delayMs }) => delayMs)]).toEqual([[], [40]]);
     timers[0]?.run();
     expect(sent).toEqual([1]);
@@ -68,8 +68,8 @@ describe('FaultyTransport', () => {
   test('loses a delayed frame when the link is cut or the peer reconnects meanwhile', () => {
     const { links, transport, sent, timers } = new Rig();
     links.set(1, 2, { ...HEALTHY, delayMs: 40 });
-    transport.send(2, [numbered(1)]);
-    transport.send(2, [numbered(2)]);
+    transport.send(2, [createNumberedEnvelope(1)]);
+    transport.send(2, [createNumberedEnvelope(2)]);
     links.set(1, 2, { ...HEALTHY, blocked: true });
     timers[0]?.run();
     links.set(1, 2, HEALTHY);
@@ -81,17 +81,17 @@ describe('FaultyTransport', () => {
   test('delays a bounded number of frames', () => {
     const { links, transport, sent, timers } = new Rig();
     links.set(1, 2, { ...HEALTHY, delayMs: 1000 });
-    for (let i = 0; i < 5000; i++) transport.send(2, [numbered(i)]);
+    for (let i = 0; i < 5000; i++) transport.send(2, [createNumberedEnvelope(i)]);
     expect(timers).toHaveLength(4096);
     for (const { run } of timers.splice(0)) run();
     expect(sent).toHaveLength(4096);
-    transport.send(2, [numbered(1)]);
+    transport.send(2, [createNumberedEnvelope(1)]);
     expect(timers).toHaveLength(1);
   });
 
   test('leaves a member that is outside the link table to the inner transport', () => {
     const { transport, sent } = new Rig();
-    transport.send(NODES_MAX + 1, [numbered(1)]);
+    transport.send(NODES_MAX + 1, [createNumberedEnvelope(1)]);
     expect(sent).toEqual([1]);
   });
 });

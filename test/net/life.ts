@@ -2,7 +2,13 @@
 import { expect } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { type SocketPeer, SocketTransport } from '../../src/net/socket.ts';
-import { HELLO, type TransportRig, eventually, numberOf, numbered } from '../conformance/transport.ts';
+import {
+  HELLO,
+  type TransportRig,
+  eventually,
+  readEnvelopeNumber,
+  createNumberedEnvelope,
+} from '../conformance/transport.ts';
 import { freePorts } from '../support/ports.ts';
 
 export const HOST = '127.0.0.1';
@@ -108,10 +114,10 @@ export async function openRig(secret?: Uint8Array): Promise<TransportRig> {
       [1, 2],
       [2, 1],
     ] as const)
-      lives[from].transport.send(to, [numbered(0)]);
+      lives[from].transport.send(to, [createNumberedEnvelope(0)]);
     await eventually(() => {
       for (const life of [lives[1], lives[2]])
-        expect(life.received.some(({ envelope }) => numberOf(envelope) === 0)).toBe(true);
+        expect(life.received.some(({ envelope }) => readEnvelopeNumber(envelope) === 0)).toBe(true);
     });
     for (const life of [lives[1], lives[2]]) life.received.length = 0;
   };

@@ -6,7 +6,12 @@ import { connect as connectSecurely } from 'node:tls';
 import { afterEach, describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { Secret } from '../../src/net/secret.ts';
-import { describeTransport, eventually, numberOf, numbered } from '../conformance/transport.ts';
+import {
+  describeTransport,
+  eventually,
+  readEnvelopeNumber,
+  createNumberedEnvelope,
+} from '../conformance/transport.ts';
 import { often } from '../support/often.ts';
 import { freePorts } from '../support/ports.ts';
 import { HOST, Life, openRig } from './life.ts';
@@ -45,7 +50,7 @@ async function recorded(callee: Life, port: number): Promise<Buffer> {
   await once(proxy, 'listening');
   const caller = await Life.open(2, await freePorts(1), { id: 1, port: proxyPort }, { secret: SECRET });
   await eventually(() => {
-    caller.transport.send(1, [numbered(7)]);
+    caller.transport.send(1, [createNumberedEnvelope(7)]);
     expect(callee.received.length).toBeGreaterThan(0);
   });
   await caller.transport.close();
@@ -79,8 +84,8 @@ describe('a secret', () => {
       expect(second.transport.reach.map(({ why }) => why)).toEqual([other]);
       expect(first.strangers).toContain(what);
     });
-    first.transport.send(2, [numbered(1)]);
-    second.transport.send(1, [numbered(1)]);
+    first.transport.send(2, [createNumberedEnvelope(1)]);
+    second.transport.send(1, [createNumberedEnvelope(1)]);
     expect([first.connected, first.received, second.received]).toEqual([[], [], []]);
   });
 
@@ -109,8 +114,8 @@ describe('a secret', () => {
     const caller = await Life.open(2, await freePorts(1), { id: 1, port }, { secret: SECRET });
     closers.push(() => caller.transport.close());
     await eventually(() => {
-      caller.transport.send(1, [numbered(7)]);
-      expect(callee.received.map(({ envelope }) => numberOf(envelope))).toContain(7);
+      caller.transport.send(1, [createNumberedEnvelope(7)]);
+      expect(callee.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toContain(7);
     });
   });
 

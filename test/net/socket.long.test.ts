@@ -9,7 +9,13 @@ import { setPrefix } from '../../src/net/grpc-frames.ts';
 import { type Greeting, PeerCall } from '../../src/net/peer-stream.ts';
 import { encodeBatch } from '../../src/net/peer-messages.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
-import { HELLO, describeTransport, eventually, numberOf, numbered } from '../conformance/transport.ts';
+import {
+  HELLO,
+  describeTransport,
+  eventually,
+  readEnvelopeNumber,
+  createNumberedEnvelope,
+} from '../conformance/transport.ts';
 import { LinkProxy } from '../live/proxy.ts';
 import { PREFACE, frame, settings } from '../support/http2-frames.ts';
 import { freePorts } from '../support/ports.ts';
@@ -53,7 +59,7 @@ function promised(length: number): Uint8Array {
 }
 
 const GREETING = greeting(2);
-const GOOD = said(numbered(7));
+const GOOD = said(createNumberedEnvelope(7));
 
 /** Starts node 1, with a peer 2 at an address where nobody listens. */
 async function alone(): Promise<{ readonly life: Life; readonly port: number; readonly peerPort: number }> {
@@ -99,7 +105,7 @@ async function callAs(port: number, id: number, run: number = 5, protocol: numbe
 describe('SocketTransport with untrusted connections', () => {
   const flipped = new Uint8Array(GOOD);
   flipped[flipped.length - 2] = (flipped.at(-2) ?? 0) ^ 1;
-  const unsummed = encodeBatch([numbered(8)]).slice();
+  const unsummed = encodeBatch([createNumberedEnvelope(8)]).slice();
   unsummed[7] = (unsummed[7] ?? 0) ^ 1;
 
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
@@ -120,7 +126,7 @@ describe('SocketTransport with untrusted connections', () => {
     ['a huge length', [GREETING, GOOD, promised(0xffff_ffff), GOOD], [7]],
     [
       'a length just over the limit',
-      [GREETING, said(HELLO, numbered(8)), promised(64 * 1024 * 1024 + 1)],
+      [GREETING, said(HELLO, createNumberedEnvelope(8)), promised(64 * 1024 * 1024 + 1)],
       [-1, 8],
     ],
     ['more than a little before its hello', [GREETING, GOOD, promised(1024 * 1024 + 1)], [7]],
@@ -140,7 +146,7 @@ describe('SocketTransport with untrusted connections', () => {
     const closed = once(socket, 'close');
     socket.write(concatBytes(parts));
     await closed;
-    expect(life.received.map(({ envelope }) => numberOf(envelope))).toEqual(taken);
+    expect(life.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual(taken);
     // Other connections still work.
     const friend = await call(port);
     friend.write(concatBytes([GREETING, GOOD]));
@@ -178,10 +184,10 @@ describe('SocketTransport with untrusted connections', () => {
   test('accepts a node that is not a peer, and responds on that node’s connection', async () => {
     const { life, port } = await alone();
     const caller = await callAs(port, 7);
-    caller.call.send([numbered(7)]);
+    caller.call.send([createNumberedEnvelope(7)]);
     await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([7]));
     expect(life.connected).toEqual([7]);
-    life.transport.send(7, [numbered(5)]);
+    life.transport.send(7, [createNumberedEnvelope(5)]);
     await eventually(() => expect(caller.heard).toHaveLength(2));
     const itself = {
       protocol: 6,
@@ -189,7 +195,7 @@ describe('SocketTransport with untrusted connections', () => {
       run: expect.any(Number),
       version: expect.stringMatching(/^\d+\.\d+\.\d+/),
     };
-    expect(caller.heard).toEqual([itself, [numbered(5)]]);
+    expect(caller.heard).toEqual([itself, [createNumberedEnvelope(5)]]);
     const closed = once(caller.call.socket, 'close');
     const again = await call(port);
     again.write(greeting(7));
@@ -205,7 +211,7 @@ describe('SocketTransport with untrusted connections', () => {
     await eventually(() => expect(first.heard).toHaveLength(1));
     const second = await callAs(port, 2, 6);
     const closed = once(second.call.socket, 'close');
-    second.call.send([numbered(7)]);
+    second.call.send([createNumberedEnvelope(7)]);
     await closed;
     const refusal: Envelope = { kind: 'refusal', why: 'another is there', index: 0, run: 6 };
     expect(second.heard).toEqual([expect.objectContaining({ id: 1 }), [refusal]]);
@@ -287,14 +293,14 @@ describe('SocketTransport with untrusted connections', () => {
 describe('SocketTransport', () => {
   test('connects to a peer that starts later, and reports the new connection', async () => {
     const { life, port, peerPort } = await alone();
-    life.transport.send(2, [numbered(1)]);
+    life.transport.send(2, [createNumberedEnvelope(1)]);
     const other = await Life.open(2, peerPort, { id: 1, port });
     closers.push(() => other.transport.close());
     await eventually(() => {
-      life.transport.send(2, [numbered(2)]);
+      life.transport.send(2, [createNumberedEnvelope(2)]);
       expect(other.received.length).toBeGreaterThan(0);
     });
-    expect(other.received.every(({ envelope }) => numberOf(envelope) === 2)).toBe(true);
+    expect(other.received.every(({ envelope }) => readEnvelopeNumber(envelope) === 2)).toBe(true);
     expect(life.connected).toContain(2);
     expect(other.connected).toContain(1);
   });
@@ -304,7 +310,7 @@ describe('SocketTransport', () => {
     const other = await Life.open(2, peerPort, { id: 1, port });
     await eventually(() => expect(other.connected).toContain(1));
     await eventually(() => {
-      life.transport.send(2, [numbered(1)]);
+      life.transport.send(2, [createNumberedEnvelope(1)]);
       expect(other.received.length).toBeGreaterThan(0);
     });
     expect(life.disconnected).toEqual([]);
@@ -324,15 +330,19 @@ describe('SocketTransport', () => {
     for (const { transport } of [first, second, third]) closers.push(() => transport.close());
     first.transport.setPeers([at(2, ports[1]), { id: 9, address: undefined }]);
     await eventually(() => expect(second.connected).toEqual([1]));
-    first.transport.send(2, [numbered(1)]);
+    first.transport.send(2, [createNumberedEnvelope(1)]);
     // The last messages on a closing connection still arrive.
     first.transport.setPeers([at(3, ports[2])]);
-    await eventually(() => expect(second.received.map(({ envelope }) => numberOf(envelope))).toEqual([1]));
+    await eventually(() =>
+      expect(second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]),
+    );
     await eventually(() => expect(third.connected).toEqual([1]));
     first.transport.setPeers([{ id: 3, address: undefined }]);
-    first.transport.send(3, [numbered(2)]);
-    first.transport.send(2, [numbered(3)]);
-    await eventually(() => expect(third.received.map(({ envelope }) => numberOf(envelope))).toEqual([2]));
+    first.transport.send(3, [createNumberedEnvelope(2)]);
+    first.transport.send(2, [createNumberedEnvelope(3)]);
+    await eventually(() =>
+      expect(third.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2]),
+    );
     expect(second.received).toHaveLength(1);
     expect(third.connected).toEqual([1]);
   });
@@ -367,8 +377,10 @@ describe('SocketTransport', () => {
     const moved = await Life.open(2, ports[2], { id: 1, port: ports[0] });
     closers.push(() => moved.transport.close());
     await eventually(() => expect(first.connected).toEqual([2]));
-    first.transport.send(2, [numbered(1)]);
-    await eventually(() => expect(moved.received.map(({ envelope }) => numberOf(envelope))).toEqual([1]));
+    first.transport.send(2, [createNumberedEnvelope(1)]);
+    await eventually(() =>
+      expect(moved.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]),
+    );
     expect(first.transport.reach).toMatchObject([{ why: '' }]);
   });
 
@@ -382,8 +394,8 @@ describe('SocketTransport', () => {
     await link.close();
     await eventually(() => expect(first.disconnected).toEqual([2]));
     await eventually(() => {
-      first.transport.send(2, [numbered(7, 1_048_576)]);
-      expect(second.received.map(({ envelope }) => numberOf(envelope))).toContain(7);
+      first.transport.send(2, [createNumberedEnvelope(7, 1_048_576)]);
+      expect(second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toContain(7);
     });
   });
 
@@ -449,7 +461,7 @@ describe('SocketTransport', () => {
     const { life, port } = await alone();
     const caller = await callAs(port, 2, 5, 7);
     const closed = once(caller.call.socket, 'close');
-    caller.call.send([numbered(7)]);
+    caller.call.send([createNumberedEnvelope(7)]);
     await closed;
     expect(caller.heard).toEqual([expect.objectContaining({ protocol: 6, id: 1 })]);
     expect(life.connected).toEqual([]);
@@ -461,10 +473,10 @@ describe('SocketTransport', () => {
     const third = await Life.open(3, ports[1], undefined);
     for (const { transport } of [first, third]) closers.push(() => transport.close());
     await eventually(() => expect(third.connected).toEqual([1]));
-    third.transport.send(1, [numbered(1)]);
+    third.transport.send(1, [createNumberedEnvelope(1)]);
     await eventually(() => {
       // Node 1 has closed the connection.
-      third.transport.send(1, [numbered(1)]);
+      third.transport.send(1, [createNumberedEnvelope(1)]);
       expect(third.connected.length).toBeGreaterThan(1);
     });
     expect(first.received).toEqual([]);
@@ -483,12 +495,12 @@ describe('SocketTransport', () => {
       life.transport.send(2, [HELLO]);
       expect(other.received.length).toBeGreaterThan(0);
     });
-    const batch = Array.from({ length: 70 }, (_, i) => numbered(i + 1, 1_000_000));
+    const batch = Array.from({ length: 70 }, (_, i) => createNumberedEnvelope(i + 1, 1_000_000));
     life.transport.send(2, batch);
     const numbers = (): readonly number[] =>
-      other.received.map(({ envelope }) => numberOf(envelope)).filter((number) => number > 0);
+      other.received.map(({ envelope }) => readEnvelopeNumber(envelope)).filter((number) => number > 0);
     await eventually(() => expect(numbers().length).toBe(70));
-    expect(numbers()).toEqual(batch.map(numberOf));
+    expect(numbers()).toEqual(batch.map(readEnvelopeNumber));
   });
 
   test('delivers everything that accompanies a hello, and no large message before it', async () => {
@@ -501,10 +513,15 @@ describe('SocketTransport', () => {
     );
     await eventually(() => expect(caller.connected).toEqual([2]));
     const large = 1_048_576;
-    caller.transport.send(2, [numbered(1, large), numbered(2)]);
-    caller.transport.send(2, [numbered(3), HELLO, numbered(4, large), numbered(5, large)]);
+    caller.transport.send(2, [createNumberedEnvelope(1, large), createNumberedEnvelope(2)]);
+    caller.transport.send(2, [
+      createNumberedEnvelope(3),
+      HELLO,
+      createNumberedEnvelope(4, large),
+      createNumberedEnvelope(5, large),
+    ]);
     await eventually(() => expect(callee.received).toHaveLength(5));
-    expect(callee.received.map(({ envelope }) => numberOf(envelope))).toEqual([2, 3, -1, 4, 5]);
+    expect(callee.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2, 3, -1, 4, 5]);
     expect(callee.connected).toEqual([1]);
   });
 
@@ -529,7 +546,12 @@ describe('SocketTransport', () => {
       server.close();
     });
     await eventually(() => expect([life.connected, calls.length]).toEqual([[2], 1]));
-    const batch = [HELLO, numbered(1, 1_048_576), numbered(2, 1_048_576), numbered(3, 1_048_576)];
+    const batch = [
+      HELLO,
+      createNumberedEnvelope(1, 1_048_576),
+      createNumberedEnvelope(2, 1_048_576),
+      createNumberedEnvelope(3, 1_048_576),
+    ];
     for (let i = 0; i < 60; i++) life.transport.send(2, batch); // 180 MiB
     for (const { socket } of calls) socket.resume();
     await eventually(() => expect(bytes).toBeGreaterThan(60 * 1_048_576));

@@ -12,8 +12,8 @@ const VOTERS = [1, 2, 3, 4, 5];
 
 describe('determinism', () => {
   it('replaying the inputs of a core gives the same outputs', () => {
-    const inputs = recordedInputs(new Random('inputs'), often(10_000));
-    expect(outputsOf(inputs)).toEqual(outputsOf(inputs));
+    const inputs = recordInputs(new Random('inputs'), often(10_000));
+    expect(replayInputs(inputs)).toEqual(replayInputs(inputs));
   });
 });
 
@@ -26,7 +26,7 @@ describe('step() never throws on input from a peer', () => {
     for (let life = 0; life < lives; life++) {
       const host = new Host(random);
       for (let i = 0; i < 500; i++) {
-        const message = anyMessage(random, host.raft);
+        const message = generateMessage(random, host.raft);
         try {
           host.step({ kind: 'message', message });
           if (random.chance(0.1)) host.step({ kind: 'tick' });
@@ -55,7 +55,7 @@ describe('step() never throws on input from a peer', () => {
           kind: 'snapshotArrived',
           snapshot: { from: random.int(0, 6), term, position, config: bootstrapConfig([1, 2, 3]) },
         });
-        host.step({ kind: 'message', message: anyMessage(random, host.raft) });
+        host.step({ kind: 'message', message: generateMessage(random, host.raft) });
       }
       expect(host.raft.status.commit).toBeLessThanOrEqual(host.raft.status.last.index);
     }
@@ -66,7 +66,7 @@ describe('step() never throws on input from a peer', () => {
     // Entry 1 is covered by a snapshot, so its term is no longer known.
     [1, 'entry 1 of term 3 in the log of n2 stands where another one is committed here'],
   ])("stops permanently when a leader's entry %i differs from the committed one", (index, why) => {
-    const raft = follower([entry(1, 1), entry(2, 1), entry(3, 1)], 3);
+    const raft = createFollower([entry(1, 1), entry(2, 1), entry(3, 1)], 3);
     raft.step(0, { kind: 'applied', index: 3 });
     raft.step(0, { kind: 'compact', index: index === 1 ? 2 : 0 });
     const message: Message = {
@@ -90,7 +90,7 @@ describe('step() never throws on input from a peer', () => {
 
   it('drops non-consecutive entries with a reason', () => {
     const append = (prev: LogPosition, entries: readonly Entry[]): readonly string[] => {
-      const raft = follower([entry(1, 1)], 0);
+      const raft = createFollower([entry(1, 1)], 0);
       const message: Message = {
         kind: 'append',
         from: 2,
@@ -102,7 +102,7 @@ describe('step() never throws on input from a peer', () => {
         round: 1,
       };
       raft.step(0, { kind: 'message', message });
-      return dropsOf(drainAll(raft));
+      return listDropReasons(drainAll(raft));
     };
     const why = ['the entries do not follow one another'];
     expect(append({ index: 1, term: 1 }, [entry(3, 3)])).toEqual(why);
@@ -112,9 +112,9 @@ describe('step() never throws on input from a peer', () => {
   });
 
   it('drops a message that claims to come from this node itself', () => {
-    const raft = follower([], 0);
+    const raft = createFollower([], 0);
     raft.step(0, { kind: 'message', message: { kind: 'heartbeatReply', from: 1, to: 1, term: 0, round: 1 } });
-    expect(dropsOf(drainAll(raft))).toEqual(['not for this node, or from itself']);
+    expect(listDropReasons(drainAll(raft))).toEqual(['not for this node, or from itself']);
   });
 });
 
@@ -153,7 +153,7 @@ class Host {
     if (this.#random.chance(0.3)) this.#nowMs += this.#random.int(0, 100);
     this.raft.step(this.#nowMs, input);
     for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
-      this.drops += dropsOf([output]).length;
+      this.drops += listDropReasons([output]).length;
       if (output.write !== undefined)
         this.raft.step(this.#nowMs, { kind: 'persisted', seq: output.write.seq });
       if (output.write?.snapshot !== undefined)
@@ -178,7 +178,7 @@ function start(entries: readonly Entry[], commit: number, random: Random): Raft 
   });
 }
 
-function follower(entries: readonly Entry[], commit: number): Raft {
+function createFollower(entries: readonly Entry[], commit: number): Raft {
   const raft = start(entries, commit, new Random(1));
   drainAll(raft);
   return raft;
@@ -194,14 +194,14 @@ function drainAll(raft: Raft): readonly Output[] {
   return outputs;
 }
 
-function dropsOf(outputs: readonly Output[]): readonly string[] {
+function listDropReasons(outputs: readonly Output[]): readonly string[] {
   return outputs
     .flatMap((output) => output.events)
     .flatMap((event) => (event.kind === 'drop' ? [event.why] : []));
 }
 
 /** Generates any message that the types allow. Its numbers are near the core's own, so that it passes the first checks. */
-function anyMessage(random: Random, raft: Raft): Message {
+function generateMessage(random: Random, raft: Raft): Message {
   const { term, last, commit } = raft.status;
   const index = (): number => random.int(0, last.index + 3);
   const position = (): LogPosition => {
@@ -226,7 +226,7 @@ function anyMessage(random: Random, raft: Raft): Message {
         ...header,
         kind: 'append',
         prev: position(),
-        entries: anyEntries(random, index(), term),
+        entries: generateEntries(random, index(), term),
         commit: index(),
         round,
       };
@@ -241,7 +241,7 @@ function anyMessage(random: Random, raft: Raft): Message {
   }
 }
 
-function anyEntries(random: Random, from: number, term: number): readonly Entry[] {
+function generateEntries(random: Random, from: number, term: number): readonly Entry[] {
   let index = from;
   return Array.from({ length: random.int(0, 4) }, () => {
     index += random.chance(0.95) ? 1 : random.int(-1, 3);
@@ -249,7 +249,7 @@ function anyEntries(random: Random, from: number, term: number): readonly Entry[
   });
 }
 
-function recordedInputs(
+function recordInputs(
   random: Random,
   count: number,
 ): readonly { readonly nowMs: number; readonly input: Input }[] {
@@ -261,14 +261,16 @@ function recordedInputs(
       ? { kind: 'tick' }
       : random.chance(0.05)
         ? { kind: 'campaign' }
-        : { kind: 'message', message: anyMessage(random, model) };
+        : { kind: 'message', message: generateMessage(random, model) };
     model.step(nowMs, input);
     settle(model, nowMs);
     return { nowMs, input };
   });
 }
 
-function outputsOf(inputs: readonly { readonly nowMs: number; readonly input: Input }[]): readonly Output[] {
+function replayInputs(
+  inputs: readonly { readonly nowMs: number; readonly input: Input }[],
+): readonly Output[] {
   const raft = start([], 0, new Random('model'));
   return inputs.flatMap(({ nowMs, input }) => {
     raft.step(nowMs, input);

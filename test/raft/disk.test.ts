@@ -9,7 +9,7 @@ import type { LogPosition, Message, Write } from '../../src/raft/messages.ts';
 import type { RaftOptions } from '../../src/raft/config.ts';
 import { Raft } from '../../src/raft/raft.ts';
 
-function follower(options: Partial<RaftOptions> = {}): Raft {
+function createFollower(options: Partial<RaftOptions> = {}): Raft {
   return new Raft({
     id: 1,
     voters: [1, 2, 3],
@@ -25,7 +25,7 @@ function follower(options: Partial<RaftOptions> = {}): Raft {
 
 describe('a disk that fails', () => {
   it('keeps the core from applying entries that were never written (sim --profile core --seed 2694)', () => {
-    const raft = follower();
+    const raft = createFollower();
     const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: utf8('x') })];
     const header = { from: 2, to: 1, term: 1 };
     const prev = { index: 0, term: 0 };
@@ -44,7 +44,7 @@ function entry(term: number, index: number): Entry {
 
 describe('a write with a snapshot', () => {
   it('discards the log on disk if an earlier snapshot in the same write replaced it (sim --seed 157944)', () => {
-    const raft = follower({ entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)) });
+    const raft = createFollower({ entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)) });
     const config = bootstrapConfig([1, 2, 3]);
     const snapshot = (index: number): void =>
       raft.step(1, {
@@ -77,7 +77,7 @@ describe('a write with a snapshot', () => {
 });
 
 /** Sends a heartbeat from node 2 as the leader of `term`. Returns why the node stops, or undefined if it keeps running. */
-function stopsFor(raft: Raft, term: number): string | undefined {
+function findStopReason(raft: Raft, term: number): string | undefined {
   for (let output = raft.drain(); output !== undefined; output = raft.drain())
     if (output.write !== undefined) raft.step(5000, { kind: 'persisted', seq: output.write.seq });
   const message = { kind: 'heartbeat', from: 2, to: 1, term, commit: 0, round: 1 } as const;
@@ -91,13 +91,15 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
   const alone = { voters: [1], entries: [entry(1, 1)], hard: { term: 1, vote: 1, commit: 1 } } as const;
 
   it('stops another leader of the same term', () => {
-    const raft = follower(alone);
+    const raft = createFollower(alone);
     raft.step(5000, { kind: 'campaign' });
-    expect(stopsFor(raft, 2)).toBe('n2 leads term 2, and so does this node');
+    expect(findStopReason(raft, 2)).toBe('n2 leads term 2, and so does this node');
   });
 
   it('stops the only voter if it has not voted for that leader', () => {
-    expect(stopsFor(follower(alone), 2)).toMatch(/^n2 leads term 2, and this node has not elected it/);
+    expect(findStopReason(createFollower(alone), 2)).toMatch(
+      /^n2 leads term 2, and this node has not elected it/,
+    );
   });
 
   it.each<[string, Partial<RaftOptions>]>([
@@ -105,7 +107,7 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
     ['it has no log, as when its disk was replaced', { entries: [] }],
     ['it gets the log again, and is at an old part', { abstainBelow: { index: 9, term: 1 } }],
   ])('is accepted if %s', (_why, options) => {
-    expect(stopsFor(follower({ ...alone, ...options }), 2)).toBeUndefined();
+    expect(findStopReason(createFollower({ ...alone, ...options }), 2)).toBeUndefined();
   });
 });
 
@@ -114,23 +116,27 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
  *
  * @returns the messages that the follower sends once the write is durable
  */
-function saidAfterHang(leaseReads: boolean, count: number, again: (round: number) => MessageBody): Message[] {
-  const raft = follower({
+function collectRepliesAfterHang(
+  leaseReads: boolean,
+  count: number,
+  again: (round: number) => MessageBody,
+): Message[] {
+  const raft = createFollower({
     hard: { term: 0, vote: 0, commit: 0 },
     config: { leaseReads, storageStallMs: Infinity },
   });
-  const said: Message[] = [];
-  const hear = (nowMs: number, body: MessageBody): void => {
+  const sent: Message[] = [];
+  const receive = (nowMs: number, body: MessageBody): void => {
     raft.step(nowMs, { kind: 'message', message: withHeader(body, 2, 1, 1) });
-    for (let output = raft.drain(); output !== undefined; output = raft.drain()) said.push(...output.send);
+    for (let output = raft.drain(); output !== undefined; output = raft.drain()) sent.push(...output.send);
   };
   const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: utf8('x') })];
-  hear(1, { kind: 'append', prev: { index: 0, term: 0 }, entries, commit: 0, round: 1 });
-  for (let round = 2; round <= count; round++) hear(round, again(round));
-  expect(said).toEqual([]);
+  receive(1, { kind: 'append', prev: { index: 0, term: 0 }, entries, commit: 0, round: 1 });
+  for (let round = 2; round <= count; round++) receive(round, again(round));
+  expect(sent).toEqual([]);
   raft.step(count, { kind: 'persisted', seq: 1 });
-  for (let output = raft.drain(); output !== undefined; output = raft.drain()) said.push(...output.send);
-  return said;
+  for (let output = raft.drain(); output !== undefined; output = raft.drain()) sent.push(...output.send);
+  return sent;
 }
 
 /** Creates an append without entries whose previous entry is `index`. */
@@ -146,21 +152,21 @@ describe('a disk that hangs', () => {
   it('does not make the follower queue a reply for every message that the leader repeats', () => {
     const header = { from: 1, to: 2, term: 1 };
     const acknowledged = { ...header, kind: 'appendReply', match: 1, round: 1000 };
-    expect(saidAfterHang(false, 1000, (round) => probe(1, round))).toEqual([acknowledged]);
+    expect(collectRepliesAfterHang(false, 1000, (round) => probe(1, round))).toEqual([acknowledged]);
     // With lease reads, a new node holds back even heartbeat replies until its first write is durable.
-    expect(saidAfterHang(true, 1000, heartbeat)).toEqual([
+    expect(collectRepliesAfterHang(true, 1000, heartbeat)).toEqual([
       { ...acknowledged, round: 1 },
       { ...header, kind: 'heartbeatReply', round: 1000 },
     ]);
   });
 
   it('lets the follower merge two out-of-order acknowledgements into the highest index and round', () => {
-    const said = saidAfterHang(false, 3, (round) => (round === 2 ? probe(0, 2) : probe(1, 1)));
-    expect(said).toMatchObject([{ kind: 'appendReply', match: 1, round: 2 }]);
+    const sent = collectRepliesAfterHang(false, 3, (round) => (round === 2 ? probe(0, 2) : probe(1, 1)));
+    expect(sent).toMatchObject([{ kind: 'appendReply', match: 1, round: 2 }]);
   });
 
   it('is reported as slow by the time since each write was issued', () => {
-    const raft = follower();
+    const raft = createFollower();
     const heard = { from: 2, to: 1, term: 2 };
     raft.step(0, { kind: 'message', message: { ...heard, kind: 'heartbeat', commit: 0, round: 1 } });
     expect(raft.drain()?.write?.seq).toBe(1);
@@ -175,17 +181,17 @@ describe('a disk that hangs', () => {
     expect(raft.drain()).toBeUndefined();
   });
   it('makes entries from an older leader count as durable once all writes have finished', () => {
-    const raft = follower();
-    const hear = (term: number, index: number, entries: readonly Entry[]): void => {
+    const raft = createFollower();
+    const receive = (term: number, index: number, entries: readonly Entry[]): void => {
       const prev = { index, term: Math.min(index, 1) };
       const body: MessageBody = { kind: 'append', prev, entries, commit: 0, round: 1 };
       raft.step(1, { kind: 'message', message: withHeader(body, 2, 1, term) });
       raft.drain();
     };
-    hear(1, 0, [entry(1, 1), entry(1, 2)]);
+    receive(1, 0, [entry(1, 1), entry(1, 2)]);
     // The next leader first probes past the end of the log, and then finds the last common entry.
-    hear(2, 5, []);
-    hear(2, 2, []);
+    receive(2, 5, []);
+    receive(2, 2, []);
     raft.step(2, { kind: 'persisted', seq: 1 });
     expect(raft.status.durable).toBe(0);
     raft.step(2, { kind: 'persisted', seq: 2 });
@@ -193,7 +199,7 @@ describe('a disk that hangs', () => {
   });
 
   it('delays changes of the durable hard state until the write has finished', () => {
-    const raft = follower({ hard: { term: 1, vote: 3, commit: 0 } });
+    const raft = createFollower({ hard: { term: 1, vote: 3, commit: 0 } });
     const entries = [makeEntry({ term: 2, index: 1, kind: 'command', payload: utf8('x') })];
     const message: MessageBody = {
       kind: 'append',
@@ -213,7 +219,7 @@ describe('a disk that hangs', () => {
 
 /** Returns the write of a follower that receives conflicting entries, and then a snapshot that ends among them. */
 function writeAfterSnapshot(position: LogPosition, isOnDisk: boolean): Write | undefined {
-  const raft = follower({
+  const raft = createFollower({
     entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)),
   });
   const header = { from: 2, to: 1, term: 2, round: 1 } as const;

@@ -10,7 +10,7 @@ const LEADER = { base: 0, round: 1 };
 
 const WIDE = { inflightMessagesMax: 100, inflightBytesMax: 1_000_000 };
 
-function streaming(window: {
+function createStreamingProgress(window: {
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
 }): Progress {
@@ -19,17 +19,17 @@ function streaming(window: {
   return progress;
 }
 
-function appends(packets: readonly Packet[], to: number): readonly Packet[] {
+function filterAppends(packets: readonly Packet[], to: number): readonly Packet[] {
   return packets.filter(
     (packet) => packet.to === to && packet.kind === 'message' && packet.message.kind === 'append',
   );
 }
 
-function many(term: number): readonly number[] {
+function repeatTerm(term: number): readonly number[] {
   return Array.from({ length: 20_000 }, () => term);
 }
 
-function elected(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNetwork {
+function createElectedNetwork(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNetwork {
   const network = new RaftNetwork(options);
   network.step(1, { kind: 'campaign' });
   network.settle();
@@ -39,7 +39,7 @@ function elected(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNet
 
 describe('Progress', () => {
   it('is full at the limit of messages in flight, until an acknowledgement frees them', () => {
-    const progress = streaming({ inflightMessagesMax: 3, inflightBytesMax: 1_000 });
+    const progress = createStreamingProgress({ inflightMessagesMax: 3, inflightBytesMax: 1_000 });
     for (const last of [2, 5, 9]) progress.recordSent(last, 1, 0);
     expect([progress.isFull, progress.next]).toEqual([true, 10]);
     progress.recordAck(4, LEADER, 0);
@@ -51,7 +51,7 @@ describe('Progress', () => {
   });
 
   it('is full at the limit of bytes in flight, which one message may exceed', () => {
-    const progress = streaming({ inflightMessagesMax: 100, inflightBytesMax: 50 });
+    const progress = createStreamingProgress({ inflightMessagesMax: 100, inflightBytesMax: 50 });
     progress.recordSent(1, 49, 0);
     expect(progress.isFull).toBe(false);
     progress.recordSent(2, 500, 0);
@@ -70,7 +70,7 @@ describe('Progress', () => {
   });
 
   it('never probes acknowledged entries, and drops the messages in flight when it probes', () => {
-    const progress = streaming(WIDE);
+    const progress = createStreamingProgress(WIDE);
     progress.recordAck(5, LEADER, 0);
     progress.recordSent(9, 10, 0);
     progress.probeFrom(2, 0);
@@ -79,7 +79,7 @@ describe('Progress', () => {
   });
 
   it("stays in snapshot mode until the follower reaches the base of the leader's log", () => {
-    const progress = streaming(WIDE);
+    const progress = createStreamingProgress(WIDE);
     progress.recordAck(2, LEADER, 0);
     progress.awaitSnapshot(0);
     expect(progress.recordAck(4, { base: 5, round: 1 }, 0)).toBe(true);
@@ -95,26 +95,26 @@ describe('Progress', () => {
 
 describe('replication', () => {
   it('limits the number of appends in flight to the window', () => {
-    const network = elected({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
+    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
-    expect(appends(network.messages.inHand, 2)).toHaveLength(4);
+    expect(filterAppends(network.messages.inHand, 2)).toHaveLength(4);
     network.settle();
     expect(network.node(2).memory.last.index).toBe(21);
   });
 
   it('limits the bytes in flight to the window', () => {
-    const network = elected({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
+    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
     for (let i = 10; i < 30; i++) network.propose(1, `x${i}`);
     // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
-    expect(appends(network.messages.inHand, 2)).toHaveLength(5);
+    expect(filterAppends(network.messages.inHand, 2)).toHaveLength(5);
     network.settle();
     expect(network.node(2).memory.last.index).toBe(21);
   });
 
   it('splits a long log into appends of bounded size', () => {
-    const network = elected({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
+    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
-    for (const packet of appends(network.messages.inHand, 2)) {
+    for (const packet of filterAppends(network.messages.inHand, 2)) {
       if (packet.kind !== 'message' || packet.message.kind !== 'append') continue;
       expect(packet.message.entries.length).toBe(4);
     }
@@ -123,7 +123,7 @@ describe('replication', () => {
   });
 
   it('probes a silent follower once per heartbeat, with entries only the first time', () => {
-    const network = elected({ nodes: 3, seed: 1 });
+    const network = createElectedNetwork({ nodes: 3, seed: 1 });
     let sent: Packet[] = [];
     network.messages.lose((packet) => {
       if (packet.to === 3) sent.push(packet);
@@ -133,7 +133,7 @@ describe('replication', () => {
     network.step(1, { kind: 'unreachable', peer: 3 });
     sent = [];
     network.advance(500, () => network.settle());
-    const knocks = appends(sent, 3);
+    const knocks = filterAppends(sent, 3);
     expect(knocks).toHaveLength(10);
     expect(
       knocks.every(
@@ -146,8 +146,8 @@ describe('replication', () => {
   });
 
   it('reconciles two logs of 40,000 entries in a few messages if they differ in few terms', () => {
-    const ours = [1, ...many(2), ...many(6)];
-    const theirs = [1, ...many(3), ...many(5)];
+    const ours = [1, ...repeatTerm(2), ...repeatTerm(6)];
+    const theirs = [1, ...repeatTerm(3), ...repeatTerm(5)];
     let rejections = 0;
     let sent = 0;
     const network = new RaftNetwork({
@@ -159,7 +159,7 @@ describe('replication', () => {
       ]),
       tell: (_, { event, packet }) => {
         if (event?.kind === 'reject') rejections += 1;
-        if (packet !== undefined) sent += appends([packet], 2).length;
+        if (packet !== undefined) sent += filterAppends([packet], 2).length;
       },
     });
     network.step(1, { kind: 'campaign' });

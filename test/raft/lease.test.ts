@@ -12,7 +12,7 @@ import { RaftNetwork } from '../support/raft-network.ts';
  *
  * @returns `asks` if the read waits for a majority, `answered` if it completed, or the name of the violated invariant
  */
-function readOfSlowLeader(rate: number, leaseDrift: number): string {
+function readAtSlowLeader(rate: number, leaseDrift: number): string {
   const network = new RaftNetwork({
     nodes: 3,
     seed: 1,
@@ -45,11 +45,11 @@ function readOfSlowLeader(rate: number, leaseDrift: number): string {
 
 describe('a lease', () => {
   it('is safe only while the clock drift stays within leaseDrift', () => {
-    expect(readOfSlowLeader(1, 0.1)).toBe('asks');
-    expect(readOfSlowLeader(0.91, 0.1)).toBe('asks');
-    expect(readOfSlowLeader(0.89, 0.1)).toBe('linearizable read');
-    expect(readOfSlowLeader(0.89, 0.2)).toBe('asks');
-    expect(readOfSlowLeader(0.75, 0.2)).toBe('linearizable read');
+    expect(readAtSlowLeader(1, 0.1)).toBe('asks');
+    expect(readAtSlowLeader(0.91, 0.1)).toBe('asks');
+    expect(readAtSlowLeader(0.89, 0.1)).toBe('linearizable read');
+    expect(readAtSlowLeader(0.89, 0.2)).toBe('asks');
+    expect(readAtSlowLeader(0.75, 0.2)).toBe('linearizable read');
   });
 
   it('exists only with leaseReads, which also disables quiescence', () => {
@@ -90,15 +90,15 @@ class Voter {
     this.#raft.step(nowMs, input);
   }
 
-  hear(nowMs: number, message: Message): void {
+  receive(nowMs: number, message: Message): void {
     this.#raft.step(nowMs, { kind: 'message', message });
   }
 
   /** Sends a request for votes in `term`, and returns whether it is granted. */
-  votes(nowMs: number, term: number, pre: boolean, transfer?: { term: number; round: number }): boolean {
+  grantsVote(nowMs: number, term: number, pre: boolean, transfer?: { term: number; round: number }): boolean {
     const header = { from: 3, to: 1, term };
     const vote = { ...header, kind: 'vote', pre, last: { index: 9, term: 1 } } as const;
-    this.hear(nowMs, transfer === undefined ? vote : { ...vote, transfer });
+    this.receive(nowMs, transfer === undefined ? vote : { ...vote, transfer });
     return this.#drain(nowMs).some(({ send }) =>
       send.some((message) => message.kind === 'voteReply' && message.granted),
     );
@@ -121,51 +121,51 @@ class Voter {
 const HEARTBEAT: Message = { kind: 'heartbeat', from: 2, to: 1, term: 1, commit: 0, round: 4 };
 
 /** Whether a voter that has heard round 4 of term 1 votes for the target of a transfer from the given term and round. */
-function votesForTransfer(term: number, round: number): boolean {
+function grantsTransferVote(term: number, round: number): boolean {
   const voter = new Voter({ leaseReads: true });
-  voter.hear(300, HEARTBEAT);
-  return voter.votes(310, term + 1, false, { term, round });
+  voter.receive(300, HEARTBEAT);
+  return voter.grantsVote(310, term + 1, false, { term, round });
 }
 
 describe("a voter's promise not to vote, on which a lease relies,", () => {
   it('still holds after the voter has moved to a later term', () => {
     for (const leaseReads of [true, false]) {
       const voter = new Voter({ leaseReads });
-      voter.hear(300, HEARTBEAT);
+      voter.receive(300, HEARTBEAT);
       // A rejected pre-vote moves the follower to term 4, in which it knows no leader.
-      voter.hear(310, { kind: 'voteReply', from: 3, to: 1, term: 4, pre: true, granted: false });
-      expect(voter.votes(320, 4, false)).toBe(!leaseReads);
-      expect(voter.votes(549, 5, true)).toBe(!leaseReads);
-      expect(voter.votes(551, 5, true)).toBe(true);
+      voter.receive(310, { kind: 'voteReply', from: 3, to: 1, term: 4, pre: true, granted: false });
+      expect(voter.grantsVote(320, 4, false)).toBe(!leaseReads);
+      expect(voter.grantsVote(549, 5, true)).toBe(!leaseReads);
+      expect(voter.grantsVote(551, 5, true)).toBe(true);
     }
   });
 
   it('does not apply to the target of a transfer, unless the voter has heard a later round', () => {
-    expect([3, 4, 5].map((round) => votesForTransfer(1, round))).toEqual([false, true, true]);
-    expect(votesForTransfer(2, 1)).toBe(true);
+    expect([3, 4, 5].map((round) => grantsTransferVote(1, round))).toEqual([false, true, true]);
+    expect(grantsTransferVote(2, 1)).toBe(true);
   });
 
   it('applies to the target of a transfer unless the transfer is from the previous term', () => {
     const votes = [1, 2, 3, 4].map((term) => {
       const voter = new Voter({ leaseReads: true });
-      voter.hear(300, HEARTBEAT);
-      return voter.votes(310, 3, false, { term, round: 9 });
+      voter.receive(300, HEARTBEAT);
+      return voter.grantsVote(310, 3, false, { term, round: 9 });
     });
     expect(votes).toEqual([false, true, false, false]);
   });
 
   it('is assumed for an election timeout after a restart, except by a new node', () => {
-    expect(new Voter({ leaseReads: true }).votes(249, 2, true)).toBe(false);
-    expect(new Voter({ leaseReads: true }).votes(249, 2, false, { term: 1, round: 9 })).toBe(false);
-    expect(new Voter({ leaseReads: true }).votes(250, 2, true)).toBe(true);
-    expect(new Voter({ leaseReads: false }).votes(1, 2, true)).toBe(true);
-    expect(new Voter({ leaseReads: true, isFresh: true }).votes(1, 2, true)).toBe(true);
+    expect(new Voter({ leaseReads: true }).grantsVote(249, 2, true)).toBe(false);
+    expect(new Voter({ leaseReads: true }).grantsVote(249, 2, false, { term: 1, round: 9 })).toBe(false);
+    expect(new Voter({ leaseReads: true }).grantsVote(250, 2, true)).toBe(true);
+    expect(new Voter({ leaseReads: false }).grantsVote(1, 2, true)).toBe(true);
+    expect(new Voter({ leaseReads: true, isFresh: true }).grantsVote(1, 2, true)).toBe(true);
   });
 
   it('also keeps the voter from campaigning', () => {
     for (const leaseReads of [true, false]) {
       const voter = new Voter({ leaseReads });
-      voter.hear(300, HEARTBEAT);
+      voter.receive(300, HEARTBEAT);
       voter.step(310, { kind: 'campaign' });
       expect(voter.role).toBe(leaseReads ? 'follower' : 'preCandidate');
       voter.step(560, { kind: 'campaign' });

@@ -15,7 +15,7 @@ import { often } from '../support/often.ts';
 const { electionMs, heartbeatMs } = RAFT_CONFIG;
 
 /** A single core whose writes are durable immediately. The messages that it sends are collected. */
-class Lone {
+class SingleCore {
   readonly raft: Raft;
   sent: Message[] = [];
   outputs: Output[] = [];
@@ -62,7 +62,7 @@ class Lone {
   }
 
   /** Wins the pre-vote and becomes a candidate in the next term. */
-  stand(): void {
+  campaign(): void {
     this.step({ kind: 'campaign' });
     const { term } = this.raft.status;
     for (const peer of OTHERS)
@@ -71,7 +71,7 @@ class Lone {
   }
 
   lead(): void {
-    this.stand();
+    this.campaign();
     for (const peer of OTHERS)
       if (this.role === 'candidate')
         this.receive(peer, this.raft.status.term, { kind: 'voteReply', pre: false, granted: true });
@@ -92,8 +92,8 @@ function entry(index: number, term: Term): Entry {
 }
 
 /** Returns the deadlines of twenty elections that get no replies. */
-function draws(seed: number): readonly number[] {
-  const core = new Lone({ voters: 3, seed });
+function collectDeadlines(seed: number): readonly number[] {
+  const core = new SingleCore({ voters: 3, seed });
   return Array.from({ length: 20 }, () => {
     core.timeOut();
     return core.raft.deadlineMs;
@@ -105,13 +105,13 @@ const AT_ZERO = { index: 0, term: 0 };
 describe('§5.1 terms', () => {
   const heartbeat: MessageBody = { kind: 'heartbeat', commit: 0, round: 1 };
 
-  it.each<[Role, (core: Lone) => void]>([
+  it.each<[Role, (core: SingleCore) => void]>([
     ['follower', () => undefined],
     ['preCandidate', (core) => core.step({ kind: 'campaign' })],
-    ['candidate', (core) => core.stand()],
+    ['candidate', (core) => core.campaign()],
     ['leader', (core) => core.lead()],
   ])('a %s that sees a higher term becomes a follower in that term', (role, prepare) => {
-    const core = new Lone({ voters: 3 });
+    const core = new SingleCore({ voters: 3 });
     prepare(core);
     expect(core.role).toBe(role);
     core.receive(2, 9, heartbeat);
@@ -119,7 +119,7 @@ describe('§5.1 terms', () => {
   });
 
   it('a request of an earlier term is rejected with the current term', () => {
-    const core = new Lone({ voters: 3, term: 5 });
+    const core = new SingleCore({ voters: 3, term: 5 });
     core.receive(2, 3, { kind: 'append', prev: AT_ZERO, entries: [entry(1, 3)], commit: 1, round: 1 });
     core.receive(2, 3, { kind: 'vote', pre: false, last: { index: 9, term: 3 } });
     expect(core.raft.status).toMatchObject({ term: 5, last: AT_ZERO, commit: 0 });
@@ -129,11 +129,14 @@ describe('§5.1 terms', () => {
 
 describe('§5.2 leader election', () => {
   it('a node starts as a follower', () => {
-    expect(new Lone({ voters: 3 }).role).toBe('follower');
+    expect(new SingleCore({ voters: 3 }).role).toBe('follower');
   });
 
   it('election timeouts are spread over [electionMs, 2 electionMs)', () => {
-    const deadlines = Array.from({ length: 400 }, (_, seed) => new Lone({ voters: 3, seed }).raft.deadlineMs);
+    const deadlines = Array.from(
+      { length: 400 },
+      (_, seed) => new SingleCore({ voters: 3, seed }).raft.deadlineMs,
+    );
     expect(Math.min(...deadlines)).toBeGreaterThanOrEqual(electionMs);
     expect(Math.max(...deadlines)).toBeLessThan(2 * electionMs);
     for (let tenth = 0; tenth < 10; tenth++) {
@@ -144,7 +147,7 @@ describe('§5.2 leader election', () => {
   });
 
   it('a random timeout is chosen once per reset, not on every tick (etcd#4887)', () => {
-    const core = new Lone({ voters: 3 });
+    const core = new SingleCore({ voters: 3 });
     const { deadlineMs } = core.raft;
     for (core.nowMs = 0; core.nowMs < electionMs; core.nowMs += 10) core.step({ kind: 'tick' });
     expect(core.raft.deadlineMs).toBe(deadlineMs);
@@ -153,12 +156,12 @@ describe('§5.2 leader election', () => {
   });
 
   it('nodes with the same seed always time out together, and nodes with different seeds do not (etcd#15784)', () => {
-    expect(draws(7)).toEqual(draws(7));
-    expect(draws(7)).not.toEqual(draws(8));
+    expect(collectDeadlines(7)).toEqual(collectDeadlines(7));
+    expect(collectDeadlines(7)).not.toEqual(collectDeadlines(8));
   });
 
   it('a follower that times out starts a pre-vote, and then an election in a new term', () => {
-    const core = new Lone({ voters: 3, term: 4 });
+    const core = new SingleCore({ voters: 3, term: 4 });
     core.timeOut();
     expect(core.raft.status).toMatchObject({ role: 'preCandidate', term: 4, vote: 0 });
     core.receive(2, 5, { kind: 'voteReply', pre: true, granted: true });
@@ -169,7 +172,7 @@ describe('§5.2 leader election', () => {
   });
 
   it("heartbeats reset a follower's election timer, and pre-votes of other nodes do not", () => {
-    const core = new Lone({ voters: 3, term: 1 });
+    const core = new SingleCore({ voters: 3, term: 1 });
     core.receive(2, 1, { kind: 'heartbeat', commit: 0, round: 1 });
     const { deadlineMs } = core.raft;
     for (core.nowMs = 50; core.nowMs < deadlineMs - 20; core.nowMs += 20)
@@ -196,15 +199,15 @@ describe('§5.2 leader election', () => {
     [4, [2], [], 'candidate'],
     [4, [2, 3], [], 'leader'],
   ] as const)('of %i voters, %j grant and %j reject: %s', (voters, granted, refused, role) => {
-    const core = new Lone({ voters });
-    core.stand();
+    const core = new SingleCore({ voters });
+    core.campaign();
     for (const from of granted) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: true });
     for (const from of refused) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: false });
     expect(core.role).toBe(role);
   });
 
   it('a failed pre-vote reports the votes received and needed, and counts a duplicate once', () => {
-    const core = new Lone({ voters: 5 });
+    const core = new SingleCore({ voters: 5 });
     core.step({ kind: 'campaign' });
     for (const from of [2, 2]) core.receive(from, 1, { kind: 'voteReply', pre: true, granted: true });
     core.timeOut();
@@ -223,21 +226,21 @@ describe('§5.2 leader election', () => {
       [2, 3, false],
       [3, 2, false],
     ] as const) {
-      const core = new Lone({ voters: 3, term: 1, vote });
+      const core = new SingleCore({ voters: 3, term: 1, vote });
       core.receive(candidate, 1, { kind: 'vote', pre: false, last: AT_ZERO });
       expect(core.sent).toMatchObject([{ kind: 'voteReply', granted }]);
     }
   });
 
   it('a candidate becomes a follower when it hears from the leader of its term', () => {
-    const core = new Lone({ voters: 3 });
-    core.stand();
+    const core = new SingleCore({ voters: 3 });
+    core.campaign();
     core.receive(2, 1, { kind: 'append', prev: AT_ZERO, entries: [], commit: 0, round: 1 });
     expect(core.raft.status).toMatchObject({ role: 'follower', leader: 2, term: 1 });
   });
 
   it('a leader sends heartbeats at its interval', () => {
-    const core = new Lone({ voters: 3 });
+    const core = new SingleCore({ voters: 3 });
     core.lead();
     for (let beat = 1; beat <= 3; beat++) {
       core.sent = [];
@@ -258,7 +261,7 @@ describe('§5.2 leader election', () => {
 
 describe('§5.3 log replication', () => {
   it('a leader begins its term with a no-op, and sends each entry with the position of the previous one', () => {
-    const core = new Lone({ voters: 3, terms: [1, 1] });
+    const core = new SingleCore({ voters: 3, terms: [1, 1] });
     core.lead();
     expect(core.raft.status.last).toEqual({ index: 3, term: 2 });
     core.receive(2, 2, { kind: 'appendReply', match: 3, round: 1 });
@@ -278,7 +281,7 @@ describe('§5.3 log replication', () => {
     [4, [2], false],
     [4, [2, 3], true],
   ] as const)('of %i voters, %j acknowledge: committed %s', (voters, acknowledge, committed) => {
-    const core = new Lone({ voters });
+    const core = new SingleCore({ voters });
     core.lead();
     for (const from of acknowledge) core.receive(from, 1, { kind: 'appendReply', match: 1, round: 1 });
     expect(core.raft.status.commit).toBe(committed ? 1 : 0);
@@ -295,7 +298,7 @@ describe('§5.3 log replication', () => {
   ] as const)(
     'a follower with 1@1 2@2 replies to an append after %i@%i with %s',
     (index, term, kind, where) => {
-      const core = new Lone({ voters: 3, terms: [1, 2], term: 3 });
+      const core = new SingleCore({ voters: 3, terms: [1, 2], term: 3 });
       core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
       expect(core.sent).toMatchObject([
         kind === 'appendReply' ? { kind, match: where } : { kind, rejected: where },
@@ -314,7 +317,7 @@ describe('§5.3 log replication', () => {
   ] as const)(
     'a follower with 1@1 2@2 that appends after %i@%i entries of terms %j ends with terms %j',
     (index, term, more, log) => {
-      const core = new Lone({ voters: 3, terms: [1, 2], term: 4 });
+      const core = new SingleCore({ voters: 3, terms: [1, 2], term: 4 });
       const entries = more.map((of, i) => entry(index + 1 + i, of));
       core.receive(2, 4, { kind: 'append', prev: { index, term }, entries, commit: 0, round: 1 });
       expect(core.raft.tail(10).map((own) => own.term)).toEqual(log);
@@ -328,7 +331,7 @@ describe('§5.3 log replication', () => {
       [2, 9, 2],
       [1, 2, 1],
     ] as const) {
-      const core = new Lone({ voters: 3, term: 1 });
+      const core = new SingleCore({ voters: 3, term: 1 });
       const entries = [entry(1, 1), entry(2, 1)].slice(0, count);
       core.receive(2, 1, { kind: 'append', prev: AT_ZERO, entries, commit: leaderCommit, round: 1 });
       expect(core.raft.status.commit).toBe(commit);
@@ -336,7 +339,7 @@ describe('§5.3 log replication', () => {
   });
 
   it('hard state and entries are in one write, so that no entry is durable before its term', () => {
-    const core = new Lone({ voters: 3, terms: [1] });
+    const core = new SingleCore({ voters: 3, terms: [1] });
     core.receive(2, 5, {
       kind: 'append',
       prev: { index: 1, term: 1 },
@@ -398,7 +401,7 @@ describe('§5.4.1 election restriction', () => {
     [[1, 2], 2, 1, false],
   ] as const)('a voter with log %j asked by a candidate at %i@%i: %s', (terms, index, term, granted) => {
     for (const pre of [false, true]) {
-      const core = new Lone({ voters: 3, terms });
+      const core = new SingleCore({ voters: 3, terms });
       core.receive(2, 3, { kind: 'vote', pre, last: { index, term } });
       expect(core.sent).toMatchObject([{ kind: 'voteReply', pre, granted }]);
     }
@@ -411,7 +414,7 @@ describe('§5.4.2 entries of earlier terms', () => {
     [2, 0],
     [3, 3],
   ])('a majority at entry %i of 1@1 2@2 3@3 (no-op): commit index %i', (match, commit) => {
-    const core = new Lone({ voters: 3, terms: [1, 2] });
+    const core = new SingleCore({ voters: 3, terms: [1, 2] });
     core.lead();
     core.receive(2, 3, { kind: 'appendReply', match, round: 1 });
     expect(core.raft.status.commit).toBe(commit);

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { majority, computeQuorumValue, computeVoteResult } from '../../src/raft/quorum.ts';
 
-function subsets(ids: readonly number[]): readonly (readonly number[])[] {
+function listSubsets(ids: readonly number[]): readonly (readonly number[])[] {
   return Array.from({ length: 2 ** ids.length }, (_, mask) => ids.filter((_id, bit) => (mask >> bit) & 1));
 }
 
@@ -13,7 +13,7 @@ function isMajority(part: readonly number[], all: readonly number[]): boolean {
 
 /** Returns the largest value that all members of some majority have reached. */
 function oracleValue(voters: readonly number[], reached: (voter: number) => number): number {
-  const majorities = subsets(voters).filter((part) => isMajority(part, voters));
+  const majorities = listSubsets(voters).filter((part) => isMajority(part, voters));
   return Math.max(...majorities.map((part) => Math.min(...part.map(reached))));
 }
 
@@ -25,7 +25,7 @@ function oracleResult(
 ): string {
   const open = voters.filter((voter) => !granted.has(voter) && !refused.has(voter));
   const certain = voters.filter((voter) => granted.has(voter));
-  const ends = subsets(open).map((more) => isMajority([...certain, ...more], voters));
+  const ends = listSubsets(open).map((more) => isMajority([...certain, ...more], voters));
   if (ends.every((won) => won)) return 'won';
   return ends.some((won) => won) ? 'pending' : 'lost';
 }

@@ -7,7 +7,7 @@ import { utf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
-import { sameAnswers } from '../conformance/same-answers.ts';
+import { describeEngineEquivalence } from '../conformance/same-answers.ts';
 import { versionEngineConformance } from '../conformance/version-engine.ts';
 import {
   type EngineSubject,
@@ -60,7 +60,10 @@ function createReloadingSubject(random: Random): EngineSubject {
 }
 
 versionEngineConformance('MemoryEngine', newEngine, { stories: 200, steps: 400 });
-sameAnswers('MemoryEngine and one that is reloaded', { a: newEngine, b: createReloadingSubject });
+describeEngineEquivalence('MemoryEngine and one that is reloaded', {
+  a: newEngine,
+  b: createReloadingSubject,
+});
 
 /** Creates an engine with random versions, and a model with the same versions. */
 function createFilledEngine(seed: string, count: number): { engine: MemoryEngine; model: ModelEngine } {
