@@ -2,7 +2,7 @@
 import { lookup } from 'node:dns/promises';
 import { getErrorCode } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
-import { type Address, addressOf, addressText, isEverywhere } from '../net/address.ts';
+import { type Address, tryParseAddress, formatAddress, isWildcardHost } from '../net/address.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 import { LIMITS } from '../net/protocol.ts';
@@ -42,7 +42,7 @@ export function probesOf(args: Args): { readonly probes?: string } {
   if (url === undefined) return {};
   const place = url.replace(/^http:\/\//, '').replace(/\/$/, '');
   const probes = /^\d+$/.test(place) ? `127.0.0.1:${place}` : place;
-  if (addressOf(probes) !== undefined) return { probes };
+  if (tryParseAddress(probes) !== undefined) return { probes };
   throw new UsageError(
     `Option --listen-metrics-urls is "${url}", expected one http://HOST:PORT with a port from 1 to 65535`,
   );
@@ -66,7 +66,7 @@ export interface Member {
 
 /** Parses `host:port` or `[ipv6]:port`. `what` names it in the {@link UsageError}. */
 export function parseAddress(text: string, what: string): Address {
-  const address = addressOf(text);
+  const address = tryParseAddress(text);
   if (address !== undefined) return address;
   throw new UsageError(`${what} is "${text}", expected HOST:PORT with a port from 1 to 65535`);
 }
@@ -74,7 +74,7 @@ export function parseAddress(text: string, what: string): Address {
 /** Parses `HOST` or `HOST:PORT`, with defaults from `otherwise`. An IPv6 host without a port needs no brackets. */
 export function parsePlace(text: string | undefined, otherwise: Address, what: string): Address {
   if (text === undefined) return otherwise;
-  const address = addressOf(text) ?? hostAt(text, otherwise.port);
+  const address = tryParseAddress(text) ?? hostAt(text, otherwise.port);
   if (address !== undefined) return address;
   throw new UsageError(`${what} is "${text}", expected HOST or HOST:PORT with a port from 1 to 65535`);
 }
@@ -87,7 +87,7 @@ export function parseHost(text: string, what: string): string {
 }
 
 function hostAt(text: string, port: number): Address | undefined {
-  return addressOf(addressText({ host: text.replace(/^\[(.*)\]$/, '$1'), port }));
+  return tryParseAddress(formatAddress({ host: text.replace(/^\[(.*)\]$/, '$1'), port }));
 }
 
 /** Whether only programs on this machine can connect to the host. */
@@ -136,10 +136,10 @@ export function assignIds(
   ownId: number | undefined,
 ): { readonly self: Member; readonly peers: readonly Member[] } {
   const ownAddress = parseAddress(own, 'Option --addr');
-  const ownText = addressText(ownAddress);
+  const ownText = formatAddress(ownAddress);
   const listed = distinct(peers.map(parsePeer));
-  const named = listed.filter((peer) => addressText(peer.address) !== ownText);
-  if (named.length > 0 && isEverywhere(ownAddress.host)) {
+  const named = listed.filter((peer) => formatAddress(peer.address) !== ownText);
+  if (named.length > 0 && isWildcardHost(ownAddress.host)) {
     // The set of all addresses identifies the cluster, so the peers would reject a node that uses a different set.
     throw new UsageError(
       `Address ${ownText} does not distinguish this node from its peers`,
@@ -148,7 +148,7 @@ export function assignIds(
   }
   const explicitCount = named.filter((peer) => peer.id !== undefined).length;
   if (explicitCount > 0) {
-    const listedId = listed.find((peer) => addressText(peer.address) === ownText)?.id;
+    const listedId = listed.find((peer) => formatAddress(peer.address) === ownText)?.id;
     if (listedId !== undefined && ownId !== undefined && ownId !== listedId) {
       throw new UsageError(`Option --id is ${ownId}, but the peers give ${ownText} id ${listedId}`);
     }
@@ -174,10 +174,10 @@ export function assignJoinIds(
   peers: readonly string[],
   ownId: number | undefined,
 ): { readonly self: Member; readonly peers: readonly Member[]; readonly wasFounder?: boolean } {
-  const ownText = addressText(parseAddress(own, 'Option --addr'));
+  const ownText = formatAddress(parseAddress(own, 'Option --addr'));
   const listed = peers.map(parsePeer);
   const hasIds = listed.some((peer) => peer.id !== undefined);
-  const isListed = listed.some((peer) => addressText(peer.address) === ownText);
+  const isListed = listed.some((peer) => formatAddress(peer.address) === ownText);
   // The initial member of a single-node cluster has no peers.
   const isCounted = !hasIds && (ownId ?? 1) <= Math.max(1, listed.length);
   if (isListed || isCounted) return { ...assignIds(own, peers, ownId), wasFounder: true };
@@ -198,14 +198,14 @@ function numbered(peers: readonly NamedPeer[], taken: number): readonly Member[]
   return peers
     .map((peer) => peer.address)
     .toSorted(compareAddresses)
-    .map((address, i) => ({ id: i + 1 < taken ? i + 1 : i + 2, addr: addressText(address) }));
+    .map((address, i) => ({ id: i + 1 < taken ? i + 1 : i + 2, addr: formatAddress(address) }));
 }
 
 /** Returns the peers unchanged, or throws if an address occurs twice. */
 function distinct(peers: readonly NamedPeer[]): readonly NamedPeer[] {
   const seen = new Set<string>();
   for (const { address } of peers) {
-    const text = addressText(address);
+    const text = formatAddress(address);
     if (seen.has(text)) throw new UsageError(`Peer ${text} is given twice`);
     seen.add(text);
   }
@@ -226,7 +226,7 @@ function explicitIds(
   if (ownId === undefined) throw new UsageError('Peers with ids need --id for this node too');
   const used = new Set([ownId]);
   const peers = named.map((peer) => {
-    const addr = addressText(peer.address);
+    const addr = formatAddress(peer.address);
     if (peer.id === undefined)
       throw new UsageError(`Peer ${addr} has no id, but others have one`, 'Write ID=HOST:PORT');
     if (peer.id < 1) throw new UsageError(`Peer ${addr} has id ${peer.id}, expected 1 or more`);

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
-import { expiryProblem } from '../net/cert-expiry.ts';
+import { describeCertExpiry } from '../net/cert-expiry.ts';
 import { type Certificates, checkCertificates } from '../net/tls.ts';
 import type { Args, Options } from './args.ts';
 import type { CliOutput } from './output.ts';
@@ -39,7 +39,7 @@ export function serverTlsOf(args: Args): { readonly tls?: Certificates } {
 
 /** Warns of a certificate that has expired, or will soon. */
 export function warnOfExpiry(tls: Certificates | undefined, err: CliOutput): void {
-  const problem = expiryProblem(tls ?? {}, Date.now());
+  const problem = describeCertExpiry(tls ?? {}, Date.now());
   if (problem !== undefined) err.line(`Warning: ${problem}`);
 }
 

@@ -9,9 +9,9 @@ import { equalBytes } from '../lib/bytes.ts';
 import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
-import { addressOf, connectFailure, splitEndpoint } from '../net/address.ts';
+import { tryParseAddress, describeConnectFailure, splitEndpoint } from '../net/address.ts';
 import { RangeRequest, SnapshotResponse } from '../net/etcd-messages.ts';
-import { type Failure, failureIn, framed } from '../net/grpc-call.ts';
+import { type Failure, parseFailure, encodeWithPrefix } from '../net/grpc-call.ts';
 import { MessageSplitter } from '../net/grpc-frames.ts';
 import { LIMITS } from '../net/protocol.ts';
 
@@ -57,7 +57,7 @@ export async function* downloadBackup(
       return;
     } catch (error) {
       reasons.push(
-        `${endpoint}: ${connectFailure(error) ?? getErrorMessage(error).replace(/^etcdserver: /, '')}`,
+        `${endpoint}: ${describeConnectFailure(error) ?? getErrorMessage(error).replace(/^etcdserver: /, '')}`,
       );
     } finally {
       connection.close();
@@ -76,7 +76,7 @@ class BackupConnection {
   #wake: () => void = () => undefined;
 
   constructor(endpoint: string, { ca, cert, key, user, password = '', timeoutMs, signal }: Options) {
-    const address = defined(addressOf(splitEndpoint(endpoint).place), 'address of an endpoint');
+    const address = defined(tryParseAddress(splitEndpoint(endpoint).place), 'address of an endpoint');
     const certificates = (ca ?? cert ?? key) === undefined ? undefined : omitUndefined({ ca, cert, key });
     this.#socket = new GrpcSocket(
       { address, certificates, silenceMs: timeoutMs },
@@ -134,7 +134,7 @@ class BackupConnection {
     const splitter = new MessageSplitter(LIMITS.resultBytesMax, (message) => messages.push(message));
     let refusal: Failure | undefined;
     const stream = calls.open(SNAPSHOT_PATH, {
-      head: (fields) => (refusal ??= failureIn(fields)),
+      head: (fields) => (refusal ??= parseFailure(fields)),
       data: (chunk) => {
         chunks.push(chunk);
         this.#wake();
@@ -142,7 +142,7 @@ class BackupConnection {
       end: () => undefined,
       close: () => this.#wake(),
     });
-    stream.write(framed((reservedBytes) => new Uint8Array(reservedBytes)));
+    stream.write(encodeWithPrefix((reservedBytes) => new Uint8Array(reservedBytes)));
     stream.end();
     while (chunks.length > 0 || !stream.isClosed) {
       if (chunks.length === 0) await this.#wait();

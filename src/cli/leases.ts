@@ -1,6 +1,6 @@
 /** Reads the remaining time of leases from a running cluster, for exports and scans. */
 import type { StoreScan } from '../client/scan.ts';
-import { refusal } from '../net/rejection.ts';
+import { createRejectionError } from '../net/rejection.ts';
 
 /** Leases are queried in batches, because every key with a time to live has its own lease and there may be 100,000 of them. */
 const LEASES_AT_ONCE = 1000;
@@ -19,7 +19,7 @@ export async function leasesOf(
       .slice(i, i + LEASES_AT_ONCE)
       .map((id) => store.query({ kind: 'leaseTimeToLive', id, keys: false }));
     for (const result of await Promise.all(queries)) {
-      if (result.kind !== 'leaseTimeToLive') throw refusal(result);
+      if (result.kind !== 'leaseTimeToLive') throw createRejectionError(result);
       leases.set(result.id, { ttlMs: Math.max(1, result.lease?.remainingMs ?? 1) });
     }
   }

@@ -3,7 +3,7 @@ import type { ConnectOptions, RemoteCluster, RemoteShards } from '../client/conn
 import { assert } from '../lib/assert.ts';
 import { type ErrorCode, OxideError, getErrorMessage } from '../lib/errors.ts';
 import { sanitize } from '../lib/text.ts';
-import { ETCD, addressText, connectFailure, splitEndpoint } from '../net/address.ts';
+import { ETCD_PREFIX, formatAddress, describeConnectFailure, splitEndpoint } from '../net/address.ts';
 import { parseAddress } from './addresses.ts';
 import { type Args, splitList } from './args.ts';
 import { clientTlsOf } from './certificates.ts';
@@ -38,8 +38,8 @@ export function clustersOf(args: Args, env: Context['env']): readonly (readonly 
     .map((cluster) => {
       const endpoints = splitList([cluster]).map(splitEndpoint);
       if (endpoints.length === 0) throw new UsageError(`${what} is empty, expected HOST:PORT`);
-      const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD : '';
-      return [...new Set(endpoints.map(({ place }) => scheme + addressText(parseAddress(place, what))))];
+      const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD_PREFIX : '';
+      return [...new Set(endpoints.map(({ place }) => scheme + formatAddress(parseAddress(place, what))))];
     });
 }
 
@@ -124,7 +124,9 @@ export async function unreadyAmong(
       await withNode(endpoint, options, (client) => client.ready());
       return [];
     } catch (error) {
-      return [sanitize(`${endpoint} is not ready: ${connectFailure(error) ?? getErrorMessage(error)}`)];
+      return [
+        sanitize(`${endpoint} is not ready: ${describeConnectFailure(error) ?? getErrorMessage(error)}`),
+      ];
     }
   });
   return (await Promise.all(checks)).flat();
@@ -134,7 +136,7 @@ export async function unreadyAmong(
 export function connectError(error: unknown): CommandError | undefined {
   if (!(error instanceof OxideError) || error.code !== 'unavailable') return undefined;
   // If another server listens there, or TLS is required, starting a store would not help.
-  const remedy = connectFailure(error) === undefined ? '' : '. Start one with `oxide-kv serve`';
+  const remedy = describeConnectFailure(error) === undefined ? '' : '. Start one with `oxide-kv serve`';
   return new CommandError('unavailable', `${error.message}${remedy}`, {
     cause: error,
     exitCode: EXIT.unavailable,

@@ -1,6 +1,6 @@
 /** Runs the test server until a signal ends it. `serve --test` and `oxide-etcd` differ only in their flags and their output. */
 import { networkInterfaces } from 'node:os';
-import { type Address, isEverywhere } from '../net/address.ts';
+import { type Address, isWildcardHost } from '../net/address.ts';
 import type { TestStore, TestStoreOptions } from '../sim/script/test-server.ts';
 import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
@@ -27,7 +27,7 @@ export function expandAddress<T extends Address>(address: T): readonly T[] {
   const hasIpv6 = Object.values(networkInterfaces()).some((list) =>
     list?.some((each) => each.address === '::1'),
   );
-  if (isEverywhere(address.host)) return [{ ...address, host: hasIpv6 ? '::' : '0.0.0.0' }];
+  if (isWildcardHost(address.host)) return [{ ...address, host: hasIpv6 ? '::' : '0.0.0.0' }];
   if (address.host !== 'localhost') return [address];
   return (hasIpv6 && address.port !== 0 ? ['127.0.0.1', '::1'] : ['127.0.0.1']).map((host) => ({
     ...address,

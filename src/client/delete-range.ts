@@ -2,7 +2,7 @@
 import { PAGE_KEYS_MAX, type Query, type QueryResult } from '../kv/operation.ts';
 import { OxideError, hadNoEffect } from '../lib/errors.ts';
 import type { KeyRange } from '../lib/key-range.ts';
-import { refusal } from '../net/rejection.ts';
+import { createRejectionError } from '../net/rejection.ts';
 
 /**
  * Deletes a range atomically. If the store rejects that as too large, the keys are deleted page by page, in key order.
@@ -25,7 +25,7 @@ export async function deleteInBatches(
   try {
     for (let rest = range; ;) {
       const page = await query({ kind: 'page', range: rest, revision: 0, limit: PAGE_KEYS_MAX });
-      if (page.kind !== 'page') throw refusal(page);
+      if (page.kind !== 'page') throw createRejectionError(page);
       const last = page.rows.at(-1);
       if (!page.more || last === undefined) return deleted + (await deleteBatch(rest));
       const next = `${last.key}\0`;

@@ -5,15 +5,15 @@ import type { HeaderField } from '../net/http2/frames.ts';
 import { isObject, parseJson } from '../lib/validate.ts';
 import {
   NODE_MESSAGE_BYTES_MAX,
-  callFields,
+  encodeCallHeaders,
   decodeNodeItems,
   encodeClientItems,
-  refusalIn,
+  parseRejection,
 } from '../net/client-stream.ts';
 import type { ClientItem } from '../net/client-messages.ts';
-import { MessageSplitter, endIn } from '../net/grpc-frames.ts';
+import { MessageSplitter, parseGrpcStatus } from '../net/grpc-frames.ts';
 import type { Http2Stream } from '../net/http2/connection.ts';
-import { type ErrorReply, type WatchEvent, type WatchRequest, failed } from '../net/protocol.ts';
+import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { GrpcSocket } from './grpc-socket.ts';
 import type { Attempt, LinkWatch } from './link.ts';
 import { type ConnectionOptions, ForeignError, type NodeConnection } from './node-connection.ts';
@@ -23,7 +23,7 @@ import { NodeTalk } from './multiplexer.ts';
 const UNKNOWN_METHOD = 12;
 const FOREIGN = 'another program listens there, which';
 const ETCD_PERHAPS = `${FOREIGN} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
-const GONE = failed('unavailable', 'The node does not answer');
+const GONE = createErrorReply('unavailable', 'The node does not answer');
 
 export class TalkConnection implements NodeConnection {
   readonly #options: ConnectionOptions;
@@ -44,7 +44,7 @@ export class TalkConnection implements NodeConnection {
     this.#talk = new NodeTalk((items) => this.#post(items), options.ended);
     this.#socket = new GrpcSocket(options, {
       ready: (http2) => {
-        this.#call = http2.request(callFields(options.expected?.cluster), {
+        this.#call = http2.request(encodeCallHeaders(options.expected?.cluster), {
           head: (fields) => this.#hearHead(fields),
           data: (chunk) => this.#take(chunk),
           end: () => undefined,
@@ -101,11 +101,11 @@ export class TalkConnection implements NodeConnection {
 
   /** Handles the headers or trailers of the response. */
   #hearHead(fields: readonly HeaderField[]): void {
-    const end = endIn(fields);
+    const end = parseGrpcStatus(fields);
     const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
     if (status !== '200') return this.#socket.close(new ForeignError(`${FOREIGN} answers HTTP ${status}`));
     if (end === undefined || end.code === 0) return;
-    const refusal = refusalIn(fields);
+    const refusal = parseRejection(fields);
     if (refusal !== undefined) this.#socket.close(this.#refusedBy(refusal));
     else if (end.code === UNKNOWN_METHOD) this.#socket.close(new ForeignError(ETCD_PERHAPS));
     else this.#socket.close(new Error(`the node has ended the call: ${end.message}`));
@@ -117,7 +117,7 @@ export class TalkConnection implements NodeConnection {
   #hearLine(said: Uint8Array): Error | undefined {
     const reply = parseJson(decodeUtf8(said));
     const { code, message } = isObject(reply) ? reply : {};
-    return isErrorCode(code) ? this.#refusedBy(failed(code, String(message))) : undefined;
+    return isErrorCode(code) ? this.#refusedBy(createErrorReply(code, String(message))) : undefined;
   }
 
   #refusedBy(refusal: ErrorReply): Error {

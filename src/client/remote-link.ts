@@ -6,8 +6,8 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { at, defined } from '../lib/assert.ts';
 import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
-import { addressFrom, addressOf, connectFailure } from '../net/address.ts';
-import { ENDED_WATCH, type WatchEvent, type WatchRequest, failed } from '../net/protocol.ts';
+import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../net/address.ts';
+import { ENDED_WATCH, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { WORLD_CLOCK, pause } from './clock.ts';
 import { type Certificates, TlsError } from '../net/tls.ts';
 import type { Answer, Attempt, Ending, Link, LinkListener, LinkWatch } from './link.ts';
@@ -36,7 +36,7 @@ const LEARN_MS_MAX = 8000;
 /** The id of the transport's own `Status` requests. The dispatcher's ids start at 1. */
 const LEARN_ID = 0;
 
-const CLOSED = failed('closed', 'The client was closed');
+const CLOSED = createErrorReply('closed', 'The client was closed');
 
 /** The first response from an initial endpoint, or the reason why the endpoint cannot be used. */
 type Probe =
@@ -109,7 +109,7 @@ export class RemoteLink implements Link {
       if (isOver)
         throw new OxideError(
           'unavailable',
-          `Cannot reach ${this.#given.join(', ')}: ${connectFailure(cause) ?? getErrorMessage(cause)}`,
+          `Cannot reach ${this.#given.join(', ')}: ${describeConnectFailure(cause) ?? getErrorMessage(cause)}`,
           { cause },
         );
       await pause(WORLD_CLOCK, OPEN_PAUSE_MS);
@@ -229,8 +229,8 @@ export class RemoteLink implements Link {
     this.hasLeader = document['leader'] !== null;
     this.#cluster ??= { endpoint, name: clusterIn(document) };
     const members = membersIn(document)
-      .filter(({ client }) => addressOf(client) !== undefined)
-      .map(({ client }) => addressFrom(endpoint, client));
+      .filter(({ client }) => tryParseAddress(client) !== undefined)
+      .map(({ client }) => resolveReportedAddress(endpoint, client));
     if (members.length > 0) this.#endpoints = [...new Set([...members, ...this.#given])];
   }
 
@@ -259,8 +259,8 @@ export class RemoteLink implements Link {
     if (this.#target !== endpoint) return false;
     if (this.#learnMs > LEARN_MS_MIN) this.#learnIn(LEARN_MS_MIN);
     const { leader } = ending.kind === 'answered' && ending.answer.kind === 'error' ? ending.answer : {};
-    const hint = leader && addressFrom(endpoint, leader.client);
-    if (hint !== undefined && hint !== endpoint && addressOf(hint) !== undefined) {
+    const hint = leader && resolveReportedAddress(endpoint, leader.client);
+    if (hint !== undefined && hint !== endpoint && tryParseAddress(hint) !== undefined) {
       this.#target = hint;
       this.#hops += 1;
       return this.#hops <= HOPS_MAX;
@@ -275,7 +275,7 @@ export class RemoteLink implements Link {
     // The limit does not apply during the initial probes, when every initial endpoint needs a connection.
     if (this.#probed === undefined && this.#connections.size >= CONNECTIONS_MAX) this.#closeOldest();
     const connection = this.#open({
-      address: defined(addressOf(endpoint), 'checked endpoint'),
+      address: defined(tryParseAddress(endpoint), 'checked endpoint'),
       expected: this.#cluster && { cluster: this.#cluster.name, mismatch: this.#mismatch(endpoint) },
       certificates: this.#certificates,
       silenceMs: Math.min(this.#silenceMs, this.#timeoutMs),

@@ -11,7 +11,7 @@ import {
   type QueryResult,
   toKeyMetadata,
 } from '../kv/operation.ts';
-import { refusal } from '../net/rejection.ts';
+import { createRejectionError } from '../net/rejection.ts';
 import type { Data, KeyValue, Scan, ScanOptions } from './api.ts';
 import { latin1Of } from './data.ts';
 
@@ -51,7 +51,7 @@ export async function* readPages(
       limit: Math.min(left, PAGE_KEYS_MAX),
     } as const;
     const result = await ask(page);
-    if (result.kind !== 'page') throw refusal(result);
+    if (result.kind !== 'page') throw createRejectionError(result);
     if (revision === 0) revision = result.revision;
     yield { revision, rows: result.rows };
     left -= result.rows.length;

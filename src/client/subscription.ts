@@ -5,7 +5,7 @@
 import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { WatchEvent, WatchRequest } from '../net/protocol.ts';
-import { refusal } from '../net/rejection.ts';
+import { createRejectionError } from '../net/rejection.ts';
 import { type Clock, pause } from './clock.ts';
 import type { Link, LinkWatch } from './link.ts';
 
@@ -50,7 +50,7 @@ export class Subscription {
     let hasBegun = this.#watch !== undefined;
     while (!this.#isOver) {
       const event = await this.#nextEvent();
-      if (event?.kind === 'refused') throw refusal(event, 'watch');
+      if (event?.kind === 'refused') throw createRejectionError(event, 'watch');
       if (event?.kind === 'changes') {
         const { revision: after, skip = 0 } = event;
         this.#request = { ...this.#request, after, skip };

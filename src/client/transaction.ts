@@ -43,8 +43,8 @@ import {
 import { type Clock, pause } from './clock.ts';
 import { latin1Of, putFrom, textOfValue } from './data.ts';
 import { demandFit } from './dispatcher.ts';
-import { limitExceeded } from '../net/limits.ts';
-import { refusal } from '../net/rejection.ts';
+import { checkOperationLimits } from '../net/limits.ts';
+import { createRejectionError } from '../net/rejection.ts';
 import type { Turns } from './key-queue.ts';
 
 export interface TransactionHost {
@@ -94,7 +94,7 @@ export function snapshotOf(host: TransactionHost): View {
   const ask = async (range: KeyRange): Promise<RangeResult> => {
     const result = await host.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
     if (result.kind === 'refused' && result.reason === 'compacted') throw new Conflict();
-    if (result.kind !== 'range') throw refusal(result);
+    if (result.kind !== 'range') throw createRejectionError(result);
     if (revision === 0) ({ revision } = result);
     return { ...result, revision };
   };
@@ -120,7 +120,7 @@ export function snapshotOf(host: TransactionHost): View {
         throw new OxideError('too_large', message);
       }
       const result = await host.operate({ kind: 'txn', compares, success, failure: [] });
-      if (result.kind !== 'txn') throw refusal(result, 'end the transaction');
+      if (result.kind !== 'txn') throw createRejectionError(result, 'end the transaction');
       if (!result.succeeded) throw new Conflict();
       return result.revision;
     },
@@ -282,7 +282,7 @@ export class Attempt implements Transaction {
       runArgumentChecks(() => {
         this.#taken(key, 'key');
         const put = putFrom(key, value, options);
-        demandFit(limitExceeded(put));
+        demandFit(checkOperationLimits(put));
         return put;
       }),
     );

@@ -1,5 +1,5 @@
 /** Reports when a peer becomes unreachable or reachable again, and why a node reaches no majority. */
-import type { PeerReach } from '../net/socket.ts';
+import type { PeerReachability } from '../net/socket.ts';
 
 /** A shorter disconnection is not reported. */
 const REPORT_AFTER_MS = 1000;
@@ -13,7 +13,7 @@ interface Finding {
 }
 
 /** Describes each unreachable peer in one sentence. */
-export function missingIn(peers: readonly PeerReach[]): readonly string[] {
+export function missingIn(peers: readonly PeerReachability[]): readonly string[] {
   return peers
     .filter(({ why }) => why !== '')
     .map(({ id, address, why }) => `It cannot reach n${id} at ${address}: ${why}`);
@@ -33,7 +33,7 @@ export class Reach {
   }
 
   /** Records the current reachability of the peers, and returns the changes to report at `nowMs`. */
-  take(peers: readonly PeerReach[], hasLeader: boolean, nowMs: number): readonly Finding[] {
+  take(peers: readonly PeerReachability[], hasLeader: boolean, nowMs: number): readonly Finding[] {
     const unreachable = peers.filter(({ why }) => why !== '');
     const back = this.#follow(unreachable, nowMs).filter(({ node }) => peers.some(({ id }) => id === node));
     if (!hasLeader) return [...back, ...this.#withoutLeader(unreachable, nowMs)];
@@ -51,7 +51,7 @@ export class Reach {
   }
 
   /** Updates the set of unreachable peers, and returns the reported peers that are reachable again. */
-  #follow(unreachable: readonly PeerReach[], nowMs: number): readonly Finding[] {
+  #follow(unreachable: readonly PeerReachability[], nowMs: number): readonly Finding[] {
     const ids = new Set(unreachable.map(({ id }) => id));
     for (const id of ids) if (!this.#unreachableSinceMs.has(id)) this.#unreachableSinceMs.set(id, nowMs);
     for (const id of this.#unreachableSinceMs.keys()) if (!ids.has(id)) this.#unreachableSinceMs.delete(id);
@@ -60,7 +60,7 @@ export class Reach {
     return back.map((node) => ({ node, text: 'is back' }));
   }
 
-  #withoutLeader(unreachable: readonly PeerReach[], nowMs: number): readonly Finding[] {
+  #withoutLeader(unreachable: readonly PeerReachability[], nowMs: number): readonly Finding[] {
     this.#leaderlessSinceMs ??= nowMs;
     const isEarly = nowMs - this.#leaderlessSinceMs < ELECTION_MS || nowMs - this.#reportedMs < REPEAT_MS;
     if (isEarly || unreachable.length === 0) return [];

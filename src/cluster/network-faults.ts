@@ -134,7 +134,7 @@ export class NetworkFaults {
         const isApart =
           this.#group(from) !== this.#group(to) || this.#isolated.has(from) || this.#isolated.has(to);
         const faults = { blocked: isApart || blocked, loss, delayMs };
-        this.#table?.set(from, to, { ...faults, delayMs: this.#baseDelayMs + delayMs });
+        this.#table?.set(from, to, { ...faults, sampleDelayMs: this.#baseDelayMs + delayMs });
         if (faults.blocked || loss > 0 || delayMs > 0) harmed.push({ from, to, ...faults });
       }
     }

@@ -19,7 +19,7 @@ import type {
 } from './api.ts';
 import type { LinkFaults } from './view.ts';
 import type { ClientOptions } from '../client/api.ts';
-import { addressOf } from '../net/address.ts';
+import { tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { WorkerStart } from './control.ts';
 
@@ -73,7 +73,7 @@ const CLIENT_PORTS: OptionValidators<ClientPortOptions> = {
       ? checkOptions(name, value, CERTIFICATES)
       : throwValidationError(value, name, '{ cert, key }'),
   probes: (value, name) =>
-    typeof value === 'string' && addressOf(value) !== undefined
+    typeof value === 'string' && tryParseAddress(value) !== undefined
       ? value
       : throwValidationError(value, name, 'host:port'),
 };

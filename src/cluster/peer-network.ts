@@ -2,12 +2,12 @@
 import { setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
 import { Random } from '../lib/random.ts';
-import { type Address, addressOf } from '../net/address.ts';
+import { type Address, tryParseAddress } from '../net/address.ts';
 import { ChannelTransport } from '../net/channel.ts';
 import { LinkTable } from '../net/faults.ts';
 import { FaultyTransport } from '../net/faulty-transport.ts';
 import type { Envelope, Transport } from '../net/protocol.ts';
-import type { PeerReach, SocketPeer, SocketTransport } from '../net/socket.ts';
+import type { PeerReachability, SocketPeer, SocketTransport } from '../net/socket.ts';
 import type { Contact } from '../node/env.ts';
 import type { Node } from '../node/node.ts';
 import type { WorkerStart } from './control.ts';
@@ -37,7 +37,7 @@ export class PeerNetwork {
   }
 
   /** The state of the connections to other processes. It is empty for threads, whose state the supervisor knows. */
-  get reach(): readonly PeerReach[] {
+  get reach(): readonly PeerReachability[] {
     return this.#start.network.kind === 'sockets' ? (this.#sockets?.reach ?? []) : [];
   }
 
@@ -68,7 +68,7 @@ export class PeerNetwork {
       connected: (peer) => this.#connected(peer),
       disconnected,
       isKnown: (peer) => node.isKnown(peer),
-      refused: (peer, run) => node.rejectDuplicate(peer, run),
+      rejectDuplicate: (peer, run) => node.rejectDuplicate(peer, run),
       unauthenticated: (host, what) => node.rejectConnection(host, what),
     });
     return network.kind === 'loopback' ? { host: LOOPBACK, port: this.#sockets.port } : undefined;
@@ -109,7 +109,7 @@ function addLinkFaults({ id, seed, network }: WorkerStart, inner: Transport): Fa
     inner,
     links: new LinkTable(network.links),
     random: new Random(`${seed}/links`),
-    later: (delayMs, run) => void setTimeout(run, delayMs),
+    setTimer: (delayMs, run) => void setTimeout(run, delayMs),
   });
 }
 
@@ -126,7 +126,7 @@ function listPeers(
   if (contacts === undefined) return network.peers;
   const configured = new Map(network.peers.map(({ id, address }) => [id, address]));
   return contacts.map(({ id, address, since }) => {
-    const known = [configured.get(id), addressOf(address)].filter((each) => each !== undefined);
+    const known = [configured.get(id), tryParseAddress(address)].filter((each) => each !== undefined);
     const [best, other] = since > 0 ? known.toReversed() : known;
     return { id, address: best, other };
   });

@@ -1,7 +1,7 @@
 /** Reserves the client ports of a cluster, which are either consecutive or chosen by the system. */
 import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
-import { ListenError, addressOf, addressText } from '../net/address.ts';
+import { ListenError, tryParseAddress, formatAddress } from '../net/address.ts';
 import { type Reservation, reservePort } from '../net/listen.ts';
 import type { ClientPortOptions } from './api.ts';
 import type { ClientPort } from './control.ts';
@@ -91,9 +91,9 @@ export class ClientPorts {
     }
     this.#held.set(id, reservation);
     const { port } = reservation;
-    const client = addressText({ host, port });
+    const client = formatAddress({ host, port });
     const settings = { host, port, forward, patienceMs: HANDOVER_MS_MAX, client };
-    const first = addressOf(this.#options.probes ?? '');
+    const first = tryParseAddress(this.#options.probes ?? '');
     const probes = first && { ...first, port: first.port + id - 1 };
     this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, tls, probes }) });
     return undefined;

@@ -3,7 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
-import { type Address, addressOf } from '../net/address.ts';
+import { type Address, tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { ClusterOptions } from './api.ts';
 import { warningOf } from './disk-kind.ts';
@@ -157,7 +157,7 @@ function peerNews(self: number, events: EventStream): (report: Report) => void {
 
 /** Parses `host:port`, and throws `bad_request` if the text is malformed. */
 function parseAddress(text: string): Address {
-  const address = addressOf(text);
+  const address = tryParseAddress(text);
   if (address === undefined)
     throw new OxideError('bad_request', `"${text}" is not an address of the form host:port`);
   return address;

@@ -10,7 +10,7 @@ export interface Address {
 const ADDRESS = /^(?:\[((?=[^:\]]*:[^:\]]*:)[0-9a-fA-F:.]+(?:%[\w.-]+)?)\]|([\w.-]+)):(\d{1,5})$/;
 
 /** Parses `host:port`, where an IPv6 host is in brackets. Returns undefined for any other text. */
-export function addressOf(text: string): Address | undefined {
+export function tryParseAddress(text: string): Address | undefined {
   const match = ADDRESS.exec(text);
   const port = Number(match?.[3]);
   const host = match?.[1] ?? match?.[2];
@@ -18,12 +18,12 @@ export function addressOf(text: string): Address | undefined {
 }
 
 /** The prefix that marks an endpoint as a real etcd server. */
-export const ETCD = 'etcd://';
+export const ETCD_PREFIX = 'etcd://';
 
-/** Splits an endpoint into its address and whether it has the prefix {@link ETCD}. */
+/** Splits an endpoint into its address and whether it has the prefix {@link ETCD_PREFIX}. */
 export function splitEndpoint(text: string): { readonly isEtcd: boolean; readonly place: string } {
-  const isEtcd = text.startsWith(ETCD);
-  return { isEtcd, place: isEtcd ? text.slice(ETCD.length) : text };
+  const isEtcd = text.startsWith(ETCD_PREFIX);
+  return { isEtcd, place: isEtcd ? text.slice(ETCD_PREFIX.length) : text };
 }
 
 /** A server may listen on a Unix domain socket. As in libpq, the host is then its absolute path. */
@@ -31,27 +31,27 @@ export function isSocketPath(host: string): boolean {
   return host.startsWith('/');
 }
 
-/** Formats an address as the text that {@link addressOf} parses, or as the path of a Unix socket. */
-export function addressText({ host, port }: Address): string {
+/** Formats an address as the text that {@link tryParseAddress} parses, or as the path of a Unix socket. */
+export function formatAddress({ host, port }: Address): string {
   if (isSocketPath(host)) return host;
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
 /** Returns whether the host is a wildcard address, to which others cannot connect. */
-export function isEverywhere(host: string): boolean {
+export function isWildcardHost(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
 /** Resolves the address `text`, which the node at `source` has reported. A wildcard host is replaced by the host of `source`. */
-export function addressFrom(source: string, text: string): string {
+export function resolveReportedAddress(source: string, text: string): string {
   const { isEtcd, place } = splitEndpoint(source);
-  if (isEtcd) return ETCD + addressFrom(place, text);
-  const [from, reported] = [addressOf(source), addressOf(text)];
-  if (from === undefined || reported === undefined || !isEverywhere(reported.host)) return text;
-  return addressText({ host: from.host, port: reported.port });
+  if (isEtcd) return ETCD_PREFIX + resolveReportedAddress(place, text);
+  const [from, reported] = [tryParseAddress(source), tryParseAddress(text)];
+  if (from === undefined || reported === undefined || !isWildcardHost(reported.host)) return text;
+  return formatAddress({ host: from.host, port: reported.port });
 }
 
-const REASONS: ReadonlyMap<unknown, string> = new Map([
+const LISTEN_FAILURES: ReadonlyMap<unknown, string> = new Map([
   ['EADDRINUSE', 'the port is taken'],
   ['EADDRNOTAVAIL', 'this machine does not have that address'],
   ['ERR_SOCKET_BAD_PORT', 'the highest port is 65535'],
@@ -64,14 +64,15 @@ export class ListenError extends Error {
 
   constructor(address: Address, cause: unknown) {
     const code = getErrorCode(cause);
-    super(`Cannot listen on ${addressText(address)}: ${REASONS.get(code) ?? getErrorMessage(cause)}`, {
-      cause,
-    });
+    super(
+      `Cannot listen on ${formatAddress(address)}: ${LISTEN_FAILURES.get(code) ?? getErrorMessage(cause)}`,
+      { cause },
+    );
     this.code = String(code);
   }
 }
 
-const UNREACHED: ReadonlyMap<string, string> = new Map([
+const CONNECT_FAILURES: ReadonlyMap<string, string> = new Map([
   ['ECONNREFUSED', 'connection refused'],
   ['ENOTFOUND', 'no such host'],
   ['EAI_AGAIN', 'no such host'],
@@ -81,13 +82,14 @@ const UNREACHED: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Describes why a connection failed, following the error's causes. Returns undefined for any other kind of error. */
-export function connectFailure(error: unknown): string | undefined {
-  let link: unknown = error;
-  for (let depth = 0; depth < 8 && link instanceof Error; depth++) {
-    const code = 'code' in link ? String(link.code) : '';
-    const reason = UNREACHED.get(code);
+export function describeConnectFailure(error: unknown): string | undefined {
+  let current: unknown = error;
+  for (let depth = 0; depth < 8 && current instanceof Error; depth++) {
+    const code = 'code' in current ? String(current.code) : '';
+    const reason = CONNECT_FAILURES.get(code);
     if (reason !== undefined) return reason;
-    link = link instanceof AggregateError && link.errors.length > 0 ? link.errors[0] : link.cause;
+    current =
+      current instanceof AggregateError && current.errors.length > 0 ? current.errors[0] : current.cause;
   }
   return undefined;
 }

@@ -7,7 +7,7 @@ const DAY_MS = 86_400_000;
 const RENEWAL_MS = 14 * DAY_MS;
 
 /** Returns a warning if the node's certificate has expired or will expire soon, and undefined otherwise. */
-export function expiryProblem({ cert }: Certificates, epochMs: number): string | undefined {
+export function describeCertExpiry({ cert }: Certificates, epochMs: number): string | undefined {
   if (cert === undefined) return undefined;
   const { validFrom, validTo } = new X509Certificate(cert);
   const endMs = Date.parse(validTo);

@@ -3,7 +3,7 @@ import { isBytes } from '../lib/bytes.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { type FramePort, postFrame } from './frame-port.ts';
 import { packFrame, unpackFrame } from './msgpack.ts';
-import { type Exchanged, PeerTraffic } from './peer-traffic.ts';
+import { type TrafficCounters, PeerTraffic } from './peer-traffic.ts';
 import type { Envelope, Transport } from './protocol.ts';
 
 export interface ChannelOptions {
@@ -21,7 +21,7 @@ export class ChannelTransport implements Transport {
     this.#options = options;
   }
 
-  get traffic(): ReadonlyMap<NodeId, Exchanged> {
+  get traffic(): ReadonlyMap<NodeId, TrafficCounters> {
     return this.#traffic.peers;
   }
 
@@ -34,7 +34,7 @@ export class ChannelTransport implements Transport {
       if (this.#ports.get(peer) !== port) return;
       const envelopes = unpackFrame(frame);
       if (envelopes === undefined) return;
-      this.#traffic.received(peer, isBytes(frame) ? frame.length : 0);
+      this.#traffic.recordReceived(peer, isBytes(frame) ? frame.length : 0);
       receive(peer, envelopes);
     });
     port.on('close', () => {
@@ -46,9 +46,9 @@ export class ChannelTransport implements Transport {
 
   send(to: NodeId, envelopes: readonly Envelope[]): void {
     const port = this.#ports.get(to);
-    if (port === undefined) return this.#traffic.sent(to, 0);
+    if (port === undefined) return this.#traffic.recordSent(to, 0);
     const frame = packFrame(envelopes);
-    this.#traffic.sent(to, frame.length);
+    this.#traffic.recordSent(to, frame.length);
     postFrame(port, frame);
   }
 

@@ -13,7 +13,7 @@ import {
   type WatchEvent,
   type WatchRequest,
 } from './protocol.ts';
-import { errorCode, event, leader, watch, words } from './watch-codec.ts';
+import { errorCode, event, leader, watch, truncatedText } from './watch-codec.ts';
 
 /** An item that a client sends. The client numbers its requests and watches from 0, and `id` is that number. */
 export type ClientItem =
@@ -54,14 +54,14 @@ export const request: Schema<Request> = variants(
 );
 
 /** The schema of all replies except `status`, whose schema would import Raft. */
-export const answer: Schema<Exclude<Reply, { readonly kind: 'status' }>> = variants(
+export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status' }>> = variants(
   {
     ok: [1, { index: any }],
     session: [3, { id }],
     done: [4, { index: any, result: operationResult }],
     read: [9, { index: any, result: queryResult }],
     leader: [5, { leader: id }],
-    error: [8, { code: errorCode, message: words, leader: optional(leader) }],
+    error: [8, { code: errorCode, message: truncatedText, leader: optional(leader) }],
   },
   {
     done: ({ index, result }, reader) => ({

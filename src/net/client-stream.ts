@@ -7,15 +7,27 @@ import type { HeaderField } from './http2/frames.ts';
 import { type Schema, natural, extendVariants, text, via } from '../lib/codec/schema.ts';
 import { type ProtobufListCodec, createProtobufListCodec } from '../lib/codec/protobuf.ts';
 import { isObject, parseJson } from '../lib/validate.ts';
-import { type ClientItem, type NodeItem, answer, clientItem, eventItem } from './client-messages.ts';
-import { PREFIX_BYTES, endFields, endIn, setPrefix, encodeRequestHeaders } from './grpc-frames.ts';
-import { type ErrorReply, LIMITS, type Reply, failed } from './protocol.ts';
+import {
+  type ClientItem,
+  type NodeItem,
+  replyWithoutStatus,
+  clientItem,
+  eventItem,
+} from './client-messages.ts';
+import {
+  PREFIX_BYTES,
+  createTrailers,
+  parseGrpcStatus,
+  setPrefix,
+  encodeRequestHeaders,
+} from './grpc-frames.ts';
+import { type ErrorReply, LIMITS, type Reply, createErrorReply } from './protocol.ts';
 
-export const TALK = '/oxide_kv.Clients/Talk';
-const CLUSTER = 'oxide-kv-cluster';
-const CODE = 'oxide-kv-error';
+export const CLIENT_STREAM_PATH = '/oxide_kv.Clients/Talk';
+const CLUSTER_HEADER = 'oxide-kv-cluster';
+const ERROR_CODE_HEADER = 'oxide-kv-error';
 /** The gRPC status `FAILED_PRECONDITION`. */
-const REFUSED = 9;
+const FAILED_PRECONDITION = 9;
 
 /** The maximum number of items in one message. */
 const ITEMS_MAX = 4_096;
@@ -40,7 +52,7 @@ const document: Schema<DocumentReply['document']> = via(text(STATUS_CHARS_MAX), 
   const read = parseJson(json);
   return isObject(read) ? read : undefined;
 });
-const reply: Schema<RemoteReply> = extendVariants(answer, { document: [10, { document }] });
+const reply: Schema<RemoteReply> = extendVariants(replyWithoutStatus, { document: [10, { document }] });
 const CLIENT_ITEMS = createProtobufListCodec(clientItem, ITEMS_MAX);
 const NODE_ITEMS = createProtobufListCodec(
   extendVariants(eventItem, { reply: [2, { id: natural(), reply }] }),
@@ -49,12 +61,12 @@ const NODE_ITEMS = createProtobufListCodec(
 
 /** Encodes a client's items as gRPC messages, each with its length prefix. */
 export function encodeClientItems(items: readonly ClientItem[]): readonly Uint8Array[] {
-  return framed(CLIENT_ITEMS, items);
+  return encodeMessages(CLIENT_ITEMS, items);
 }
 
 /** Encodes a node's items as gRPC messages, each with its length prefix. */
 export function encodeNodeItems(items: readonly NodeItem<RemoteReply>[]): readonly Uint8Array[] {
-  return framed(NODE_ITEMS, items);
+  return encodeMessages(NODE_ITEMS, items);
 }
 
 /** Decodes a client's message without its prefix, or throws `bad_request`. The bytes must not be modified afterwards. */
@@ -67,37 +79,37 @@ export function decodeNodeItems(message: Uint8Array): readonly NodeItem<RemoteRe
   return NODE_ITEMS.decode(message);
 }
 
-function framed<T>(codec: ProtobufListCodec<T>, items: readonly T[]): readonly Uint8Array[] {
+function encodeMessages<T>(codec: ProtobufListCodec<T>, items: readonly T[]): readonly Uint8Array[] {
   const messages = codec.encode(items, FULL_BYTES, PREFIX_BYTES);
   for (const message of messages) setPrefix(message, message.length - PREFIX_BYTES);
   return messages;
 }
 
 /** Encodes the headers of a client's call. If `cluster` is undefined, a node of any cluster may accept the call. */
-export function callFields(cluster: string | undefined): Uint8Array {
+export function encodeCallHeaders(cluster: string | undefined): Uint8Array {
   return encodeRequestHeaders(
-    TALK,
-    cluster === undefined ? [] : [{ name: CLUSTER, value: nameText(cluster) }],
+    CLIENT_STREAM_PATH,
+    cluster === undefined ? [] : [{ name: CLUSTER_HEADER, value: encodeClusterName(cluster) }],
   );
 }
 
-/** Returns whether a node of `cluster` accepts a client's call. `valueOf` looks up a header of the call. */
-export function acceptsCluster(cluster: string, valueOf: (name: string) => string | undefined): boolean {
-  const wanted = valueOf(CLUSTER);
-  return wanted === undefined || wanted === nameText(cluster);
+/** Returns whether a node of `cluster` accepts a client's call. `getHeader` looks up a header of the call. */
+export function acceptsCluster(cluster: string, getHeader: (name: string) => string | undefined): boolean {
+  const wanted = getHeader(CLUSTER_HEADER);
+  return wanted === undefined || wanted === encodeClusterName(cluster);
 }
 
-function nameText(cluster: string): string {
+function encodeClusterName(cluster: string): string {
   return encodeURIComponent(cluster.toWellFormed());
 }
 
 /** Creates the trailers that reject a call. They tell the client that none of its requests had an effect. */
-export function refusalFields({ code, message }: ErrorReply): readonly HeaderField[] {
-  return [...endFields(REFUSED, message), { name: CODE, value: code }];
+export function createRejectionTrailers({ code, message }: ErrorReply): readonly HeaderField[] {
+  return [...createTrailers(FAILED_PRECONDITION, message), { name: ERROR_CODE_HEADER, value: code }];
 }
 
 /** Parses why a node has rejected a call. Returns undefined if it has not, or if the server is not an Oxide-KV node. */
-export function refusalIn(fields: readonly HeaderField[]): ErrorReply | undefined {
-  const code = fields.find(({ name }) => name === CODE)?.value;
-  return isErrorCode(code) ? failed(code, endIn(fields)?.message ?? '') : undefined;
+export function parseRejection(fields: readonly HeaderField[]): ErrorReply | undefined {
+  const code = fields.find(({ name }) => name === ERROR_CODE_HEADER)?.value;
+  return isErrorCode(code) ? createErrorReply(code, parseGrpcStatus(fields)?.message ?? '') : undefined;
 }

@@ -32,7 +32,7 @@ export class EtcdError extends Error {
 }
 
 /** The etcd error for each reason why the store rejects an operation or a query. */
-export const REFUSALS: Readonly<Record<RejectionReason, EtcdError>> = {
+export const REJECTIONS: Readonly<Record<RejectionReason, EtcdError>> = {
   valueProvided: new EtcdError('invalidArgument', 'etcdserver: value is provided'),
   leaseProvided: new EtcdError('invalidArgument', 'etcdserver: lease is provided'),
   tooManyOperations: new EtcdError('invalidArgument', 'etcdserver: too many operations in txn request'),

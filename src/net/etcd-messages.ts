@@ -100,28 +100,28 @@ const responses = {
   response_put: orUndefined(PutResponse),
   response_delete_range: orUndefined(DeleteRangeResponse),
 };
-export interface TxnRequestOf {
+export interface TxnRequestMessage {
   readonly compare: readonly TypeOf<typeof Compare>[];
-  readonly success: readonly RequestOpOf[];
-  readonly failure: readonly RequestOpOf[];
+  readonly success: readonly RequestOpMessage[];
+  readonly failure: readonly RequestOpMessage[];
 }
 /** Exactly one field is set. */
-export interface RequestOpOf extends RecordOf<typeof requests> {
-  readonly request_txn: TxnRequestOf | undefined;
+export interface RequestOpMessage extends RecordOf<typeof requests> {
+  readonly request_txn: TxnRequestMessage | undefined;
 }
-export interface TxnResponseOf {
+export interface TxnResponseMessage {
   readonly header: TypeOf<typeof Header> | undefined;
   readonly succeeded: boolean;
-  readonly responses: readonly ResponseOpOf[];
+  readonly responses: readonly ResponseOpMessage[];
 }
 /** Exactly one field is set. */
-export interface ResponseOpOf extends RecordOf<typeof responses> {
-  readonly response_txn: TxnResponseOf | undefined;
+export interface ResponseOpMessage extends RecordOf<typeof responses> {
+  readonly response_txn: TxnResponseMessage | undefined;
 }
-const nestedRequest = nested((): Schema<TxnRequestOf> => TxnRequest, 1, TXN_OPERATIONS_MAX);
-const nestedResponse = nested((): Schema<TxnResponseOf> => TxnResponse, 1, TXN_OPERATIONS_MAX);
-const RequestOp: Schema<RequestOpOf> = struct({ ...requests, request_txn: orUndefined(nestedRequest) });
-const ResponseOp: Schema<ResponseOpOf> = struct({
+const nestedRequest = nested((): Schema<TxnRequestMessage> => TxnRequest, 1, TXN_OPERATIONS_MAX);
+const nestedResponse = nested((): Schema<TxnResponseMessage> => TxnResponse, 1, TXN_OPERATIONS_MAX);
+const RequestOp: Schema<RequestOpMessage> = struct({ ...requests, request_txn: orUndefined(nestedRequest) });
+const ResponseOp: Schema<ResponseOpMessage> = struct({
   ...responses,
   response_txn: orUndefined(nestedResponse),
 });

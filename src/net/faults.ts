@@ -28,22 +28,22 @@ export class LinkTable {
   set(
     from: NodeId,
     to: NodeId,
-    faults: { readonly blocked: boolean; readonly loss: number; readonly delayMs: number },
+    faults: { readonly blocked: boolean; readonly loss: number; readonly sampleDelayMs: number },
   ): void {
-    assert(faults.loss >= 0 && faults.loss <= 1 && faults.delayMs >= 0, 'Link faults out of range');
-    const cell = cellOf(from, to);
+    assert(faults.loss >= 0 && faults.loss <= 1 && faults.sampleDelayMs >= 0, 'Link faults out of range');
+    const cell = getCellIndex(from, to);
     Atomics.store(this.#cells, cell + LOSS_PER_MILLION, Math.round(faults.loss * MILLION));
-    Atomics.store(this.#cells, cell + DELAY_MS, Math.round(faults.delayMs));
+    Atomics.store(this.#cells, cell + DELAY_MS, Math.round(faults.sampleDelayMs));
     Atomics.store(this.#cells, cell + BLOCKED, faults.blocked ? 1 : 0);
   }
 
   isBlocked(from: NodeId, to: NodeId): boolean {
-    return Atomics.load(this.#cells, cellOf(from, to) + BLOCKED) === 1;
+    return Atomics.load(this.#cells, getCellIndex(from, to) + BLOCKED) === 1;
   }
 
   /** Returns the delay of a frame that is sent now, or Infinity if the frame is lost. */
-  delayMs(from: NodeId, to: NodeId, random: Random): number {
-    const cell = cellOf(from, to);
+  sampleDelayMs(from: NodeId, to: NodeId, random: Random): number {
+    const cell = getCellIndex(from, to);
     if (Atomics.load(this.#cells, cell + BLOCKED) === 1) return Infinity;
     const loss = Atomics.load(this.#cells, cell + LOSS_PER_MILLION);
     if (loss > 0 && random.chance(loss / MILLION)) return Infinity;
@@ -51,7 +51,7 @@ export class LinkTable {
   }
 }
 
-function cellOf(from: NodeId, to: NodeId): number {
+function getCellIndex(from: NodeId, to: NodeId): number {
   assert(from >= 1 && from <= NODES_MAX && to >= 1 && to <= NODES_MAX, 'Node is outside the link table');
   return ((from - 1) * NODES_MAX + (to - 1)) * FIELDS;
 }

@@ -6,7 +6,7 @@ import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { ENVELOPES } from './codec.ts';
 import type { LinkTable } from './faults.ts';
-import { type Exchanged, NOTHING_EXCHANGED } from './peer-traffic.ts';
+import { type TrafficCounters, NO_TRAFFIC } from './peer-traffic.ts';
 import type { Envelope, Transport } from './protocol.ts';
 
 /** The limit of frames that are delayed at once. Further frames are lost, as in a full router. */
@@ -19,7 +19,7 @@ export interface FaultyTransportOptions {
   readonly links: LinkTable;
   readonly random: Random;
   /** The thread's timer. */
-  readonly later: (delayMs: number, run: () => void) => void;
+  readonly setTimer: (delayMs: number, run: () => void) => void;
 }
 
 export class FaultyTransport implements Transport {
@@ -33,10 +33,10 @@ export class FaultyTransport implements Transport {
   }
 
   /** The traffic of the inner transport. A frame that a fault has dropped counts as a failure to send. */
-  get traffic(): ReadonlyMap<NodeId, Exchanged> {
+  get traffic(): ReadonlyMap<NodeId, TrafficCounters> {
     const traffic = new Map(this.#options.inner.traffic);
     for (const [id, { droppedCount }] of this.#peers) {
-      const exchanged = traffic.get(id) ?? NOTHING_EXCHANGED;
+      const exchanged = traffic.get(id) ?? NO_TRAFFIC;
       traffic.set(id, { ...exchanged, failedCount: exchanged.failedCount + droppedCount });
     }
     return traffic;
@@ -55,10 +55,10 @@ export class FaultyTransport implements Transport {
   }
 
   send(to: NodeId, envelopes: readonly Envelope[]): void {
-    const { self, inner, links, random, later } = this.#options;
+    const { self, inner, links, random, setTimer } = this.#options;
     const peer = this.#peers.get(to);
     // A client can add a member with any id. Such a member never connects, and the table may have no link to it.
-    const delayMs = peer === undefined ? 0 : links.delayMs(self, to, random);
+    const delayMs = peer === undefined ? 0 : links.sampleDelayMs(self, to, random);
     if (peer === undefined || delayMs === 0) return inner.send(to, envelopes);
     if (delayMs === Infinity || this.#delayedCount >= DELAYED_FRAMES_MAX) {
       peer.droppedCount += 1;
@@ -68,7 +68,7 @@ export class FaultyTransport implements Transport {
     const frame = ENVELOPES.encode(envelopes);
     const { connectionCount } = peer;
     this.#delayedCount += 1;
-    later(delayMs, () => {
+    setTimer(delayMs, () => {
       this.#delayedCount -= 1;
       if (peer.connectionCount === connectionCount && !links.isBlocked(self, to))
         inner.send(to, ENVELOPES.decode(frame));

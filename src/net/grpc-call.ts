@@ -2,11 +2,11 @@
 import { OxideError } from '../lib/errors.ts';
 import { type HeaderField, Http2Code } from './http2/frames.ts';
 import { CODES } from './etcd-errors.ts';
-import { MessageSplitter, PREFIX_BYTES, endIn, setPrefix } from './grpc-frames.ts';
+import { MessageSplitter, PREFIX_BYTES, parseGrpcStatus, setPrefix } from './grpc-frames.ts';
 import type { Http2Connection } from './http2/connection.ts';
 
 /** An `unsent` call was never sent, so it had no effect. A `lost` call was sent, but no response will come. */
-export type CallEnd =
+export type CallOutcome =
   | { readonly kind: 'answered'; readonly message: Uint8Array }
   | Failure
   | { readonly kind: 'unsent' | 'lost' };
@@ -20,7 +20,7 @@ export interface Failure {
 }
 
 /** Encodes a message with its gRPC prefix. `encode` must leave `reservedBytes` free in front of the message. */
-export function framed(encode: (reservedBytes: number) => Uint8Array): Uint8Array {
+export function encodeWithPrefix(encode: (reservedBytes: number) => Uint8Array): Uint8Array {
   const bytes = encode(PREFIX_BYTES);
   setPrefix(bytes, bytes.length - PREFIX_BYTES);
   return bytes;
@@ -29,7 +29,7 @@ export function framed(encode: (reservedBytes: number) => Uint8Array): Uint8Arra
 /**
  * Makes a unary call.
  *
- * @param message the result of {@link framed}
+ * @param message the result of {@link encodeWithPrefix}
  * @param bytesMax the maximum size of the response. A larger one cancels the call, which fails with `resourceExhausted`.
  */
 export function call(
@@ -37,14 +37,14 @@ export function call(
   head: Uint8Array,
   message: Uint8Array,
   bytesMax: number,
-): Promise<CallEnd> {
+): Promise<CallOutcome> {
   return new Promise((resolve) => {
-    let answer: Uint8Array | undefined;
+    let response: Uint8Array | undefined;
     let failure: Failure | undefined;
-    let hasLeft = false;
-    const splitter = new MessageSplitter(bytesMax, (bytes) => (answer = bytes));
+    let wasSent = false;
+    const splitter = new MessageSplitter(bytesMax, (bytes) => (response = bytes));
     const stream = http2.request(head, {
-      head: (fields) => (failure ??= failureIn(fields)),
+      head: (fields) => (failure ??= parseFailure(fields)),
       data(chunk) {
         try {
           splitter.push(chunk);
@@ -57,19 +57,19 @@ export function call(
       end: () => undefined,
       close() {
         if (failure !== undefined) resolve(failure);
-        else if (answer !== undefined) resolve({ kind: 'answered', message: answer });
-        else resolve({ kind: hasLeft ? 'lost' : 'unsent' });
+        else if (response !== undefined) resolve({ kind: 'answered', message: response });
+        else resolve({ kind: wasSent ? 'lost' : 'unsent' });
       },
     });
-    hasLeft = !stream.isClosed;
+    wasSent = !stream.isClosed;
     stream.write(message);
     stream.end();
   });
 }
 
 /** Parses why a call has failed. Returns undefined if the header fields report no failure. */
-export function failureIn(fields: readonly HeaderField[]): Failure | undefined {
-  const end = endIn(fields);
+export function parseFailure(fields: readonly HeaderField[]): Failure | undefined {
+  const end = parseGrpcStatus(fields);
   if (end !== undefined)
     return end.code === 0 ? undefined : { kind: 'failed', code: end.code, text: end.message };
   const status = fields.find(({ name }) => name === ':status')?.value ?? '200';

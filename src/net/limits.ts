@@ -4,25 +4,25 @@ import { CorruptionError } from '../lib/errors.ts';
 import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import { decodeCommand } from '../kv/command-codec.ts';
 import type { Operation, Put, TxnStep } from '../kv/operation.ts';
-import { COMMAND_BYTES_MAX, type ErrorReply, LIMITS, type Request, failed } from './protocol.ts';
+import { COMMAND_BYTES_MAX, type ErrorReply, LIMITS, type Request, createErrorReply } from './protocol.ts';
 
 /** Returns the error with which a request is rejected, or undefined if it is valid. Every replica can apply a valid request. */
-export function refusalOf(request: Request): ErrorReply | undefined {
+export function validateRequest(request: Request): ErrorReply | undefined {
   try {
-    const problem = excessOf(request);
-    return problem === undefined ? undefined : failed('too_large', problem);
+    const problem = findExceededLimit(request);
+    return problem === undefined ? undefined : createErrorReply('too_large', problem);
   } catch (error) {
     if (!(error instanceof CorruptionError)) throw error;
-    return failed('bad_request', error.message);
+    return createErrorReply('bad_request', error.message);
   }
 }
 
 /** Describes the limit that a request exceeds, if any. Throws a CorruptionError for a command that no client may send. */
-function excessOf(request: Request): string | undefined {
+function findExceededLimit(request: Request): string | undefined {
   const { memberChangesMax } = LIMITS;
   switch (request.kind) {
     case 'write': {
-      const tooLarge = sizeExceeded(request.command);
+      const tooLarge = checkCommandSize(request.command);
       if (tooLarge !== undefined) return tooLarge;
       const command = decodeCommand(request.command);
       if (command.kind === 'openSession') return undefined;
@@ -30,20 +30,23 @@ function excessOf(request: Request): string | undefined {
         throw new CorruptionError('Only a leader sets the budget of an entry');
       if (command.operation.kind === 'leaseClock')
         throw new CorruptionError('Only a leader sets the clock of leases');
-      return limitExceeded(command.operation);
+      return checkOperationLimits(command.operation);
     }
     case 'changeMembers':
       if (request.changes.length > memberChangesMax)
         return `Request has ${request.changes.length} changes, the limit is ${memberChangesMax}`;
       return request.changes
-        .map((change) => outOfRange(change.node) ?? longAddress('address' in change ? change.address : ''))
+        .map(
+          (change) =>
+            checkNodeId(change.node) ?? checkAddressLength('address' in change ? change.address : ''),
+        )
         .find((problem) => problem !== undefined);
     case 'transferLeader':
-      return request.to === 0 ? undefined : outOfRange(request.to);
+      return request.to === 0 ? undefined : checkNodeId(request.to);
     case 'query': {
       const { query } = request;
-      if (query.kind === 'row') return over('Key', query.key.length, LIMITS.keyBytesMax);
-      return 'range' in query ? rangeExceeds(query.range) : undefined;
+      if (query.kind === 'row') return checkSize('Key', query.key.length, LIMITS.keyBytesMax);
+      return 'range' in query ? checkRangeLimits(query.range) : undefined;
     }
     case 'status':
     case 'ready':
@@ -55,40 +58,42 @@ function excessOf(request: Request): string | undefined {
 }
 
 /** Describes the size limit if an encoded command exceeds it. */
-export function sizeExceeded(command: Uint8Array): string | undefined {
-  return over('Request', command.length, COMMAND_BYTES_MAX);
+export function checkCommandSize(command: Uint8Array): string | undefined {
+  return checkSize('Request', command.length, COMMAND_BYTES_MAX);
 }
 
 /** Describes the limit that an operation exceeds, if any. */
-export function limitExceeded(operation: Operation | TxnStep): string | undefined {
-  if (operation.kind === 'put') return putExceeds(operation);
+export function checkOperationLimits(operation: Operation | TxnStep): string | undefined {
+  if (operation.kind === 'put') return checkPutLimits(operation);
   if (operation.kind === 'txn')
     return [...operation.success, ...operation.failure]
-      .map(limitExceeded)
+      .map(checkOperationLimits)
       .find((problem) => problem !== undefined);
-  return 'range' in operation ? rangeExceeds(operation.range) : undefined;
+  return 'range' in operation ? checkRangeLimits(operation.range) : undefined;
 }
 
-function putExceeds({ key, value, onlyIf }: Put): string | undefined {
+function checkPutLimits({ key, value, onlyIf }: Put): string | undefined {
   const bytes = key.length + value.length + (onlyIf?.value?.length ?? 0);
-  return over('Key', key.length, LIMITS.keyBytesMax) ?? over('Request', bytes, LIMITS.requestBytesMax);
+  return (
+    checkSize('Key', key.length, LIMITS.keyBytesMax) ?? checkSize('Request', bytes, LIMITS.requestBytesMax)
+  );
 }
 
-function rangeExceeds(range: KeyRange): string | undefined {
+function checkRangeLimits(range: KeyRange): string | undefined {
   // A range may begin right after the longest key, so its start may be one byte longer than a key.
-  return over('Key', getSingleKey(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
+  return checkSize('Key', getSingleKey(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
 }
 
-function over(what: string, bytes: number, max: number): string | undefined {
+function checkSize(what: string, bytes: number, max: number): string | undefined {
   return bytes > max ? `${what} has ${bytes} bytes, the limit is ${max}` : undefined;
 }
 
-function outOfRange(node: number): string | undefined {
+function checkNodeId(node: number): string | undefined {
   if (Number.isInteger(node) && node >= 1 && node <= LIMITS.nodeIdMax) return undefined;
   return `Node id is ${node}, ids are 1 to ${LIMITS.nodeIdMax}`;
 }
 
-function longAddress(address: string): string | undefined {
+function checkAddressLength(address: string): string | undefined {
   const { addressCharsMax } = LIMITS;
   if (address.length <= addressCharsMax) return undefined;
   return `Address has ${address.length} characters, the limit is ${addressCharsMax}`;

@@ -21,15 +21,15 @@ export async function listenOn(
 ): Promise<number> {
   if (isSocketPath(host)) await removeStaleSocket(host);
   await new Promise<void>((resolve, reject) => {
-    const refused = (error: unknown): void => {
-      server.off('error', refused);
+    const onError = (error: unknown): void => {
+      server.off('error', onError);
       reject(new ListenError({ host, port }, error));
     };
-    server.on('error', refused);
+    server.on('error', onError);
     try {
       server.listen({ ...options, ...(isSocketPath(host) ? { path: host } : { host, port }) }, resolve);
     } catch (error) {
-      refused(error);
+      onError(error);
     }
   });
   // Later errors concern single connections. Without a listener they would crash the process.

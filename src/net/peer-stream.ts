@@ -8,7 +8,7 @@ import { OxideError } from '../lib/errors.ts';
 import { encodeFields } from './http2/hpack.ts';
 import type { HeaderField } from './http2/frames.ts';
 import type { NodeId } from '../raft/entry.ts';
-import { MessageSplitter, endFields, encodeRequestHeaders } from './grpc-frames.ts';
+import { MessageSplitter, createTrailers, encodeRequestHeaders } from './grpc-frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from './http2/connection.ts';
 import { decodeBatch, encodeBatch } from './peer-messages.ts';
 import type { Envelope } from './protocol.ts';
@@ -25,22 +25,22 @@ const HELLO_BYTES_MAX = 1024 * 1024;
 /** The time that the other end has to read the last messages before the socket is destroyed. */
 const LINGER_MS = 1000;
 /** A connection is closed after this many consecutive checks without input. */
-const SILENCES_MAX = 10;
+const SILENT_CHECKS_MAX = 10;
 
 const PATH = '/oxide_kv.Peers/Talk';
-const GREETING = 'oxide-kv-peer';
+const HANDSHAKE_HEADER = 'oxide-kv-peer';
 const TYPE: HeaderField = { name: 'content-type', value: 'application/grpc' };
-const ANSWER: readonly HeaderField[] = [{ name: ':status', value: '200' }, TYPE];
-const OK = encodeFields(endFields(0));
+const RESPONSE_HEADERS: readonly HeaderField[] = [{ name: ':status', value: '200' }, TYPE];
+const OK = encodeFields(createTrailers(0));
 /** The response to a caller that is not a node. Status 3 is `INVALID_ARGUMENT`. */
-const NO_NODE = encodeFields([
-  ...ANSWER,
-  ...endFields(3, `This port accepts cluster nodes only: the header ${GREETING} is missing`),
+const NOT_A_NODE_RESPONSE = encodeFields([
+  ...RESPONSE_HEADERS,
+  ...createTrailers(3, `This port accepts cluster nodes only: the header ${HANDSHAKE_HEADER} is missing`),
 ]);
-const NOBODY: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
+const NOOP_LISTENER: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
 
 /** The handshake header, with which a node identifies itself before it sends any message. */
-export interface Greeting {
+export interface Handshake {
   readonly protocol: number;
   readonly id: NodeId;
   readonly run: number;
@@ -53,31 +53,31 @@ export interface PeerListener {
    *
    * @returns false to end the call
    */
-  greeted(peer: Greeting | undefined): boolean;
+  onHandshake(peer: Handshake | undefined): boolean;
   /** @param bytes the encoded size of the envelopes */
   receive(envelopes: readonly Envelope[], bytes: number): void;
 }
 
 /** A socket, plain or encrypted. */
-export type Wire = Duplex & { readonly bytesRead: number };
+export type PeerSocket = Duplex & { readonly bytesRead: number };
 
 export class PeerCall {
-  readonly socket: Wire;
+  readonly socket: PeerSocket;
   readonly #role: 'server' | 'client';
   readonly #http2: Http2Connection;
   readonly #listener: PeerListener;
   readonly #messages = new MessageSplitter(HELLO_BYTES_MAX, (message) => this.#receive(message));
   #stream: Http2Stream | undefined;
   /** Whether the other end has identified itself, or has turned out not to be a node. */
-  #isGreeted = false;
+  #hasHandshake = false;
   /** Whether this node has sent its hello. */
-  #isIntroduced = false;
-  #isOver = false;
+  #hasSentHello = false;
+  #isEnded = false;
   #silenceCount = 0;
   #checkedBytes = 0;
 
   /** @param socket an established connection. The caller handles its errors and its closing */
-  constructor(socket: Wire, role: 'server' | 'client', listener: PeerListener) {
+  constructor(socket: PeerSocket, role: 'server' | 'client', listener: PeerListener) {
     this.socket = socket;
     this.#role = role;
     this.#listener = listener;
@@ -85,10 +85,10 @@ export class PeerCall {
   }
 
   /** Sends this node's handshake header. A client sends it in the request, and a server in the response. */
-  greet({ protocol, id, run, version }: Greeting): void {
-    const greeting = { name: GREETING, value: `${protocol} ${id} ${run} ${version}` };
-    if (this.#role === 'server') this.#stream?.head(encodeFields([...ANSWER, greeting]));
-    else this.#stream = this.#http2.request(encodeRequestHeaders(PATH, [greeting]), this.#input);
+  sendHandshake({ protocol, id, run, version }: Handshake): void {
+    const handshake = { name: HANDSHAKE_HEADER, value: `${protocol} ${id} ${run} ${version}` };
+    if (this.#role === 'server') this.#stream?.sendHeaders(encodeFields([...RESPONSE_HEADERS, handshake]));
+    else this.#stream = this.#http2.request(encodeRequestHeaders(PATH, [handshake]), this.#input);
     this.#http2.flush();
   }
 
@@ -101,8 +101,8 @@ export class PeerCall {
     const stream = this.#stream;
     if (stream === undefined || stream.isClosed || this.#http2.unsentBytes > QUEUE_BYTES_MAX) return 0;
     const message = encodeBatch(envelopes);
-    if (message.length <= (this.#isIntroduced ? MESSAGE_BYTES_MAX : HELLO_BYTES_MAX)) {
-      this.#isIntroduced ||= envelopes.some(isHello);
+    if (message.length <= (this.#hasSentHello ? MESSAGE_BYTES_MAX : HELLO_BYTES_MAX)) {
+      this.#hasSentHello ||= envelopes.some(isHello);
       stream.write(message);
       this.#http2.flush();
       return message.length;
@@ -115,8 +115,8 @@ export class PeerCall {
 
   /** Ends the call. Messages already sent may still arrive. */
   end(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isEnded) return;
+    this.#isEnded = true;
     this.#stream?.end(this.#role === 'server' ? OK : undefined);
     this.#http2.finish();
     setTimeout(() => this.socket.destroy(), LINGER_MS).unref();
@@ -124,7 +124,7 @@ export class PeerCall {
 
   /** Whether the connection was closed because the other end was silent. */
   get isSilent(): boolean {
-    return this.#silenceCount >= SILENCES_MAX;
+    return this.#silenceCount >= SILENT_CHECKS_MAX;
   }
 
   /**
@@ -141,40 +141,40 @@ export class PeerCall {
 
   #open(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
     const isCall = fields.some(({ name, value }) => name === ':path' && value === PATH);
-    const peer = isCall && !this.#isGreeted ? greetingIn(fields) : undefined;
+    const peer = isCall && !this.#hasHandshake ? parseHandshake(fields) : undefined;
     if (peer === undefined) {
-      stream.end(NO_NODE);
+      stream.end(NOT_A_NODE_RESPONSE);
       this.end();
-      return NOBODY;
+      return NOOP_LISTENER;
     }
     this.#stream = stream;
-    this.#greeted(peer);
+    this.#handleHandshake(peer);
     return this.#input;
   }
 
   readonly #input: StreamListener = {
-    head: (fields) => this.#greeted(greetingIn(fields)),
+    head: (fields) => this.#handleHandshake(parseHandshake(fields)),
     data: (chunk) => {
       // A node always sends its handshake before any message.
-      this.#greeted(undefined);
-      this.#take(chunk);
+      this.#handleHandshake(undefined);
+      this.#handleData(chunk);
     },
     end: () => this.end(),
     close: () => {
       // A connection that closes before its first byte may still have come from a node.
-      if (!this.socket.destroyed && this.socket.bytesRead > 0) this.#greeted(undefined);
+      if (!this.socket.destroyed && this.socket.bytesRead > 0) this.#handleHandshake(undefined);
       this.end();
     },
   };
 
   /** Only the first handshake counts. Later header fields, such as the trailers of a server, carry none. */
-  #greeted(peer: Greeting | undefined): void {
-    if (this.#isGreeted) return;
-    this.#isGreeted = true;
-    if (!this.#listener.greeted(peer)) this.end();
+  #handleHandshake(peer: Handshake | undefined): void {
+    if (this.#hasHandshake) return;
+    this.#hasHandshake = true;
+    if (!this.#listener.onHandshake(peer)) this.end();
   }
 
-  #take(chunk: Uint8Array): void {
+  #handleData(chunk: Uint8Array): void {
     try {
       this.#messages.push(chunk);
     } catch (error) {
@@ -185,7 +185,7 @@ export class PeerCall {
 
   #receive(message: Uint8Array): void {
     // Another connection may have replaced this one.
-    if (this.#isOver || this.socket.destroyed) return;
+    if (this.#isEnded || this.socket.destroyed) return;
     // The message is copied because log entries live long, and as views they would keep the whole received buffer alive.
     const envelopes = decodeBatch(new Uint8Array(message));
     if (envelopes === undefined) return void this.socket.destroy();
@@ -196,8 +196,8 @@ export class PeerCall {
 }
 
 /** Parses the handshake header of a request or response. Returns undefined if it is missing or malformed. */
-function greetingIn(fields: readonly HeaderField[]): Greeting | undefined {
-  const text = fields.find(({ name }) => name === GREETING)?.value ?? '';
+function parseHandshake(fields: readonly HeaderField[]): Handshake | undefined {
+  const text = fields.find(({ name }) => name === HANDSHAKE_HEADER)?.value ?? '';
   const [, protocol, id, run, version] =
     /^(\d{1,9}) ([1-9]\d{0,9}) (\d{1,10}) ([\w.+-]{1,20})$/.exec(text) ?? [];
   if (version === undefined) return undefined;

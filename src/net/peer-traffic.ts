@@ -2,38 +2,38 @@
 import type { NodeId } from '../raft/entry.ts';
 
 /** The traffic with one peer since the node was started. */
-export interface Exchanged {
+export interface TrafficCounters {
   readonly sentBytes: number;
   readonly receivedBytes: number;
   /** The number of sends that failed because the peer was not connected or did not read. */
   readonly failedCount: number;
 }
 
-export const NOTHING_EXCHANGED: Exchanged = { sentBytes: 0, receivedBytes: 0, failedCount: 0 };
+export const NO_TRAFFIC: TrafficCounters = { sentBytes: 0, receivedBytes: 0, failedCount: 0 };
 
 export class PeerTraffic {
-  readonly #peers: Map<NodeId, { -readonly [K in keyof Exchanged]: number }> = new Map();
+  readonly #peers: Map<NodeId, { -readonly [K in keyof TrafficCounters]: number }> = new Map();
 
   /** The counters of each peer that has had any traffic. */
-  get peers(): ReadonlyMap<NodeId, Exchanged> {
+  get peers(): ReadonlyMap<NodeId, TrafficCounters> {
     return this.#peers;
   }
 
   /** @param bytes the size of the message, or 0 if it could not be sent */
-  sent(to: NodeId, bytes: number): void {
-    const peer = this.#peerAt(to);
+  recordSent(to: NodeId, bytes: number): void {
+    const peer = this.#getCounters(to);
     peer.sentBytes += bytes;
     if (bytes === 0) peer.failedCount += 1;
   }
 
-  received(from: NodeId, bytes: number): void {
-    this.#peerAt(from).receivedBytes += bytes;
+  recordReceived(from: NodeId, bytes: number): void {
+    this.#getCounters(from).receivedBytes += bytes;
   }
 
-  #peerAt(id: NodeId): { -readonly [K in keyof Exchanged]: number } {
+  #getCounters(id: NodeId): { -readonly [K in keyof TrafficCounters]: number } {
     const known = this.#peers.get(id);
     if (known !== undefined) return known;
-    const peer = { ...NOTHING_EXCHANGED };
+    const peer = { ...NO_TRAFFIC };
     this.#peers.set(id, peer);
     return peer;
   }

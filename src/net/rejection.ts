@@ -16,14 +16,20 @@ const CODES: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
   ['leaseFull', 'too_large'],
 ]);
 
-/** Creates the error for a rejection, or for a result of the wrong kind. `act` names what failed, such as "write". */
-export function refusal(result: QueryResult | OperationResult, act = 'read keys'): OxideError {
+/** Creates the error for a rejection, or for a result of the wrong kind. `action` names what failed, such as "write". */
+export function createRejectionError(
+  result: QueryResult | OperationResult,
+  action = 'read keys',
+): OxideError {
   if (result.kind !== 'refused')
-    return new OxideError('unknown', `Cannot ${act}: the response is of kind "${result.kind}"`);
-  return new OxideError(CODES.get(result.reason) ?? 'bad_request', `Cannot ${act}: ${reasonOf(result)}`);
+    return new OxideError('unknown', `Cannot ${action}: the response is of kind "${result.kind}"`);
+  return new OxideError(
+    CODES.get(result.reason) ?? 'bad_request',
+    `Cannot ${action}: ${describeRejection(result)}`,
+  );
 }
 
-function reasonOf({
+function describeRejection({
   reason,
   revision,
   compactedRevision,

@@ -10,15 +10,17 @@ import {
   type ReadRequest,
   type Request,
   type WriteRequest,
-  failed,
+  createErrorReply,
 } from './protocol.ts';
 
-export function writeOf(operation: Operation, session?: CommandSession): WriteRequest {
+export function createWriteRequest(operation: Operation, session?: CommandSession): WriteRequest {
   return { kind: 'write', command: encodeCommand({ kind: 'operation', operation, session }) };
 }
 
 /** Decodes the operation of a write, with its session. Returns undefined for other requests and for malformed commands. */
-export function operationIn(request: Request): Extract<Command, { readonly kind: 'operation' }> | undefined {
+export function decodeWriteOperation(
+  request: Request,
+): Extract<Command, { readonly kind: 'operation' }> | undefined {
   if (request.kind !== 'write') return undefined;
   try {
     const command = decodeCommand(request.command);
@@ -35,9 +37,9 @@ export const OPEN_SESSION: WriteRequest = {
 };
 
 /** A request that gets this reply certainly had no effect. */
-export const NO_LEADER: ErrorReply = failed('unavailable', 'No leader is known');
+export const NO_LEADER: ErrorReply = createErrorReply('unavailable', 'No leader is known');
 
-export const TIMED_OUT: ErrorReply = failed('unavailable', 'No answer in time');
+export const TIMED_OUT: ErrorReply = createErrorReply('unavailable', 'No answer in time');
 
 /**
  * Returns whether a retry is harmless. That holds for reads, for opening a session, and for writes in a session, which the store
@@ -45,7 +47,7 @@ export const TIMED_OUT: ErrorReply = failed('unavailable', 'No answer in time');
  */
 export function isRepeatable(request: Request): boolean {
   if (request.kind === 'write') return hasSession(request.command) || opensSession(request.command);
-  return effectOf(request) === undefined;
+  return getEffect(request) === undefined;
 }
 
 /** Returns whether a request is served without a log entry. */
@@ -59,18 +61,18 @@ export function isSerializable(request: LeaderRequest): boolean {
 }
 
 /** Returns whether only the leader can serve a read exactly. Followers learn of the start of a lease slightly late. */
-export function isOfLeader({ query }: ReadRequest): boolean {
+export function isLeaderOnlyRead({ query }: ReadRequest): boolean {
   return query.kind === 'leaseTimeToLive';
 }
 
 /** Whether a request may free space on disks that are almost full, or opens a session, which such a request may need. */
-export function makesRoom(request: LeaderRequest): boolean {
+export function canFreeSpace(request: LeaderRequest): boolean {
   if (request.kind !== 'write') return false;
   return isDeletion(request.command) || opensSession(request.command);
 }
 
 /** Returns the noun that error messages use for the effect of a request, or undefined if the request has no effect. */
-export function effectOf({ kind }: Request): 'write' | 'change' | undefined {
+export function getEffect({ kind }: Request): 'write' | 'change' | undefined {
   switch (kind) {
     case 'write':
       return 'write';
@@ -91,8 +93,12 @@ export function effectOf({ kind }: Request): 'write' | 'change' | undefined {
  * Returns the error that ends a request, for both clients and nodes. A rejection means "certainly no effect" only for its own
  * attempt. If an earlier attempt may have taken effect, the outcome is `unknown`.
  */
-export function finalRefusal(refusal: ErrorReply, request: Request, mayHaveHappened: boolean): ErrorReply {
-  const effect = effectOf(request);
-  if (!mayHaveHappened || effect === undefined || refusal.code === 'unknown') return refusal;
-  return failed('unknown', `The ${effect} may or may not have happened: ${refusal.message}`);
+export function createFinalError(
+  rejection: ErrorReply,
+  request: Request,
+  mayHaveHappened: boolean,
+): ErrorReply {
+  const effect = getEffect(request);
+  if (!mayHaveHappened || effect === undefined || rejection.code === 'unknown') return rejection;
+  return createErrorReply('unknown', `The ${effect} may or may not have happened: ${rejection.message}`);
 }

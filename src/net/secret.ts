@@ -33,9 +33,9 @@ export class Secret {
   }
 
   /** Connects with TLS, and calls `ready` when the other end has proved that it has the secret. */
-  dial(place: Address, ready: () => void): Socket {
+  dial(address: Address, ready: () => void): Socket {
     const options = {
-      ...place,
+      ...address,
       secureContext: this.#context,
       ciphers: TLS.ciphers,
       pskCallback: () => ({ psk: this.#key, identity: 'oxide-kv' }),
@@ -46,21 +46,21 @@ export class Secret {
   }
 
   /** Runs the TLS handshake on an accepted connection, and calls `ready` when the peer has proved that it has the secret. */
-  guard(socket: Socket, ready: (guarded: Socket) => void): Socket {
+  secure(socket: Socket, ready: (tlsSocket: Socket) => void): Socket {
     const options = { isServer: true, secureContext: this.#context, pskCallback: () => this.#key };
-    const guarded = new TLSSocket(socket, options);
-    return guarded.once('secure', () => ready(guarded));
+    const tlsSocket = new TLSSocket(socket, options);
+    return tlsSocket.once('secure', () => ready(tlsSocket));
   }
 }
 
 /** Connects to a node, and calls `ready` when the socket can be written to. */
-export function dial(place: Address, secret: Secret | undefined, ready: () => void): Socket {
-  const socket = secret === undefined ? connect(place, ready) : secret.dial(place, ready);
+export function dial(address: Address, secret: Secret | undefined, ready: () => void): Socket {
+  const socket = secret === undefined ? connect(address, ready) : secret.dial(address, ready);
   return socket.setNoDelay(true).setKeepAlive(true);
 }
 
 /** Tells from a connection error what is wrong with the other end's secret. Returns undefined if the error has another cause. */
-export function secretProblem(error: unknown): 'no secret' | 'another secret' | undefined {
+export function diagnoseSecretError(error: unknown): 'no secret' | 'another secret' | undefined {
   const code = String(getErrorCode(error));
   if (!code.startsWith('ERR_SSL_')) return undefined;
   return /_MAC|DECRYPT|DIGEST/.test(code) ? 'another secret' : 'no secret';

@@ -13,7 +13,7 @@ export const CLIENT_SESSION_IDS_END: number = 10 ** 14;
  * Generates the id of a new session, with at least 46 random bits. Whoever knows an id can write in that session. The store would
  * then mistake the owner's next writes for retries, and acknowledge them without applying them.
  */
-export function drawSessionId(random: Pick<Random, 'uint32'>, owner: 'client' | 'node'): number {
+export function generateSessionId(random: Pick<Random, 'uint32'>, owner: 'client' | 'node'): number {
   const bits = (random.uint32() >>> 12) * 2 ** 32 + random.uint32();
   return owner === 'node' ? NODE_SESSION_ID_MIN + bits : Math.max(1, bits % CLIENT_SESSION_IDS_END);
 }
@@ -34,7 +34,7 @@ export class Session {
   }
 
   /** Allocates a sequence number, which is in use until {@link end}. Returns undefined while the window is full. */
-  take(): number | undefined {
+  allocateSeq(): number | undefined {
     const seq = this.#nextSeq;
     if (seq >= this.#ackedBelow + WINDOW) return undefined;
     this.#nextSeq += 1;
@@ -43,7 +43,7 @@ export class Session {
   }
 
   /** Creates the session tag of write `seq`. Every attempt gets a new tag, with the current `ackedBelow`. */
-  tag(seq: number): CommandSession {
+  createTag(seq: number): CommandSession {
     return { id: this.id, seq, ackedBelow: this.#ackedBelow };
   }
 

@@ -64,8 +64,8 @@ function check(
 }
 
 const UNSIGNED = 'its certificate is not signed by the authority that was given (ca)';
-const REFUSED = 'it rejects the client certificate';
-const WANTED = 'it requires a client certificate (cert and key)';
+const CERT_REJECTED = 'it rejects the client certificate';
+const CERT_REQUIRED = 'it requires a client certificate (cert and key)';
 
 /** Explanations for the error codes of Node.js and OpenSSL. */
 const FAILURES: ReadonlyMap<unknown, string> = new Map([
@@ -83,17 +83,17 @@ const FAILURES: ReadonlyMap<unknown, string> = new Map([
   ['ERR_TLS_CERT_ALTNAME_INVALID', 'its certificate is not valid for this address'],
   ['ERR_SSL_WRONG_VERSION_NUMBER', 'it does not speak TLS'],
   ['ERR_SSL_PACKET_LENGTH_TOO_LONG', 'it does not speak TLS'],
-  ['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', WANTED],
-  ['ERR_SSL_TLSV1_ALERT_UNKNOWN_CA', REFUSED],
-  ['ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE', REFUSED],
-  ['ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED', REFUSED],
+  ['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', CERT_REQUIRED],
+  ['ERR_SSL_TLSV1_ALERT_UNKNOWN_CA', CERT_REJECTED],
+  ['ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE', CERT_REJECTED],
+  ['ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED', CERT_REJECTED],
 ]);
 
 /** The handshake failed, and would fail again. */
 export class TlsError extends Error {}
 
 /** A connection to a node, which does not keep the process alive. */
-export interface Dialled {
+export interface DialledSocket {
   /** The socket for application data. With TLS, this is the TLS socket. */
   readonly socket: Socket;
   /** Closes the connection with a TCP reset, so that the other end does not treat it as half-closed. */
@@ -112,26 +112,31 @@ export function dial(
   certificates: Certificates | undefined,
   onReady: () => void,
   onError: (error: Error) => void,
-): Dialled {
+): DialledSocket {
   const { host } = address;
-  const line = connect({ ...address, noDelay: true, keepAlive: true });
+  const tcpSocket = connect({ ...address, noDelay: true, keepAlive: true });
   // SNI does not allow IP addresses. Servers in Go speak HTTP/2 only if the handshake names it (ALPN).
   const name = isIP(host) === 0 ? { servername: host } : {};
   const socket =
     certificates === undefined
-      ? line.once('connect', onReady)
-      : connectSecurely({ ...certificates, ...name, host, socket: line, ALPNProtocols: ['h2'] }, onReady);
-  for (const each of new Set([line, socket])) {
+      ? tcpSocket.once('connect', onReady)
+      : connectSecurely(
+          { ...certificates, ...name, host, socket: tcpSocket, ALPNProtocols: ['h2'] },
+          onReady,
+        );
+  for (const each of new Set([tcpSocket, socket])) {
     each.unref();
-    each.on('error', (error) => onError(inWords(error, certificates)));
+    each.on('error', (error) => onError(explainTlsError(error, certificates)));
   }
-  return { socket, reset: () => void line.resetAndDestroy() };
+  return { socket, reset: () => void tcpSocket.resetAndDestroy() };
 }
 
-function inWords(error: Error, certificates: Certificates | undefined): Error {
+function explainTlsError(error: Error, certificates: Certificates | undefined): Error {
   const why = FAILURES.get(getErrorCode(error));
   if (why !== undefined)
-    return new TlsError(why === REFUSED && certificates?.cert === undefined ? WANTED : why, { cause: error });
+    return new TlsError(why === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : why, {
+      cause: error,
+    });
   // A Go server without TLS closes the connection at this point. So does a server that is stopping, so another attempt may
   // succeed.
   const isPlain = error.message.includes('before secure TLS connection was established');

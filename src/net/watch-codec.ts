@@ -21,7 +21,7 @@ const TEXT_CHARS_MAX = 1_024;
 /** Machine-readable text, which is never truncated. */
 export const line: Schema<string> = text(TEXT_CHARS_MAX);
 /** Human-readable text, which is truncated if it is too long. */
-export const words: Schema<string> = via(
+export const truncatedText: Schema<string> = via(
   line,
   (whole) => whole.slice(0, TEXT_CHARS_MAX),
   (cut) => cut,
@@ -43,7 +43,7 @@ export const event: Schema<WatchEvent> = via(
   variants({
     begun: [1, { revision: natural() }],
     read: [2, { changes }],
-    error: [3, { code: errorCode, message: words, leader: optional(leader) }],
+    error: [3, { code: errorCode, message: truncatedText, leader: optional(leader) }],
   }),
   (it) => (it.kind === 'begun' || it.kind === 'error' ? it : { kind: 'read' as const, changes: it }),
   (form) => (form.kind === 'read' ? form.changes : form),

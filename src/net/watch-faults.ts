@@ -1,7 +1,7 @@
 /** Faults that a test injects between the watches of a node and their clients, in every protocol. */
-import { ENDED_WATCH, type NodeService, type Watch, type WatchEvent, failed } from './protocol.ts';
+import { ENDED_WATCH, type NodeService, type Watch, type WatchEvent, createErrorReply } from './protocol.ts';
 
-const DISCONNECTED = failed('unavailable', 'The test has disconnected all watches');
+const DISCONNECTED = createErrorReply('unavailable', 'The test has disconnected all watches');
 
 export type WatchFault = 'disconnect' | 'hold' | 'release';
 
@@ -25,8 +25,8 @@ export class WatchFaults {
       get facts() {
         return service.facts;
       },
-      get figures() {
-        return service.figures;
+      get metrics() {
+        return service.metrics;
       },
       get areWatchesHeld() {
         return isHolding();

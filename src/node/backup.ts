@@ -15,7 +15,7 @@ import {
 } from '../kv/etcd-rows.ts';
 import type { Lease, LeaseTable } from '../kv/leases.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
-import { type Backup, type BackupPart, type ErrorReply, failed } from '../net/protocol.ts';
+import { type Backup, type BackupPart, type ErrorReply, createErrorReply } from '../net/protocol.ts';
 import type { Raft } from '../raft/raft.ts';
 import { type BoltBucket, type BoltPart, type BoltKeyValue, encodeBoltFile } from '../storage/bolt-file.ts';
 import { sortInSteps } from '../storage/history.ts';
@@ -32,7 +32,7 @@ const BACKUPS_MAX = 4;
 const STEPS_PER_SLICE = 2;
 const LEASES_PER_SLICE = 1024;
 
-const CLOSED = failed('closed', 'The backup is closed');
+const CLOSED = createErrorReply('closed', 'The backup is closed');
 const DISK_FULL =
   'The disk of this node is too full to sort the data for a backup: use "oxide-kv export", which needs no space on the node';
 const REPLACED = 'This node installed a snapshot from the leader during the backup: try again';
@@ -79,9 +79,9 @@ export class Backups {
     // Without a leader, a node backs up the state that it has, as etcd does, because that may be the last copy. A node that has
     // lost data has no such state.
     const why = findExclusionReason(this.#node) ?? raft.abstainReason;
-    if (why !== undefined) return failed('unavailable', why);
+    if (why !== undefined) return createErrorReply('unavailable', why);
     if (this.#open.size < BACKUPS_MAX) return undefined;
-    return failed('overloaded', `${BACKUPS_MAX} backups are already in progress`);
+    return createErrorReply('overloaded', `${BACKUPS_MAX} backups are already in progress`);
   }
 }
 
@@ -127,9 +127,14 @@ class OpenBackup implements Backup {
       assert(done !== true, 'The last part ends a backup');
       return value ?? undefined;
     } catch (error) {
-      if (error instanceof OxideError) this.end(failed(error.code, error.message));
+      if (error instanceof OxideError) this.end(createErrorReply(error.code, error.message));
       else if (error instanceof StorageError && error.isResourceExhausted)
-        this.end(failed('unavailable', getExhaustedResource(error) === 'space' ? DISK_FULL : error.message));
+        this.end(
+          createErrorReply(
+            'unavailable',
+            getExhaustedResource(error) === 'space' ? DISK_FULL : error.message,
+          ),
+        );
       else this.#node.failStorage(error);
       return undefined;
     }

@@ -9,7 +9,7 @@
  */
 import { defined } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
-import type { Life } from '../net/protocol.ts';
+import type { BootId } from '../net/protocol.ts';
 import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
@@ -24,7 +24,7 @@ export class BootIds {
   readonly #fs: FileSystem;
   readonly #directory: string;
   /** The boot ids, oldest first. The last is the current one. */
-  all: readonly Life[];
+  all: readonly BootId[];
   /** The time and the last log index when the current boot id was created or last aged. */
   #reached: { readonly atMs: number; readonly last: LogIndex } | undefined;
 
@@ -72,7 +72,7 @@ export class BootIds {
   }
 
   /** @returns false when there is no space for another file */
-  #create(bootId: Life, isNeeded: boolean): boolean {
+  #create(bootId: BootId, isNeeded: boolean): boolean {
     try {
       this.#fs.open(this.#getPath(bootId), 'create').close();
       return true;
@@ -82,17 +82,17 @@ export class BootIds {
     }
   }
 
-  #rename(from: Life, to: Life): void {
+  #rename(from: BootId, to: BootId): void {
     this.#fs.rename(this.#getPath(from), this.#getPath(to));
   }
 
-  #getPath({ generation, age, run }: Life): string {
+  #getPath({ generation, age, run }: BootId): string {
     return `${this.#directory}/life.${generation}.${age}.${run}`;
   }
 }
 
 /** Reads the boot ids of the data directory at `path`, oldest first. */
-export function readBootIds(fs: FileSystem, path: string): readonly Life[] {
+export function readBootIds(fs: FileSystem, path: string): readonly BootId[] {
   const bootIds = fs.list(path).flatMap((name) => {
     const [, generation, age, run] = NAME.exec(name) ?? [];
     return generation === undefined

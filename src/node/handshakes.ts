@@ -8,7 +8,7 @@
  * node has not received yet (§6: servers accept entries from a leader that is not in their configuration). The Raft core counts
  * only members.
  */
-import type { EngineKind, EnvelopeOf, Life } from '../net/protocol.ts';
+import type { EngineKind, EnvelopeOf, BootId } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { type Config, bootstrapConfig, isVoter, listMembers } from '../raft/membership.ts';
 import { majority } from '../raft/quorum.ts';
@@ -476,7 +476,7 @@ export class Handshakes {
   }
 }
 
-function getCurrentBootId({ lives }: Hello): Life {
+function getCurrentBootId({ lives }: Hello): BootId {
   return defined(lives.at(-1), 'the present life');
 }
 

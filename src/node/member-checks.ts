@@ -2,7 +2,7 @@
  * Validates the address and the role of a node that is added as a member, so that a typo is reported at once and not when the node fails
  * to take part.
  */
-import { addressOf, addressText } from '../net/address.ts';
+import { tryParseAddress, formatAddress } from '../net/address.ts';
 import { type MemberChange, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { NodeOptions } from './env.ts';
@@ -36,7 +36,7 @@ function validateAddressFormat({ options }: AdditionContext, { address }: Additi
   const { memberAddresses: rule = 'any' } = options;
   if (rule === 'none' && address !== '')
     return 'it must not have an address, because the nodes of this cluster are threads of one process';
-  if (rule === 'needed' && addressOf(address) === undefined)
+  if (rule === 'needed' && tryParseAddress(address) === undefined)
     return `its address is "${address}", expected host:port`;
   return undefined;
 }
@@ -70,6 +70,6 @@ function findAdditionConflict(
 
 /** Returns whether two addresses have the same host and port. An invalid address equals nothing. */
 function isSameAddress(one: string | undefined, other: string): boolean {
-  const [a, b] = [addressOf(one ?? ''), addressOf(other)];
-  return a !== undefined && b !== undefined && addressText(a) === addressText(b);
+  const [a, b] = [tryParseAddress(one ?? ''), tryParseAddress(other)];
+  return a !== undefined && b !== undefined && formatAddress(a) === formatAddress(b);
 }

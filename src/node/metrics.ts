@@ -1,6 +1,6 @@
 /** The metrics of a node. They have no influence on its behaviour. */
 import { Histogram } from '../lib/histogram.ts';
-import type { NodeFigures, Transport } from '../net/protocol.ts';
+import type { NodeMetrics, Transport } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';
 import type { Message } from '../raft/messages.ts';
 
@@ -13,7 +13,7 @@ interface Heartbeat {
   readonly sentMs: number;
 }
 
-export class Metrics implements NodeFigures {
+export class Metrics implements NodeMetrics {
   readonly syncs: Histogram = new Histogram();
   readonly applies: Histogram = new Histogram();
   readonly roundTrips: Map<NodeId, Histogram> = new Map();
@@ -27,7 +27,7 @@ export class Metrics implements NodeFigures {
     this.#transport = transport;
   }
 
-  get traffic(): NodeFigures['traffic'] {
+  get traffic(): NodeMetrics['traffic'] {
     return this.#transport.traffic ?? new Map();
   }
 

@@ -5,7 +5,7 @@
  *
  *   {"format":3,"founders":[1,2,3],"peers":[{"id":2,"since":0,"incarnation":"…","generation":3,"age":0,"run":7}],"crc32":"…"}
  */
-import type { Life } from '../net/protocol.ts';
+import type { BootId } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { StorageError } from '../lib/errors.ts';
 import { type Validator, expectList, expectNatural, expectFields, expectText } from '../lib/validate.ts';
@@ -16,7 +16,7 @@ const NAME = 'peers.json';
 const PEERS_MAX = 10_000;
 
 /** The data directory of a member, as identified by its hello. */
-export interface PeerDirectory extends Life {
+export interface PeerDirectory extends BootId {
   /** The index at which the member was added, or 0 for an initial member. */
   readonly since: LogIndex;
   readonly incarnation: string;

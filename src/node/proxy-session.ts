@@ -11,7 +11,7 @@ import {
   type Request,
   type SubmitOptions,
   type WriteRequest,
-  failed,
+  createErrorReply,
 } from '../net/protocol.ts';
 import { TIMED_OUT } from '../net/request-kinds.ts';
 import { NODE_SESSION_ID_MIN, Session } from '../net/session.ts';
@@ -22,7 +22,7 @@ import { NODE_SESSION_ID_MIN, Session } from '../net/session.ts';
 const WAITING_MAX = 65_536;
 
 /** The reply to a client that writes in the session of a node. */
-export const RESERVED_SESSION: ErrorReply = failed(
+export const RESERVED_SESSION: ErrorReply = createErrorReply(
   'session_expired',
   'This session id is reserved for nodes: open a session, and use its id',
 );
@@ -69,7 +69,7 @@ export class ProxySession {
   /** Submits a write that has no session. */
   submit(request: WriteRequest, options: SubmitOptions, done: (reply: Reply) => void): void {
     if (this.#waiting.push({ request, options, done })) this.#sendWaiting();
-    else done(failed('overloaded', `Node has ${WAITING_MAX} writes waiting for its session`));
+    else done(createErrorReply('overloaded', `Node has ${WAITING_MAX} writes waiting for its session`));
   }
 
   /** Fails the queued writes. They certainly had no effect. */
@@ -84,7 +84,7 @@ export class ProxySession {
     this.#isSending = true;
     while (this.#waiting.length > 0) {
       const session = this.#session ?? this.#open();
-      const seq = session?.take();
+      const seq = session?.allocateSeq();
       if (session === undefined || seq === undefined) break;
       this.#send(defined(this.#waiting.shift(), 'write that waits'), session, seq);
     }
@@ -92,7 +92,7 @@ export class ProxySession {
   }
 
   #send(write: Write, session: Session, seq: number): void {
-    const command = addSession(write.request.command, session.tag(seq));
+    const command = addSession(write.request.command, session.createTag(seq));
     this.#submit({ kind: 'write', command }, write.options, (reply) => {
       session.end(seq);
       if (reply.kind === 'error' && reply.code === 'session_expired') {

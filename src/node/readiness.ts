@@ -1,6 +1,6 @@
 /** The readiness check, which tells scripts, health checks and load balancers whether a node can serve clients. */
 import type { StateMachine } from '../kv/state-machine.ts';
-import { type ErrorReply, type Reply, failed } from '../net/protocol.ts';
+import { type ErrorReply, type Reply, createErrorReply } from '../net/protocol.ts';
 import { listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { DiskQuota } from './disk-quota.ts';
@@ -33,20 +33,22 @@ export interface ReadyCheckContext extends ReadinessContext {
  */
 export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void): void {
   const obstacle = findObstacle(node);
-  if (obstacle !== undefined) return done(failed('unavailable', obstacle));
+  if (obstacle !== undefined) return done(createErrorReply('unavailable', obstacle));
   node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs: READY_MS_MAX }, (reply) => {
     const late =
       reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
     // A node that has just started may have been rejected in the meantime.
     const why = findObstacle(node) ?? late;
-    done(why === undefined ? { kind: 'ok', index: node.machine.applied } : failed('unavailable', why));
+    done(
+      why === undefined ? { kind: 'ok', index: node.machine.applied } : createErrorReply('unavailable', why),
+    );
   });
 }
 
 /** Returns the error for a node that cannot serve watches, or undefined if it can. */
 export function findWatchObstacle(node: ReadinessContext): ErrorReply | undefined {
   const why = findObstacle(node);
-  return why === undefined ? undefined : failed('unavailable', why);
+  return why === undefined ? undefined : createErrorReply('unavailable', why);
 }
 
 /** Returns the reason why a node cannot serve clients, or undefined if it can. */

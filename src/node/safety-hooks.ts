@@ -3,7 +3,7 @@
  * one hook at a time, to show its purpose. Production always uses {@link SAFETY_HOOKS}.
  */
 import { StorageError } from '../lib/errors.ts';
-import type { LeaderRequest, Life } from '../net/protocol.ts';
+import type { LeaderRequest, BootId } from '../net/protocol.ts';
 import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
@@ -34,7 +34,7 @@ export interface SafetyHooks {
    *
    * @param lives the most recent boot ids of the directory, oldest first
    */
-  remembers(lives: readonly Life[], known: Life): boolean;
+  remembers(lives: readonly BootId[], known: BootId): boolean;
 
   /**
    * Returns the time at which a lease is checked. That must be after the value was read, not at the start of the turn. The thread

@@ -8,7 +8,7 @@ import { type HistoryPosition, type Operation, RANGE_BYTES_MAX } from '../kv/ope
 import { Deque } from '../lib/deque.ts';
 import {
   ENDED_WATCH,
-  NO_ROOM,
+  NO_MEMORY,
   type NodeService,
   type Reply,
   type Request,
@@ -16,9 +16,9 @@ import {
   type Watch,
   type WatchEvent,
   type WatchRequest,
-  failed,
+  createErrorReply,
 } from '../net/protocol.ts';
-import { operationIn } from '../net/request-kinds.ts';
+import { decodeWriteOperation } from '../net/request-kinds.ts';
 import type { ServerLimits } from './connection.ts';
 import {
   GUARANTEED_RESPONSE_BYTES,
@@ -33,13 +33,13 @@ const PIECE_BYTES = 256;
 /** The factor by which a connection's reservation per write shrinks after a smaller result. */
 const RESERVATION_DECAY = 7 / 8;
 /** Clients must not repeat the write, so the code is that of an unknown outcome. */
-const RESULT_DROPPED = failed(
+const RESULT_DROPPED = createErrorReply(
   'unknown',
   'The write was applied, but the node has no memory for its result: send fewer writes with large results at once',
 );
 /** The memory that an open watch takes in the server and in the node, besides its range. */
 const WATCH_BYTES = 1024;
-const TOO_MANY_WATCHES = failed(
+const TOO_MANY_WATCHES = createErrorReply(
   'overloaded',
   'The node has no memory for more watches of this connection: cancel some, or watch a prefix',
 );
@@ -293,15 +293,15 @@ export class Gate implements PoolMember {
     request: Request,
     options: SubmitOptions,
     done: (reply: Reply) => void,
-    operation: Operation | undefined = operationIn(request)?.operation,
+    operation: Operation | undefined = decodeWriteOperation(request)?.operation,
   ): void {
     if (request.kind === 'query') {
       // In V8, an object spread with an extra field would add a tenth to the cost of a small read.
       const { forward, timeoutMs } = options;
-      return service.submit(request, { forward, timeoutMs, hasRoom: this.#hasRoomToRead }, (reply) => {
+      return service.submit(request, { forward, timeoutMs, hasMemory: this.#hasRoomToRead }, (reply) => {
         const bytes = measureReply(reply);
         const isKept =
-          reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_ROOM;
+          reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_MEMORY;
         if (isKept) done(reply);
         else this.#queue(this.#rereads, { service, request, options, done, bytes });
       });

@@ -1,6 +1,12 @@
 /** The interface between the server and its connections, whatever their protocol, and the limits for all of them. */
 import type { Handshaker } from './handshaker.ts';
-import { type ErrorReply, LIMITS, type NodeService, type Request, failed } from '../net/protocol.ts';
+import {
+  type ErrorReply,
+  LIMITS,
+  type NodeService,
+  type Request,
+  createErrorReply,
+} from '../net/protocol.ts';
 import type { ServerFigures } from './counters.ts';
 import type { TurnScheduler } from './turns.ts';
 import type { MemoryBudget } from './memory-budget.ts';
@@ -58,7 +64,7 @@ export interface ConnectionHost {
 }
 
 /** The error for a request that arrives when all clients together have reached the memory limit. */
-export const CROWDED: ErrorReply = failed(
+export const CROWDED: ErrorReply = createErrorReply(
   'overloaded',
   'Node is at its memory limit for the requests of all clients',
 );

@@ -60,8 +60,8 @@ export class ServerFigures {
       get facts() {
         return service.facts;
       },
-      get figures() {
-        return service.figures;
+      get metrics() {
+        return service.metrics;
       },
       get areWatchesHeld() {
         return service.areWatchesHeld;

@@ -1,7 +1,7 @@
 /** Serves a client that speaks HTTP/2, for gRPC or the JSON gateway. */
 import { encodeFields } from '../net/http2/hpack.ts';
 import { type HeaderField, Http2Code } from '../net/http2/frames.ts';
-import { TALK } from '../net/client-stream.ts';
+import { CLIENT_STREAM_PATH } from '../net/client-stream.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../net/http2/connection.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
 import type { Client } from './etcd/call.ts';
@@ -104,7 +104,7 @@ export class Http2ClientConnection implements Connection {
     this.#client.context.authority = valueOf(':authority');
     // The gateway rejects requests from web pages, whatever content type they claim.
     const isGrpc = origin === undefined && valueOf('content-type')?.startsWith('application/grpc') === true;
-    if (isGrpc && valueOf(':path') === TALK)
+    if (isGrpc && valueOf(':path') === CLIENT_STREAM_PATH)
       return this.#listen(this.#calls, this.#openTalk(stream, valueOf), heldBytes);
     if (isGrpc) return this.#listen(this.#calls, new GrpcCall(stream, valueOf, this.#client), heldBytes);
     const request = { method: valueOf(':method') ?? '', path: valueOf(':path') ?? '', origin };
@@ -159,7 +159,7 @@ class Http2Answer implements HttpAnswer {
       { name: ':status', value: String(status) },
       { name: 'content-type', value: contentType },
     ];
-    this.#stream.head(encodeFields(fields));
+    this.#stream.sendHeaders(encodeFields(fields));
   }
 
   write(body: Uint8Array): void {

@@ -3,8 +3,8 @@
  * Metrics that also exist in etcd have etcd's names, so that its dashboards and alerts work.
  */
 import { BUCKET_SECONDS, Histogram } from '../lib/histogram.ts';
-import { type Exchanged, NOTHING_EXCHANGED } from '../net/peer-traffic.ts';
-import { type NodeFigures, type NodeStatus, isLearner } from '../net/protocol.ts';
+import { type TrafficCounters, NO_TRAFFIC } from '../net/peer-traffic.ts';
+import { type NodeMetrics, type NodeStatus, isLearner } from '../net/protocol.ts';
 import type { CallOutcome } from './etcd/errors.ts';
 import { ETCD_VERSION } from '../lib/version.ts';
 import { METHODS } from './etcd/methods.ts';
@@ -19,7 +19,7 @@ type Kind = 'gauge' | 'counter' | 'histogram';
 /** Renders the whole page. `node` is undefined for a node without counters. */
 export function metricsText(
   status: NodeStatus,
-  node: NodeFigures | undefined,
+  node: NodeMetrics | undefined,
   server: ServerFigures,
 ): string {
   return [
@@ -77,13 +77,13 @@ function storageLines(status: NodeStatus): readonly string[] {
 }
 
 function nodeLines(
-  { syncs, applies, roundTrips, traffic, leaderChanges }: NodeFigures,
+  { syncs, applies, roundTrips, traffic, leaderChanges }: NodeMetrics,
   { raft, members }: NodeStatus,
 ): readonly string[] {
   const peers = members.filter(({ id }) => id !== raft.id);
   const trips = peers.map(({ id }) => [{ To: id }, roundTrips.get(id) ?? new Histogram()] as const);
-  const exchanged = (label: 'To' | 'From', name: keyof Exchanged): readonly Sample[] =>
-    peers.map(({ id }) => [{ [label]: id }, (traffic.get(id) ?? NOTHING_EXCHANGED)[name]]);
+  const exchanged = (label: 'To' | 'From', name: keyof TrafficCounters): readonly Sample[] =>
+    peers.map(({ id }) => [{ [label]: id }, (traffic.get(id) ?? NO_TRAFFIC)[name]]);
   const [sent, received, failed] = [
     exchanged('To', 'sentBytes'),
     exchanged('From', 'receivedBytes'),

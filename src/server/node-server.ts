@@ -5,7 +5,7 @@
 import { type Server, type Socket, createServer } from 'node:net';
 import { type Address, ListenError } from '../net/address.ts';
 import { listenOn } from '../net/listen.ts';
-import { type ErrorReply, type NodeService, failed } from '../net/protocol.ts';
+import { type ErrorReply, type NodeService, createErrorReply } from '../net/protocol.ts';
 import type { Certificates } from '../net/tls.ts';
 import { AnyConnection } from './mux.ts';
 import { type Connection, type ConnectionHost, SERVER_LIMITS, type ServerLimits } from './connection.ts';
@@ -140,9 +140,9 @@ export class NodeServer {
   #findOverload(): ErrorReply | undefined {
     const { budget, limits } = this.#host;
     if (budget.isFull)
-      return failed('unavailable', 'It is at its memory limit for the requests of all clients');
+      return createErrorReply('unavailable', 'It is at its memory limit for the requests of all clients');
     if (this.#connections.size < limits.connectionsMax) return undefined;
-    return failed('unavailable', `It is at its limit of ${limits.connectionsMax} connections`);
+    return createErrorReply('unavailable', `It is at its limit of ${limits.connectionsMax} connections`);
   }
 
   #resolveIfEmpty(): void {

@@ -3,18 +3,18 @@
  * protocol and never reaches the code that serves requests.
  */
 import { FieldReader, encodeFields } from '../net/http2/hpack.ts';
-import { Flag, Frame, Http2Code, Http2Error, unwrap } from '../net/http2/frames.ts';
-import { refusalFields } from '../net/client-stream.ts';
+import { Flag, Frame, Http2Code, Http2Error, unwrapPayload } from '../net/http2/frames.ts';
+import { createRejectionTrailers } from '../net/client-stream.ts';
 import { CODES } from '../net/etcd-errors.ts';
 import { FrameWriter } from '../net/http2/writer.ts';
-import { failed } from '../net/protocol.ts';
+import { createErrorReply } from '../net/protocol.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
 import { encodeReply } from './json-lines/replies.ts';
 import type { FairSocket } from './turns.ts';
 
 const MESSAGE =
   'This port requires TLS: use https://, or give the client the certificate authority of the store';
-const REFUSAL = failed('bad_request', MESSAGE);
+const REFUSAL = createErrorReply('bad_request', MESSAGE);
 const BODY = JSON.stringify({ error: MESSAGE, code: CODES.failedPrecondition.grpc, message: MESSAGE });
 const TEXT_REPLIES = {
   json: `${encodeReply(REFUSAL)}\n`,
@@ -24,7 +24,7 @@ const HTTP2_REPLY = encodeFields([{ name: ':status', value: '400' }]);
 const GRPC_REPLY = encodeFields([
   { name: ':status', value: '200' },
   { name: 'content-type', value: 'application/grpc' },
-  ...refusalFields(REFUSAL),
+  ...createRejectionTrailers(REFUSAL),
 ]);
 const PREFACE_BYTES = 24;
 const FRAME_HEAD_BYTES = 9;
@@ -63,7 +63,7 @@ export class PlainTextRefusal implements Connection {
 /** A gRPC client shows a message only as the status of a call, and may wait for SETTINGS before it begins that call. */
 function refuseHttp2(socket: FairSocket): void {
   const writer = new FrameWriter(socket);
-  writer.numbers(Frame.settings, 0, 6);
+  writer.writeIntegers(Frame.settings, 0, 6);
   let input = Buffer.alloc(0);
   socket.on('data', (chunk: Buffer) => {
     if (socket.writableEnded) return;
@@ -71,8 +71,8 @@ function refuseHttp2(socket: FairSocket): void {
     const request = findFirstRequest(input);
     if (request === undefined && input.length < INPUT_BYTES_MAX) return;
     if (request !== undefined)
-      writer.headers(Flag.endStream, request.id, request.isGrpc ? GRPC_REPLY : HTTP2_REPLY);
-    writer.numbers(Frame.goAway, 0, 4, request?.id ?? 0, Http2Code.none);
+      writer.writeHeaders(Flag.endStream, request.id, request.isGrpc ? GRPC_REPLY : HTTP2_REPLY);
+    writer.writeIntegers(Frame.goAway, 0, 4, request?.id ?? 0, Http2Code.none);
     writer.flush();
     socket.end();
   });
@@ -86,7 +86,9 @@ function findFirstRequest(input: Buffer): { readonly id: number; readonly isGrpc
     const id = input.readUInt32BE(offset + 5);
     const payload = input.subarray(offset + FRAME_HEAD_BYTES, end);
     try {
-      const fields = new FieldReader().read(unwrap(Frame.headers, input.readUInt8(offset + 4), id, payload));
+      const fields = new FieldReader().read(
+        unwrapPayload(Frame.headers, input.readUInt8(offset + 4), id, payload),
+      );
       const type = fields.find(({ name }) => name === 'content-type')?.value ?? '';
       return { id, isGrpc: type.startsWith('application/grpc') };
     } catch (error) {

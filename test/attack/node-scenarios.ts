@@ -13,7 +13,7 @@ import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { Solo } from '../node/solo.ts';
 import { TINY } from './checkpoint-scenarios.ts';
 import { type Scenario, type Oracle, Violation } from './story.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { READ_ALL, rowsIn } from '../support/all-rows.ts';
 
 const SNAPSHOT_ENTRIES = 5;
@@ -139,7 +139,7 @@ class Client {
       this.#keyValues.set(key, value);
       this.#oracle.addCandidate(formatKeyValues(this.#keyValues));
     }
-    const replies = this.#node.ask(pairs.map(([key, value]) => writeOf(createPut(key, value))));
+    const replies = this.#node.ask(pairs.map(([key, value]) => createWriteRequest(createPut(key, value))));
     for (const reply of replies) {
       if (reply.kind === 'done') continue;
       if (reply.kind !== 'error') throw new Violation(`a write is answered with ${reply.kind}`);
@@ -172,7 +172,7 @@ function prepare(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
   node.becomeLeader();
   for (let round = 0; round < rounds; round++)
     for (const [key, value] of BEFORE)
-      node.ask([writeOf(createPut(key, round === rounds - 1 ? value : 'older'))]);
+      node.ask([createWriteRequest(createPut(key, round === rounds - 1 ? value : 'older'))]);
   node.stop();
 }
 
@@ -231,7 +231,7 @@ export function createExampleNode(bytes: number): {
   const contents = [node.rows()];
   const path = 'data/wal/000001.wal';
   for (let i = 0; fs.peek(path).length < bytes; i++) {
-    node.ask([writeOf(createPut(`k${i}`, 'v'.repeat(50)))]);
+    node.ask([createWriteRequest(createPut(`k${i}`, 'v'.repeat(50)))]);
     contents.push(node.rows());
   }
   node.stop();

@@ -2,13 +2,13 @@
 import { describe, expect, test } from 'vitest';
 import { assignIds, checkListen, isLoopback, parseAddress } from '../../src/cli/addresses.ts';
 import { UsageError } from '../../src/cli/failure.ts';
-import { addressFrom, addressText } from '../../src/net/address.ts';
+import { resolveReportedAddress, formatAddress } from '../../src/net/address.ts';
 
 describe('parseAddress()', () => {
   test.each(['127.0.0.1:9001', 'localhost:1', 'node-1.example:65535', '[::1]:9001', '[fe80::1%eth0]:1'])(
     'parses %s and formats it again',
     (text) => {
-      expect(addressText(parseAddress(text, 'It'))).toBe(text);
+      expect(formatAddress(parseAddress(text, 'It'))).toBe(text);
     },
   );
 
@@ -28,11 +28,11 @@ describe('parseAddress()', () => {
   });
 });
 
-test('addressFrom() replaces a wildcard host with the host of the node that reported it', () => {
-  expect(addressFrom('10.0.0.1:9001', '0.0.0.0:9002')).toBe('10.0.0.1:9002');
-  expect(addressFrom('[fd00::1]:9001', '[::]:9002')).toBe('[fd00::1]:9002');
-  expect(addressFrom('10.0.0.1:9001', '10.0.0.2:9002')).toBe('10.0.0.2:9002');
-  expect(addressFrom('10.0.0.1:9001', '')).toBe('');
+test('resolveReportedAddress() replaces a wildcard host with the host of the node that reported it', () => {
+  expect(resolveReportedAddress('10.0.0.1:9001', '0.0.0.0:9002')).toBe('10.0.0.1:9002');
+  expect(resolveReportedAddress('[fd00::1]:9001', '[::]:9002')).toBe('[fd00::1]:9002');
+  expect(resolveReportedAddress('10.0.0.1:9001', '10.0.0.2:9002')).toBe('10.0.0.2:9002');
+  expect(resolveReportedAddress('10.0.0.1:9001', '')).toBe('');
 });
 
 test('isLoopback() recognizes the hosts that are local to this machine', () => {

@@ -1,7 +1,7 @@
 /** Tests that a waiting client command reports the reason after a second, and prints nothing on standard output. */
 import { expect, test } from 'vitest';
 import { run as runCommand } from '../../src/cli/main.ts';
-import { failed } from '../../src/net/protocol.ts';
+import { createErrorReply } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
 import { type Ended, type FakeContext, fakeContext } from './fake-context.ts';
@@ -65,7 +65,10 @@ const saysSo = (...argv: readonly string[]): Promise<void> =>
   serving(async ({ service, port, run, hasWaited }) => {
     service.intercept = (request) => {
       if (request.kind === 'status' || hasWaited()) return undefined;
-      return failed('unavailable', request.kind === 'ready' ? 'It knows no leader' : 'No leader is known');
+      return createErrorReply(
+        'unavailable',
+        request.kind === 'ready' ? 'It knows no leader' : 'No leader is known',
+      );
     };
     const words = argv.filter((word) => word !== undefined);
     const { out, err } = await run(...words, ...(words[0] === 'export' ? [] : ['--json']));
@@ -81,7 +84,10 @@ test('status --wait says after a second that there is no leader', () => saysSo('
 
 test.concurrent('a membership change waits for the one in progress, and says so', () =>
   serving(async ({ service, run, hasWaited }) => {
-    const pending = failed('change_pending', 'The membership change at index 7 is not complete yet');
+    const pending = createErrorReply(
+      'change_pending',
+      'The membership change at index 7 is not complete yet',
+    );
     service.intercept = ({ kind }) => (kind === 'changeMembers' && !hasWaited() ? pending : undefined);
     const [added, promoted] = await Promise.all([
       run('member', 'add', '3', '127.0.0.1:8003'),
@@ -102,7 +108,7 @@ test.concurrent('adding an existing member suggests that the node may have moved
   serving(async ({ service, run }) => {
     service.status = STATUS;
     service.intercept = ({ kind }) =>
-      kind === 'changeMembers' ? failed('already_member', 'Node 3 is a member already') : undefined;
+      kind === 'changeMembers' ? createErrorReply('already_member', 'Node 3 is a member already') : undefined;
     const remedy = 'If it has moved or lost its data: `oxide-kv member remove 3`, and add it again';
     expect((await run('member', 'add', '3', '127.0.0.1:7003')).err).toBe(
       `oxide-kv: Node 3 is a member already, at 127.0.0.1:8003. ${remedy}\n`,

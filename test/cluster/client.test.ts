@@ -8,7 +8,7 @@ import type { Cluster } from '../../src/cluster/cluster.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
 import { utf8 } from '../../src/lib/bytes.ts';
-import { addressOf } from '../../src/net/address.ts';
+import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import { linksTo } from '../support/links.ts';
 import { codeOf, sharedCluster, started, storeClient } from './support.ts';
@@ -168,7 +168,7 @@ describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
 });
 
 test('a remote client can neither choose a session id nor set the lease clock', async () => {
-  const address = addressOf((await healthy()).node(1).client) ?? expect.fail();
+  const address = tryParseAddress((await healthy()).node(1).client) ?? expect.fail();
   const commands: readonly Command[] = [
     { kind: 'openSession', id: 77 },
     {

@@ -1,15 +1,15 @@
 /** Tests the reports about peers that a node cannot reach. */
 import { expect, test } from 'vitest';
 import { Reach } from '../../src/cluster/connectivity.ts';
-import type { PeerReach } from '../../src/net/socket.ts';
+import type { PeerReachability } from '../../src/net/socket.ts';
 
-function peer(id: number, why = ''): PeerReach {
+function peer(id: number, why = ''): PeerReachability {
   return { id, address: `h${id}:1`, why };
 }
 
 /** Returns the texts that are reported at each second, starting at 0. */
 function story(
-  seconds: readonly (readonly [peers: readonly PeerReach[], hasLeader: boolean])[],
+  seconds: readonly (readonly [peers: readonly PeerReachability[], hasLeader: boolean])[],
 ): readonly string[] {
   const reach = new Reach(1);
   return seconds.flatMap(([peers, hasLeader], second) =>

@@ -289,7 +289,7 @@ describe('Cluster.onEvent()', () => {
 test('the base delay is added to faults, survives healing, applies to new nodes, and is not shown as a fault', () => {
   const table = new LinkTable();
   const network = new NetworkFaults(() => undefined, table);
-  const readDelay = (from: number, to: number): number => table.delayMs(from, to, new Random(1));
+  const readDelay = (from: number, to: number): number => table.sampleDelayMs(from, to, new Random(1));
   network.add(1);
   network.add(2);
   network.baseDelayMs = 500;

@@ -3,7 +3,7 @@ import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import type { Envelope, Transport } from '../../src/net/protocol.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 /** Two connected nodes. */
 export interface TransportRig {
@@ -43,7 +43,7 @@ export function createNumberedEnvelope(id: number, bytes = 1): Envelope {
   return {
     kind: 'forward',
     id,
-    request: writeOf(createPut('k', String.fromCharCode(id % 256).repeat(bytes))),
+    request: createWriteRequest(createPut('k', String.fromCharCode(id % 256).repeat(bytes))),
   };
 }
 

@@ -19,7 +19,7 @@ import {
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { ALL_KEYS, type KeyRange, createSingleKeyRange, createPrefixRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
-import { refusalOf } from '../../src/net/limits.ts';
+import { validateRequest } from '../../src/net/limits.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
@@ -295,7 +295,7 @@ describe('the budget', () => {
       for (const operation of [remove(ALL), steps(WRITE), createPut('a', '1', 7n)]) {
         const command = addBudget(encodeCommand(commandOf(operation, session)));
         expect(decodeCommand(command)).toEqual({ ...commandOf(operation, session), budget: BUDGET });
-        expect(refusalOf({ kind: 'write', command })).toMatchObject({ code: 'bad_request' });
+        expect(validateRequest({ kind: 'write', command })).toMatchObject({ code: 'bad_request' });
       }
     },
   );

@@ -5,7 +5,7 @@ import { ERROR_CODES } from '../../src/lib/errors.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import {
   type RemoteReply,
-  callFields,
+  encodeCallHeaders,
   decodeClientItems,
   decodeNodeItems,
   encodeClientItems,
@@ -15,7 +15,7 @@ import {
 import { FieldReader } from '../../src/net/http2/hpack.ts';
 import type { ClientItem, NodeItem } from '../../src/net/client-messages.ts';
 import { MessageSplitter, PREFIX_BYTES } from '../../src/net/grpc-frames.ts';
-import { failed } from '../../src/net/protocol.ts';
+import { createErrorReply } from '../../src/net/protocol.ts';
 import { getOf } from '../support/requests.ts';
 
 /** Decodes the messages, and returns the items of each. */
@@ -59,7 +59,7 @@ test('a long list is split into several messages, in order', () => {
 
 test('an older client decodes an error code of a later version as unknown', () => {
   const code = at(ERROR_CODES, ERROR_CODES.length - 1);
-  const [message] = encodeNodeItems([{ kind: 'reply', id: 0, reply: failed(code, '') }]);
+  const [message] = encodeNodeItems([{ kind: 'reply', id: 0, reply: createErrorReply(code, '') }]);
   const later = message?.slice(PREFIX_BYTES) ?? expect.fail();
   const place = later.lastIndexOf(ERROR_CODES.length - 1);
   expect(decodeNodeItems(later)).toMatchObject([{ reply: { code } }]);
@@ -71,13 +71,13 @@ test.each(['test', 'Zürich\n', '\ud800', ''])(
   'a client of cluster %j is accepted only by that cluster',
   (cluster) => {
     const valueIn = (name: string): string | undefined =>
-      new FieldReader().read(callFields(cluster)).find((field) => field.name === name)?.value;
+      new FieldReader().read(encodeCallHeaders(cluster)).find((field) => field.name === name)?.value;
     expect([acceptsCluster(cluster, valueIn), acceptsCluster('other', valueIn)]).toEqual([true, false]);
     expect(acceptsCluster(cluster, () => undefined)).toBe(true);
   },
 );
 
 test('a call has all pseudo-header fields that HTTP/2 servers require', () => {
-  const names = new FieldReader().read(callFields('a')).map(({ name }) => name);
+  const names = new FieldReader().read(encodeCallHeaders('a')).map(({ name }) => name);
   expect(names.slice(0, 4)).toEqual([':method', ':scheme', ':path', ':authority']);
 });

@@ -23,7 +23,7 @@ import { createPut } from '../../src/kv/operation.ts';
 import { HOSTILE_BYTES } from '../kv/hostile.ts';
 import { often } from '../support/often.ts';
 import { illTyped } from './ill-typed.ts';
-import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const MAX = Number.MAX_SAFE_INTEGER;
 const KIND = 0x21;
@@ -336,7 +336,7 @@ describe('FROM_CLIENT', () => {
   it('round-trips the largest key and value', () => {
     const key = new Uint8Array(LIMITS.keyBytesMax).fill(1);
     const value = new Uint8Array(LIMITS.requestBytesMax - LIMITS.keyBytesMax).fill(2);
-    const request = writeOf(createPut(latin1(key), latin1(value)));
+    const request = createWriteRequest(createPut(latin1(key), latin1(value)));
     const [item] = FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([{ kind: 'request', id: 1, request }])) ?? [];
     const arrived = item?.kind === 'request' ? item.request : undefined;
     expect(arrived?.kind === 'write' && equalBytes(arrived.command, request.command)).toBe(true);

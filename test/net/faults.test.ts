@@ -15,7 +15,7 @@ describe('LinkTable', () => {
     const random = new Random(1);
     for (let from = 1; from <= NODES_MAX; from++) {
       for (let to = 1; to <= NODES_MAX; to++) {
-        expect(links.delayMs(from, to, random)).toBe(0);
+        expect(links.sampleDelayMs(from, to, random)).toBe(0);
         expect(links.isBlocked(from, to)).toBe(false);
       }
     }
@@ -25,10 +25,12 @@ describe('LinkTable', () => {
     const links = new LinkTable();
     const random = new Random(1);
     for (let from = 1; from <= NODES_MAX; from++) {
-      for (let to = 1; to <= NODES_MAX; to++) links.set(from, to, { ...HEALTHY, delayMs: from * 100 + to });
+      for (let to = 1; to <= NODES_MAX; to++)
+        links.set(from, to, { ...HEALTHY, sampleDelayMs: from * 100 + to });
     }
     for (let from = 1; from <= NODES_MAX; from++) {
-      for (let to = 1; to <= NODES_MAX; to++) expect(links.delayMs(from, to, random)).toBe(from * 100 + to);
+      for (let to = 1; to <= NODES_MAX; to++)
+        expect(links.sampleDelayMs(from, to, random)).toBe(from * 100 + to);
     }
     links.set(1, 2, { ...HEALTHY, blocked: true });
     expect([links.isBlocked(1, 2), links.isBlocked(2, 1), links.isBlocked(1, 1)]).toEqual([
@@ -41,10 +43,10 @@ describe('LinkTable', () => {
   test('a cut takes precedence over a delay, and a repair removes both', () => {
     const links = new LinkTable();
     const random = new Random(1);
-    links.set(1, 2, { blocked: true, loss: 0.5, delayMs: 9 });
-    expect(links.delayMs(1, 2, random)).toBe(Infinity);
+    links.set(1, 2, { blocked: true, loss: 0.5, sampleDelayMs: 9 });
+    expect(links.sampleDelayMs(1, 2, random)).toBe(Infinity);
     links.set(1, 2, HEALTHY);
-    for (let i = 0; i < 100; i++) expect(links.delayMs(1, 2, random)).toBe(0);
+    for (let i = 0; i < 100; i++) expect(links.sampleDelayMs(1, 2, random)).toBe(0);
   });
 
   test.each([0, 0.001, 0.3, 0.999, 1])('loses frames with probability %d', (loss) => {
@@ -53,7 +55,7 @@ describe('LinkTable', () => {
     links.set(1, 2, { ...HEALTHY, loss });
     const count = 20_000;
     let lost = 0;
-    for (let i = 0; i < count; i++) if (links.delayMs(1, 2, random) === Infinity) lost += 1;
+    for (let i = 0; i < count; i++) if (links.sampleDelayMs(1, 2, random) === Infinity) lost += 1;
     const spread = 5 * Math.sqrt(count * loss * (1 - loss));
     expect(Math.abs(lost - count * loss)).toBeLessThanOrEqual(spread);
   });
@@ -63,7 +65,7 @@ describe('LinkTable', () => {
     links.set(1, 2, { ...HEALTHY, loss: 0.5 });
     const draw = (): readonly number[] => {
       const random = new Random('same');
-      return Array.from({ length: 50 }, () => links.delayMs(1, 2, random));
+      return Array.from({ length: 50 }, () => links.sampleDelayMs(1, 2, random));
     };
     expect(draw()).toEqual(draw());
   });
@@ -84,7 +86,7 @@ describe('LinkTable', () => {
   ])('has no link from %d to %d', (from, to) => {
     const links = new LinkTable();
     expect(() => links.set(from, to, HEALTHY)).toThrow(AssertionError);
-    expect(() => links.delayMs(from, to, new Random(1))).toThrow(AssertionError);
+    expect(() => links.sampleDelayMs(from, to, new Random(1))).toThrow(AssertionError);
     expect(() => links.isBlocked(from, to)).toThrow(AssertionError);
   });
 

@@ -47,7 +47,7 @@ export class Life {
     port: number,
     peer: { readonly id: number; readonly port: number } | undefined,
     {
-      greetingMs = 5000,
+      greetingMs: handshakeMs = 5000,
       pingMs = 500,
       secret,
       saysHello = false,
@@ -69,13 +69,13 @@ export class Life {
       host: HOST,
       port,
       peers: peer === undefined ? [] : [at(peer.id, peer.port)],
-      greetingMs,
+      handshakeMs,
       pingMs,
       secret,
       unauthenticated: (_, what) => void strangers.push(what),
       run: nextRun++,
       isKnown: (id) => id !== STRANGER,
-      refused: (_, run) => ({ kind: 'refusal', why: 'another is there', index: 0, run }),
+      rejectDuplicate: (_, run) => ({ kind: 'refusal', why: 'another is there', index: 0, run }),
       connected: (id) => {
         connected.push(id);
         if (saysHello) own.transport?.send(id, [HELLO]);

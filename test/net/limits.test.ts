@@ -11,9 +11,9 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import { AssertionError, at } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import { refusalOf } from '../../src/net/limits.ts';
+import { validateRequest } from '../../src/net/limits.ts';
 import { LIMITS, type LeaderRequest } from '../../src/net/protocol.ts';
-import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 import { often } from '../support/often.ts';
 
 const { keyBytesMax, requestBytesMax } = LIMITS;
@@ -39,42 +39,48 @@ const CASES: readonly {
   },
   {
     name: 'delete, key at the limit',
-    request: writeOf(createDelete('k'.repeat(keyBytesMax))),
+    request: createWriteRequest(createDelete('k'.repeat(keyBytesMax))),
     says: undefined,
   },
   {
     name: 'delete, key over it',
-    request: writeOf(createDelete('k'.repeat(keyBytesMax + 1))),
+    request: createWriteRequest(createDelete('k'.repeat(keyBytesMax + 1))),
     says: 'Key has',
   },
   {
     name: 'set at both limits',
-    request: writeOf(createPut('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax))),
+    request: createWriteRequest(
+      createPut('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax)),
+    ),
     says: undefined,
   },
   {
     name: 'set, key over',
-    request: writeOf(createPut('k'.repeat(keyBytesMax + 1), '')),
+    request: createWriteRequest(createPut('k'.repeat(keyBytesMax + 1), '')),
     says: 'Key has',
   },
   {
     name: 'set, value over',
-    request: writeOf(createPut('', 'v'.repeat(requestBytesMax + 1))),
+    request: createWriteRequest(createPut('', 'v'.repeat(requestBytesMax + 1))),
     says: 'Request has 1572865 bytes, the limit is 1572864',
   },
   {
     name: 'cas of nothing',
-    request: writeOf(createCas('', undefined, '')),
+    request: createWriteRequest(createCas('', undefined, '')),
     says: undefined,
   },
   {
     name: 'cas, whole request at the limit',
-    request: writeOf(createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_001))),
+    request: createWriteRequest(
+      createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_001)),
+    ),
     says: undefined,
   },
   {
     name: 'cas, whole request over it',
-    request: writeOf(createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_000))),
+    request: createWriteRequest(
+      createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_000)),
+    ),
     says: 'Request has 1572865 bytes, the limit is 1572864',
   },
   { name: 'openSession', request: OPEN_SESSION, says: undefined },
@@ -117,18 +123,18 @@ function isRead(request: LeaderRequest): boolean {
   }
 }
 
-describe('refusalOf()', () => {
+describe('validateRequest()', () => {
   test.each(CASES)('$name', ({ request, says }) => {
-    const refusal = refusalOf(request);
+    const refusal = validateRequest(request);
     if (says === undefined) expect(refusal).toBeUndefined();
     else expect(refusal).toMatchObject({ code: 'too_large', message: expect.stringContaining(says) });
   });
 
-  // Only refusalOf() checks the size of operations and queries, not the decoder of the frame.
+  // Only validateRequest() checks the size of operations and queries, not the decoder of the frame.
   test.each(CASES.filter(({ request }) => request.kind !== 'write' && request.kind !== 'query'))(
     '$name: a node decodes it exactly when it is within the limits',
     ({ request }) => {
-      expect(isRead(request)).toBe(refusalOf(request) === undefined);
+      expect(isRead(request)).toBe(validateRequest(request) === undefined);
     },
   );
 });
@@ -136,17 +142,17 @@ describe('refusalOf()', () => {
 describe('a write that a node accepts', () => {
   test('cannot set the lease clock, which would expire all leases', () => {
     const operation = { kind: 'leaseClock', clockMs: 2 ** 50, applied: 1 } as const;
-    expect(refusalOf(writeOf(operation))).toMatchObject({ code: 'bad_request' });
+    expect(validateRequest(createWriteRequest(operation))).toMatchObject({ code: 'bad_request' });
   });
 
   test('can be applied by every replica, whatever bytes were received', () => {
     const random = new Random('writes from outside');
     const session = { id: 1, seq: 1, ackedBelow: 0 };
     const seeds = [
-      writeOf(createPut('k', 'v'), session),
-      writeOf(createCas('k', 'a', 'b'), session),
-      writeOf(createDelete('k'), session),
-      writeOf({ kind: 'leaseGrant', id: 7n, ttlSeconds: 3 }, session),
+      createWriteRequest(createPut('k', 'v'), session),
+      createWriteRequest(createCas('k', 'a', 'b'), session),
+      createWriteRequest(createDelete('k'), session),
+      createWriteRequest({ kind: 'leaseGrant', id: 7n, ttlSeconds: 3 }, session),
       OPEN_SESSION,
     ].map(({ command }) => command);
     const machine = new StateMachine(new MemoryEngine());
@@ -156,7 +162,7 @@ describe('a write that a node accepts', () => {
       const command = at(seeds, random.int(0, seeds.length - 1)).slice(0, random.int(0, 60));
       for (let i = random.int(0, 3); i > 0 && command.length > 0; i--)
         command[random.int(0, command.length - 1)] = random.int(0, 255);
-      if (refusalOf({ kind: 'write', command }) !== undefined) continue;
+      if (validateRequest({ kind: 'write', command }) !== undefined) continue;
       takenCount += 1;
       machine.apply(takenCount, command);
     }

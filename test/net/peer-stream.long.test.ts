@@ -38,8 +38,8 @@ function converse(random: Random, role: 'server' | 'client', words: readonly Uin
   const wire = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   let heardCount = 0;
   const call = new PeerCall(Object.assign(wire, { bytesRead: 1 }), role, {
-    greeted: (peer) => {
-      if (role === 'server') call.greet(OWN);
+    onHandshake: (peer) => {
+      if (role === 'server') call.sendHandshake(OWN);
       return peer !== undefined && random.chance(0.95);
     },
     receive: (envelopes) => {
@@ -47,7 +47,7 @@ function converse(random: Random, role: 'server' | 'client', words: readonly Uin
       call.send(envelopes);
     },
   });
-  if (role === 'client') call.greet(OWN);
+  if (role === 'client') call.sendHandshake(OWN);
   const first = role === 'server' ? { ':method': 'POST', ':scheme': 'http' } : { ':status': '200' };
   const head = {
     ...first,

@@ -138,7 +138,9 @@ describe('a secret', () => {
 test('a node issues no session ticket, even to a peer that asks for one', async () => {
   const port = await freePorts(1);
   const secret = new Secret(SECRET);
-  const server = createServer((socket) => secret.guard(socket, () => undefined).on('error', () => undefined));
+  const server = createServer((socket) =>
+    secret.secure(socket, () => undefined).on('error', () => undefined),
+  );
   await once(server.listen(port, HOST), 'listening');
   const psk = createHash('sha256').update(SECRET).digest();
   const peer = connectSecurely({

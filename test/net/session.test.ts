@@ -6,22 +6,22 @@ import { Session } from '../../src/net/session.ts';
 
 test('Session allocates ascending numbers, and acknowledges those below the oldest pending write', () => {
   const session = new Session(7);
-  expect([session.take(), session.take(), session.take()]).toEqual([1, 2, 3]);
-  expect(session.tag(3)).toEqual({ id: 7, seq: 3, ackedBelow: 1 });
+  expect([session.allocateSeq(), session.allocateSeq(), session.allocateSeq()]).toEqual([1, 2, 3]);
+  expect(session.createTag(3)).toEqual({ id: 7, seq: 3, ackedBelow: 1 });
   session.end(2);
-  expect(session.tag(3)).toEqual({ id: 7, seq: 3, ackedBelow: 1 });
+  expect(session.createTag(3)).toEqual({ id: 7, seq: 3, ackedBelow: 1 });
   session.end(1);
-  expect(session.tag(3)).toEqual({ id: 7, seq: 3, ackedBelow: 3 });
+  expect(session.createTag(3)).toEqual({ id: 7, seq: 3, ackedBelow: 3 });
   session.end(3);
-  expect(session.take()).toBe(4);
-  expect(session.tag(4)).toEqual({ id: 7, seq: 4, ackedBelow: 4 });
+  expect(session.allocateSeq()).toBe(4);
+  expect(session.createTag(4)).toEqual({ id: 7, seq: 4, ackedBelow: 4 });
 });
 
 test('Session holds a write back that would run 1,024 ahead of the oldest one', () => {
   const session = new Session(7);
-  for (let seq = 1; seq <= 1024; seq++) expect(session.take()).toBe(seq);
+  for (let seq = 1; seq <= 1024; seq++) expect(session.allocateSeq()).toBe(seq);
   for (let seq = 2; seq <= 1024; seq++) session.end(seq);
-  expect(session.take()).toBeUndefined();
+  expect(session.allocateSeq()).toBeUndefined();
   session.end(1);
-  expect(session.take()).toBe(1025);
+  expect(session.allocateSeq()).toBe(1025);
 });

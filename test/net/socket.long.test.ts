@@ -6,7 +6,7 @@ import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { Flag, Frame } from '../../src/net/http2/frames.ts';
 import { Random } from '../../src/lib/random.ts';
 import { setPrefix } from '../../src/net/grpc-frames.ts';
-import { type Greeting, PeerCall } from '../../src/net/peer-stream.ts';
+import { type Handshake, PeerCall } from '../../src/net/peer-stream.ts';
 import { encodeBatch } from '../../src/net/peer-messages.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import {
@@ -83,13 +83,13 @@ async function call(port: number): Promise<Socket> {
 interface Caller {
   readonly call: PeerCall;
   /** All received handshakes and messages, in order. */
-  readonly heard: (Greeting | readonly Envelope[] | undefined)[];
+  readonly heard: (Handshake | readonly Envelope[] | undefined)[];
 }
 
 async function callAs(port: number, id: number, run: number = 5, protocol: number = 6): Promise<Caller> {
   const heard: Caller['heard'] = [];
   const peer = new PeerCall(await call(port), 'client', {
-    greeted: (other) => {
+    onHandshake: (other) => {
       heard.push(other);
       return true;
     },
@@ -98,7 +98,7 @@ async function callAs(port: number, id: number, run: number = 5, protocol: numbe
       else heard.push(envelopes);
     },
   });
-  peer.greet({ protocol, id, run, version: '0.9.0' });
+  peer.sendHandshake({ protocol, id, run, version: '0.9.0' });
   return { call: peer, heard };
 }
 
@@ -531,7 +531,7 @@ describe('SocketTransport', () => {
     let bytes = 0;
     const server = createServer((socket) => {
       const peer = new PeerCall(socket, 'server', {
-        greeted: () => true,
+        onHandshake: () => true,
         receive: (envelopes) => {
           bytes += 1_048_576 * envelopes.filter(({ kind }) => kind === 'forward').length;
         },

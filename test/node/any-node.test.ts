@@ -6,13 +6,13 @@ import { at, defined } from '../../src/lib/assert.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ErrorReply, LeaderHint, Reply, WriteRequest } from '../../src/net/protocol.ts';
-import { operationIn, writeOf } from '../../src/net/request-kinds.ts';
+import { decodeWriteOperation, createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
 import { RequestFixture, FIRST_ID } from './desk.ts';
 
 const N2: LeaderHint = { id: 2, client: 'there' };
 const N3: LeaderHint = { id: 3, client: 'elsewhere' };
-const SET: WriteRequest = writeOf(createPut('k', 'v'));
+const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));
 
 /** The leader's response to {@link SET}, which this node has not applied. */
 const DONE: Reply = { kind: 'done', index: 9, result: { kind: 'put', revision: 5, previous: undefined } };
@@ -71,7 +71,7 @@ function completeSessionOpening(desk: RequestFixture, ids: readonly number[]): v
 function dispatchWrites(desk: RequestFixture, nowMs: number, leader = N2): readonly Partial<Numbered>[] {
   return desk
     .dispatch(nowMs, leader, false)
-    .forwards.map(({ id, request }) => ({ ...operationIn(request)?.session, ask: id }));
+    .forwards.map(({ id, request }) => ({ ...decodeWriteOperation(request)?.session, ask: id }));
 }
 
 /** Submits writes that the node may retry, and returns the indexes of their replies. */
@@ -101,7 +101,7 @@ describe('a write that the node may retry', () => {
   test('keeps its own session, if it has one', () => {
     const desk = new RequestFixture();
     const session = { id: 4, seq: 9, ackedBelow: 9 };
-    desk.ask(writeOf(createDelete('k'), session), true, true);
+    desk.ask(createWriteRequest(createDelete('k'), session), true, true);
     expect(dispatchWrites(desk, 0)).toMatchObject([session]);
   });
 
@@ -162,8 +162,8 @@ function code(reply: Reply | undefined): string | undefined {
 test('writes succeed even if their responses together exceed what one session can keep', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 1 });
   const node = (network.elected().id % 3) + 1;
-  network.ask(node, writeOf(createPut('k', 'v'.repeat(1_000_000))));
-  const swap = writeOf(createCas('k', 'w', 'x'));
+  network.ask(node, createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
+  const swap = createWriteRequest(createCas('k', 'w', 'x'));
   const swaps = Array.from({ length: 20 }, () => network.submit(node, swap, { forward: true, repeat: true }));
   network.runUntil(() => swaps.every(({ outcome }) => outcome !== undefined), 1000);
   expect(swaps.map(({ outcome }) => outcome)).toMatchObject(
@@ -199,7 +199,7 @@ class Writer {
 
   #write(): Submission {
     this.#askedMs = this.#network.nowMs;
-    const write = writeOf(createPut(this.key, `${this.answers.length}`));
+    const write = createWriteRequest(createPut(this.key, `${this.answers.length}`));
     return this.#network.submit(this.#node, write, { forward: true, repeat: true });
   }
 

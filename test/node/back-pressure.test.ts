@@ -7,9 +7,9 @@ import { BackPressure } from '../../src/node/back-pressure.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { RequestFixture } from './desk.ts';
 import { Solo } from './solo.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
-const SET: WriteRequest = writeOf(createPut('k', 'v'));
+const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));
 const GET = getOf('k');
 const SELF: LeaderHint = { id: 1, client: 'here' };
 const OTHER: LeaderHint = { id: 2, client: 'there' };
@@ -176,7 +176,7 @@ describe('a node whose engine falls behind', () => {
       },
     });
     solo.turn(10_000);
-    const write = writeOf(createPut('k', 'v'.repeat(10_000)));
+    const write = createWriteRequest(createPut('k', 'v'.repeat(10_000)));
     for (let i = 0; i < 5000; i++) {
       solo.ask(write);
       solo.turn(2);

@@ -7,7 +7,7 @@ import { Random } from '../../src/lib/random.ts';
 import { decodeLeaseRow, decodeVersionRow } from '../../src/kv/etcd-rows.ts';
 import { type Operation, type QueryResult, encodeKeyLeaseTtl, createPut } from '../../src/kv/operation.ts';
 import type { Backup } from '../../src/net/protocol.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
@@ -27,7 +27,7 @@ function startWithHistory(storage: StorageChoice): {
 } {
   const network = new NodeNetwork({ nodes: 1, seed: 3, storage, snapshotEntries: 100 });
   network.elected();
-  const write = (operation: Operation): void => void network.ask(1, writeOf(operation));
+  const write = (operation: Operation): void => void network.ask(1, createWriteRequest(operation));
   const random = new Random('backup');
   write({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
   write({ kind: 'leaseGrant', id: -5n, ttlSeconds: 30 });

@@ -3,7 +3,7 @@ import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { type Version, isTombstone } from '../../src/storage/version-engine.ts';
 import { Solo, createPutEntries } from './solo.ts';
@@ -35,11 +35,11 @@ test('a leader that deletes many keys keeps sending heartbeats, and gives its fo
     solo.deliverRaft(2, { kind: 'appendReply', term, match: last.index, round: 0 });
     return solo.turn();
   };
-  for (let key = 0; key < KEYS; key++) solo.ask(writeOf(createPut(`k${key}`, 'v')));
+  for (let key = 0; key < KEYS; key++) solo.ask(createWriteRequest(createPut(`k${key}`, 'v')));
   acknowledge();
   expect(solo.node.status().keys).toBe(KEYS);
 
-  solo.ask(writeOf({ kind: 'deleteRange', range: createPrefixRange(''), prevKv: false }));
+  solo.ask(createWriteRequest({ kind: 'deleteRange', range: createPrefixRange(''), prevKv: false }));
   const sent = acknowledge();
   const { commit } = solo.node.status().raft;
   const sign = { kind: 'raft', message: { kind: 'heartbeat', term, from: 1, to: 2, commit, round: 0 } };

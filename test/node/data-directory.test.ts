@@ -3,7 +3,7 @@ import { getOf, valueIn } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
@@ -25,7 +25,7 @@ function start(fs: CrashFileSystem, engine: EngineKind, seed: number): Solo {
   return solo;
 }
 
-const set = (value: string): Request => writeOf(createPut('a', value));
+const set = (value: string): Request => createWriteRequest(createPut('a', value));
 
 function sendRequest(solo: Solo, request: Request): Reply | undefined {
   const replies = solo.ask(request);
@@ -50,7 +50,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(sendRequest(solo, set('1'))).toMatchObject({ kind: 'done' });
     fs.rename('data', 'aside');
     solo.turn(SOON_MS);
-    for (const request of [set('2'), writeOf(createDelete('a'))])
+    for (const request of [set('2'), createWriteRequest(createDelete('a'))])
       expect(sendRequest(solo, request)).toMatchObject(refused);
     const compaction = solo.ask({ kind: 'compact' });
     solo.turn(SOON_MS);

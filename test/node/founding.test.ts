@@ -1,7 +1,7 @@
 /** Tests the first election of a new cluster, which need not wait for an election timeout. */
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {
@@ -92,7 +92,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     for (const id of [2, 3]) network.crash(id);
     network.start(1);
     expect(becomesLeader(network)).toBe(true);
-    const write = writeOf(createPut('k', 'v'));
+    const write = createWriteRequest(createPut('k', 'v'));
     expect(network.ask(1, write)).toMatchObject({ kind: 'done' });
     // Its term is now higher than that of the others, so they do not depose it.
     for (let i = 0; i < 5; i++) {
@@ -128,7 +128,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     const why = /^It has stopped: n[23] leads term \d+, and /;
     expect(network.runUntil(() => network.host(1).running.observe().storage === 'failed', 10_000)).toBe(true);
     expect(network.host(1).running.status().problems).toEqual([expect.stringMatching(why)]);
-    expect(network.ask(other.id, writeOf(createPut('k', 'v')))).toMatchObject({ kind: 'done' });
+    expect(network.ask(other.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({ kind: 'done' });
     network.crash(1);
     expect(() => network.start(1)).toThrow(/^Cannot open "data", whose data contradict those of other nodes/);
   });

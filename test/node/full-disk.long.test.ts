@@ -8,10 +8,10 @@ import type { Call } from '../../src/sim/engine/disk.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, withoutHandshakes, createPutEntries, snapshotPart } from './solo.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const GET: Request = getOf('before');
-const set = (key: string): Request => writeOf(createPut(key, 'v'.repeat(300)));
+const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));
 
 /** Returns the texts of the node's new disk events. */
 const takeDiskEvents = (solo: Solo): readonly string[] =>
@@ -355,7 +355,7 @@ describe('a restart on a full disk', () => {
 function overwrite(network: NodeNetwork, i: number, key: string): Reply {
   network.run(network.nowMs + 20);
   const value = String(i).padEnd(2000);
-  return network.ask(network.leader?.id ?? 1, writeOf(createPut(key, value)));
+  return network.ask(network.leader?.id ?? 1, createWriteRequest(createPut(key, value)));
 }
 
 describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
@@ -391,7 +391,10 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
       expect.stringMatching(/the disk is full \("[^"]+" has 0\.\d MiB left\): make room$/),
     );
     for (let i = 0; i <= count; i++)
-      expect(network.ask(network.leader?.id ?? 1, writeOf(createDelete(`k${i}`))), `key ${i}`).toMatchObject({
+      expect(
+        network.ask(network.leader?.id ?? 1, createWriteRequest(createDelete(`k${i}`))),
+        `key ${i}`,
+      ).toMatchObject({
         kind: 'done',
       });
     network.run(network.nowMs + 5000);

@@ -1,7 +1,7 @@
 /** Tests handshakes between whole nodes, and which peers they accept and vote for afterwards. */
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { getOf, valueIn } from '../support/requests.ts';
 import { Solo, createHello } from './solo.ts';
@@ -41,13 +41,13 @@ describe('handshakes in a cluster', () => {
     network.run(2000);
     network.heal();
     network.elected();
-    expect(network.ask(2, writeOf(createPut('a', '1'))).kind).toBe('done');
+    expect(network.ask(2, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
   });
 
   test('reject a wiped node under its old id, while the others continue', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
     network.elected();
-    expect(network.ask(1, writeOf(createPut('a', '1'))).kind).toBe('done');
+    expect(network.ask(1, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
     const other = network.leader?.id === 3 ? 2 : 3;
     network.wipe(other);
     network.start(other);

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { decodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import type { Envelope, Life } from '../../src/net/protocol.ts';
+import type { Envelope, BootId } from '../../src/net/protocol.ts';
 import { Handshakes } from '../../src/node/handshakes.ts';
 import {
   type Config,
@@ -62,7 +62,7 @@ function remove(node: number): MemberChange {
 }
 
 /** Creates the boot ids of a directory whose starts generated these random numbers. */
-function createBootIds(...runs: readonly number[]): readonly Life[] {
+function createBootIds(...runs: readonly number[]): readonly BootId[] {
   return runs.map((run, i) => ({ generation: i + 1, age: 0, run }));
 }
 

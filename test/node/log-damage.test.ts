@@ -13,10 +13,10 @@ import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { scanSegment } from '../../src/storage/wal/segment.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, newDisk, createPutEntries } from './solo.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
-const set = (key: string): Request => writeOf(createPut(key, 'v'));
+const set = (key: string): Request => createWriteRequest(createPut(key, 'v'));
 const FIRST = 'data/wal/000001.wal';
 
 /** Flips a bit in one record of a segment. Records are numbered from 0. */

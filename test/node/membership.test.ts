@@ -15,7 +15,7 @@ import {
 } from '../../src/raft/membership.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, createHello, withoutHandshakes, createPutEntries } from './solo.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const add = (node: number): MemberChange => ({ kind: 'add', node, address: `host-${node}:1` });
 const remove = (node: number): MemberChange => ({ kind: 'remove', node });
@@ -49,7 +49,7 @@ function change(cluster: NodeNetwork, at: number, ...changes: readonly MemberCha
 }
 
 function set(cluster: NodeNetwork, at: number, key: string, value = `of ${key}`): void {
-  expect(cluster.ask(at, writeOf(createPut(key, value)))).toMatchObject({
+  expect(cluster.ask(at, createWriteRequest(createPut(key, value)))).toMatchObject({
     kind: 'done',
   });
 }
@@ -169,7 +169,7 @@ describe('a membership change', () => {
       const cluster = network(seed);
       const leader = cluster.elected().id;
       const asked = other(leader);
-      const write = cluster.submit(asked, writeOf(createPut('k', 'v')));
+      const write = cluster.submit(asked, createWriteRequest(createPut('k', 'v')));
       expect(change(cluster, asked, remove(leader)).kind).toBe('ok');
       expect(cluster.runUntil(() => write.outcome !== undefined, 5000)).toBe(true);
       expect(write.outcome).toMatchObject({ kind: 'done' });
@@ -373,7 +373,7 @@ describe('a node that was removed', () => {
     cluster.start(gone);
     cluster.run(cluster.nowMs + 3000);
     const fromMs = cluster.nowMs;
-    for (const request of [writeOf(createPut('a', 'b')), getOf('a')])
+    for (const request of [createWriteRequest(createPut('a', 'b')), getOf('a')])
       expect(cluster.ask(gone, request)).toMatchObject({
         code: 'unavailable',
         message: expect.stringMatching(/^This node is refused by n\d: n\d is no longer a member/),

@@ -6,7 +6,7 @@ import type { Request } from '../../src/net/protocol.ts';
 import type { Intercept } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, createHello, withoutHandshakes, createPutEntries, snapshotPart } from './solo.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const EIO: Intercept = () => ({ kind: 'error', errno: 'EIO' });
 
@@ -94,7 +94,7 @@ describe('Node with committed entries that the leader lacks', () => {
 });
 
 describe('Node whose disk fails', () => {
-  const SET: Request = writeOf(createPut('k', 'v'));
+  const SET: Request = createWriteRequest(createPut('k', 'v'));
 
   test('grants neither a vote that it could not persist nor any later vote', () => {
     const solo = new Solo().completeHandshakes();
@@ -209,7 +209,7 @@ describe('Node and its snapshots', () => {
   test('leaves more time to clients than it spends on a snapshot, unless a client waits for the snapshot', () => {
     const solo = new Solo({ snapshotEntries: 20 }).completeHandshakes();
     const term = solo.lead();
-    const large = writeOf(createPut('k', 'v'.repeat(60_000)));
+    const large = createWriteRequest(createPut('k', 'v'.repeat(60_000)));
     for (let i = 0; i < 20; i++) solo.ask(large);
     solo.turn();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 21, round: 0 });
@@ -245,7 +245,7 @@ describe('Node and many committed entries', () => {
 });
 
 describe('Node and forwarded requests', () => {
-  const SET: Request = writeOf(createPut('k', 'v'));
+  const SET: Request = createWriteRequest(createPut('k', 'v'));
 
   test('does not send a restarted peer the reply to a request from its earlier boot', () => {
     const solo = new Solo().completeHandshakes();
@@ -306,7 +306,7 @@ describe('Node and forwarded requests', () => {
 });
 
 function set(text: string): Request {
-  return writeOf(createPut('k', text));
+  return createWriteRequest(createPut('k', text));
 }
 
 describe('a cluster on slow links', () => {
@@ -323,7 +323,7 @@ describe('a cluster on slow links', () => {
     };
     for (const host of network.hosts) host.takeEvents();
     for (let i = 0; i < 500; i++) {
-      const request: Request = writeOf(createPut('k', `${i}`));
+      const request: Request = createWriteRequest(createPut('k', `${i}`));
       expect(network.ask((i % 3) + 1, request)).toMatchObject({ kind: 'done' });
     }
     expect(roles).toEqual([]);
@@ -367,7 +367,7 @@ describe('Node whose leader has not accepted its hello', () => {
     solo.deliver(2, { ...createHello(2), greeted: 0, settled: false });
     solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1 });
     solo.turn();
-    solo.ask(writeOf(createPut('a', '1')));
+    solo.ask(createWriteRequest(createPut('a', '1')));
     const forwards = (): number =>
       withoutHandshakes(solo.turn(50)).filter(({ kind }) => kind === 'forward').length;
     expect(forwards()).toBe(0);
@@ -388,7 +388,7 @@ describe('Node that is quiesced, and whose leader may be dead', () => {
     solo.turn();
     solo.turn(10_000);
     expect(solo.node.status().raft).toMatchObject({ role: 'follower', leader: 2 });
-    solo.ask(writeOf(createPut('a', '1')));
+    solo.ask(createWriteRequest(createPut('a', '1')));
     for (let i = 0; i < 18; i++) solo.turn(50);
     expect(solo.node.status().raft.role).toBe('preCandidate');
   });
@@ -403,7 +403,8 @@ describe('Node that leads and commits slowly', () => {
     const acknowledge = (match: number): void =>
       solo.deliverRaft(2, { kind: 'appendReply', term, match, round: 0 });
     acknowledge(raft.last.index);
-    for (let i = 0; i < 100; i++) solo.ask(writeOf(createPut(`k${i}`, '', encodeKeyLeaseTtl(1000))));
+    for (let i = 0; i < 100; i++)
+      solo.ask(createWriteRequest(createPut(`k${i}`, '', encodeKeyLeaseTtl(1000))));
     solo.turn();
     const written = last();
     acknowledge(written);

@@ -1,7 +1,7 @@
 /** Tests the memory use of a node whose largest key is overwritten many times. */
 import { expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 test.each(['memory', 'lsm'] as const)(
@@ -9,7 +9,8 @@ test.each(['memory', 'lsm'] as const)(
   (kind) => {
     const network = new NodeNetwork({ nodes: 1, seed: 5, storage: { kind } });
     network.elected();
-    const put = (key: string, value: string): unknown => network.ask(1, writeOf(createPut(key, value)));
+    const put = (key: string, value: string): unknown =>
+      network.ask(1, createWriteRequest(createPut(key, value)));
     let most = 0;
     // These small writes ensure that half of the revisions are far less than half of the history's bytes.
     for (let i = 0; i < 2000; i++) put('small', `${i}`);

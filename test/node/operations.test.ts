@@ -16,7 +16,7 @@ import type { Reply, Request } from '../../src/net/protocol.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
-import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 import { Solo, newDisk } from './solo.ts';
 
 const TINY: StorageChoice = {
@@ -49,7 +49,7 @@ function getResult(reply: Reply): OperationResult {
 }
 
 function operate(network: NodeNetwork, node: number, operation: Operation): OperationResult {
-  return getResult(network.ask(node, writeOf(operation)));
+  return getResult(network.ask(node, createWriteRequest(operation)));
 }
 
 function read(network: NodeNetwork, node: number, key: string, revision = 0): QueryResult {
@@ -110,7 +110,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const opened = network.ask(leader, OPEN_SESSION);
     if (opened.kind !== 'session') throw new Error('A session was expected');
     const session = { id: opened.id, seq: 1, ackedBelow: 0 };
-    const request = writeOf(put('a', '1'), session);
+    const request = createWriteRequest(put('a', '1'), session);
     const answer = network.ask(leader, request);
     expect(network.ask(leader, request)).toEqual(answer);
     expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 1 }] });
@@ -126,15 +126,15 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     };
     const opened = vi.spyOn(SessionTable.prototype, 'open');
     onTestFinished(() => opened.mockRestore());
-    for (const id of [leader, follower]) write(id, writeOf(put('a', '1')));
+    for (const id of [leader, follower]) write(id, createWriteRequest(put('a', '1')));
     const ids = new Set(opened.mock.calls.flat());
     expect(ids.size).toBe(2);
     for (const id of ids) {
-      const request = writeOf(put('b', '1'), { id, seq: 2, ackedBelow: 0 });
+      const request = createWriteRequest(put('b', '1'), { id, seq: 2, ackedBelow: 0 });
       for (const node of [leader, follower])
         expect(write(node, request)).toMatchObject({ code: 'session_expired' });
     }
-    for (const id of [leader, follower]) write(id, writeOf(put('a', '2')));
+    for (const id of [leader, follower]) write(id, createWriteRequest(put('a', '2')));
     expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 4 }] });
   });
 
@@ -168,7 +168,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const ids = [old, store].map(({ network, leader }) => network.ask(leader, OPEN_SESSION));
     const [id] = ids.map((reply) => (reply.kind === 'session' ? reply.id : 0));
     const session = { id: id ?? 0, seq: 1, ackedBelow: 0 };
-    const request = writeOf(put('a', '1'), session);
+    const request = createWriteRequest(put('a', '1'), session);
     expect(store.network.ask(store.leader, request)).toMatchObject({ code: 'session_expired' });
   });
 
@@ -295,7 +295,7 @@ describe('a leader by itself', () => {
     network.start(follower);
     const { fs } = network.host(leader);
     fs.capacityBytes = fs.usedBytes + 200;
-    network.submit(leader, writeOf(put('k', 'x'.repeat(3000))));
+    network.submit(leader, createWriteRequest(put('k', 'x'.repeat(3000))));
     expect(network.runUntil(() => network.leader?.id !== leader, 60_000)).toBe(true);
     operate(network, follower, { kind: 'leaseGrant', id: 8n, ttlSeconds: 60 });
     network.run(network.nowMs + 10_000);
@@ -315,7 +315,7 @@ describe('a leader by itself', () => {
     // Nothing is committed meanwhile, so the leader logs the revocation after a renewal that it has not applied yet.
     const others = network.hosts.map(({ id }) => id).filter((id) => id !== leader);
     for (const id of others) network.freeze(id, network.nowMs + 150);
-    const renewal = writeOf({ kind: 'leaseKeepAlive', id: 7n });
+    const renewal = createWriteRequest({ kind: 'leaseKeepAlive', id: 7n });
     const renewed = network.submit(leader, renewal);
     network.run(network.nowMs + 1000);
     expect(renewed.outcome).toMatchObject({ kind: 'done' });
@@ -330,7 +330,7 @@ describe('a leader by itself', () => {
       return solo;
     };
     const first = live();
-    const replies = first.ask(writeOf({ kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 }));
+    const replies = first.ask(createWriteRequest({ kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 }));
     for (let i = 0; i < 100; i++) first.turn(1000);
     expect(replies).toMatchObject([{ kind: 'done' }]);
     first.node.stop();

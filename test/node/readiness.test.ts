@@ -2,7 +2,7 @@
 import { createPut, createRangeQuery } from '../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import type { Reply } from '../../src/net/protocol.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { READ_NEWEST_REVISION } from '../../src/node/requests.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, createHello } from './solo.ts';
@@ -36,7 +36,7 @@ function checkReadiness(cluster: NodeNetwork, id: number): string {
 test('a member of a healthy cluster is ready, and has applied everything that was committed before the check', () => {
   const { cluster, leader, other } = network(1);
   for (let i = 0; i < 20; i++) {
-    const write = cluster.ask(leader, writeOf(createPut('k', String(i))));
+    const write = cluster.ask(leader, createWriteRequest(createPut('k', String(i))));
     const ready = cluster.ask(other, READY);
     if (write.kind !== 'done' || ready.kind !== 'ok') throw new Error(`${write.kind}, ${ready.kind}`);
     expect(ready.index).toBeGreaterThanOrEqual(write.index);
@@ -73,7 +73,7 @@ test('a node that was removed is not ready, nor is one that waits to be added', 
   const waiting = cluster.join();
   expect(checkReadiness(cluster, waiting)).toBe('It waits to be added to a cluster');
   // The node also tells clients so at once.
-  for (const request of [READ_NEWEST_REVISION, writeOf(createPut('k', 'v'))])
+  for (const request of [READ_NEWEST_REVISION, createWriteRequest(createPut('k', 'v'))])
     expect(cluster.ask(waiting, request)).toMatchObject({
       code: 'unavailable',
       message: 'This node waits to be added to a cluster',
@@ -124,7 +124,7 @@ test('an initial member that all others reject reports that reason, and not only
 test('the readiness check does not wait behind large reads', () => {
   const solo = new Solo({ voters: [1] });
   solo.turn(10_000);
-  solo.ask(writeOf(createPut('k', 'v'.repeat(1_000_000))));
+  solo.ask(createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
   solo.turn();
   const read = { kind: 'query', query: createRangeQuery({ start: 'k', end: 'l' }) } as const;
   const kinds: string[] = [];

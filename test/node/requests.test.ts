@@ -19,10 +19,10 @@ import { PENDING_MAX, READ_BYTES_PER_TURN, type RequestTracker } from '../../src
 import type { Rejection } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { RequestFixture, FIRST_ID } from './desk.ts';
-import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
-const SET: WriteRequest = writeOf(createPut('k', 'v'));
-const SESSION_SET: WriteRequest = writeOf(createPut('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
+const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));
+const SESSION_SET: WriteRequest = createWriteRequest(createPut('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
 const GET: ReadRequest = getOf('k');
 const PAGE: ReadRequest = {
   kind: 'query',
@@ -563,7 +563,7 @@ describe('Requests that all fail at once', () => {
 describe('Requests over a limit', () => {
   test('are rejected before any other processing', () => {
     const desk = new RequestFixture();
-    desk.ask(writeOf(createPut('k', 'v'.repeat(LIMITS.requestBytesMax + 1))));
+    desk.ask(createWriteRequest(createPut('k', 'v'.repeat(LIMITS.requestBytesMax + 1))));
     expect(desk.outcome).toBe('too_large');
     expect(desk.requests.deadlineMs).toBe(Infinity);
   });

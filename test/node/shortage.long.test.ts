@@ -11,7 +11,7 @@ import type { Reply, Request } from '../../src/net/protocol.ts';
 import type { Call } from '../../src/sim/engine/disk.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { Solo, createHello, newDisk, withoutHandshakes, createPutEntries } from './solo.ts';
 
 const ENGINES = [
@@ -19,7 +19,7 @@ const ENGINES = [
   ['lsm', { kind: 'lsm', options: { ...LSM_OPTIONS, memtableBytesMax: 2048, openTablesMax: 2 } }],
 ] as const;
 const GET: Request = getOf('k0');
-const set = (key: string): Request => writeOf(createPut(key, 'v'.repeat(300)));
+const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));
 
 /** Starts a cluster with a leader and some data. */
 function cluster(options: Partial<NodeNetworkOptions> = {}): {
@@ -101,7 +101,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     expect(network.ask(1, set('refused'))).toMatchObject({ code: 'storage_full' });
     // Writes that free space are accepted, even if a session has to be opened for them.
     for (let i = 0; i < 20; i++) {
-      const request = writeOf(createDelete(`k${i}`));
+      const request = createWriteRequest(createDelete(`k${i}`));
       const deleted = network.submit(1, request, { forward: true, repeat: i % 2 === 1 });
       expect(network.runUntil(() => deleted.outcome !== undefined, 5000)).toBe(true);
       expect(deleted.outcome).toMatchObject({ kind: 'done', result: { deleted: 1 } });

@@ -18,10 +18,10 @@ import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, newDisk, createPutEntries, snapshotPart } from './solo.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
-const set = (key: string): Request => writeOf(createPut(key, 'v'.repeat(40)));
+const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(40)));
 const get = (key: string): Request => getOf(key);
 /** These options flush data from memory to tables quickly. */
 const TREE = {

@@ -2,7 +2,7 @@
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { NodeStatus } from '../../src/net/protocol.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { type TestNode, NodeNetwork } from '../support/node-network.ts';
 
 /** Returns the leader, some time after its election. */
@@ -49,7 +49,7 @@ describe('the status of a node', () => {
   test('decodes each entry only once, since large values would otherwise stall the node ten times a second', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1 });
     const leader = waitForLeader(network);
-    const set = (value: string): unknown => network.ask(leader.id, writeOf(createPut('k', value)));
+    const set = (value: string): unknown => network.ask(leader.id, createWriteRequest(createPut('k', value)));
     set('x'.repeat(1_000_000));
     const before = readStatus(leader).local.log;
     set('2');

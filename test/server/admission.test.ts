@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
 import type { Reply, Watch } from '../../src/net/protocol.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { Gates, Pass } from '../../src/server/admission.ts';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
@@ -31,7 +31,7 @@ class Client {
   }
 
   write(key: 'large' | 'small', count: number): void {
-    const request = writeOf(
+    const request = createWriteRequest(
       createTxn([], [createPut('w', ''), createRangeQuery({ start: key, end: `${key}z` })]),
     );
     for (let i = 0; i < count; i++)

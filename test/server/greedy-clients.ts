@@ -6,11 +6,11 @@ import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { Flag, Frame, Setting } from '../../src/net/http2/frames.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { isObject, getValueAtPath } from '../../src/lib/validate.ts';
-import { TALK, encodeClientItems } from '../../src/net/client-stream.ts';
+import { CLIENT_STREAM_PATH, encodeClientItems } from '../../src/net/client-stream.ts';
 import type { ClientItem } from '../../src/net/client-messages.ts';
 import { PREFIX_BYTES, setPrefix } from '../../src/net/grpc-frames.ts';
 import { FRAME_BYTES } from '../../src/net/http2/writer.ts';
-import { writeOf } from '../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { frame, settings, uint32 } from '../support/http2-frames.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
@@ -54,7 +54,12 @@ function http2(path: string, body: Uint8Array | undefined, count: number, window
   const streams = Array.from({ length: count }, (_, i) => [
     frame(Frame.headers, Flag.endHeaders, 2 * i + 1, fields),
     ...pieces.map((piece, n) =>
-      frame(Frame.data, path === TALK || n < pieces.length - 1 ? 0 : Flag.endStream, 2 * i + 1, piece),
+      frame(
+        Frame.data,
+        path === CLIENT_STREAM_PATH || n < pieces.length - 1 ? 0 : Flag.endStream,
+        2 * i + 1,
+        piece,
+      ),
     ),
   ]);
   return Buffer.concat([
@@ -89,7 +94,7 @@ function createManyWatches(): Buffer {
 
 function talk(createItem: (id: number) => ClientItem): Buffer {
   const messages = encodeClientItems(Array.from({ length: 100 }, (_, id) => createItem(id)));
-  return http2(TALK, Buffer.concat(messages), 1);
+  return http2(CLIENT_STREAM_PATH, Buffer.concat(messages), 1);
 }
 
 /** The name of each greedy client, and all the bytes that it sends. */
@@ -117,7 +122,7 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
   ['gRPC observers', grpc('/v3electionpb.Election/Observe', { name: b('election') }, 300)],
   ['gRPC snapshots', grpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],
   ['native reads', talk((id) => ({ kind: 'request', id, request: { kind: 'query', query: NATIVE_READ } }))],
-  ['native transactions', talk((id) => ({ kind: 'request', id, request: writeOf(NATIVE_WRITE) }))],
+  ['native transactions', talk((id) => ({ kind: 'request', id, request: createWriteRequest(NATIVE_WRITE) }))],
   [
     'native watches',
     talk((id) => ({ kind: 'watch', id, watch: { range: createPrefixRange(''), after: 1, prevKv: false } })),

@@ -5,7 +5,7 @@ import { connect as connectSecurely } from 'node:tls';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { Flag, Frame } from '../../src/net/http2/frames.ts';
-import { callFields, encodeClientItems } from '../../src/net/client-stream.ts';
+import { encodeCallHeaders, encodeClientItems } from '../../src/net/client-stream.ts';
 import { encodeRequestHeaders } from '../../src/net/grpc-frames.ts';
 import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';
 import { TurnScheduler } from '../../src/server/turns.ts';
@@ -98,7 +98,7 @@ describe.each(['plain text', 'TLS'])('a burst in %s is spread over many turns', 
     ['HTTP/2 streams', buildHttp2(buildGets('/livez', COUNT)), 'clients'],
     [
       'one message of a Talk call',
-      buildCall(callFields(undefined), Buffer.concat(encodeClientItems(ITEMS))),
+      buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(ITEMS))),
       'clients',
     ],
     ['messages of one gateway stream', WATCHING, 'clients'],
@@ -216,7 +216,7 @@ describe('a request is not late while its rest waits for its turn', () => {
   const post = 'POST /v3/kv/range HTTP/1.1\r\nContent-Length:';
   const body = '{"key":"aw=="}';
   const request = { kind: 'request', id: 0, request: getOf(padding) } as const;
-  const call = buildCall(callFields(undefined), Buffer.concat([...encodeClientItems([request])]));
+  const call = buildCall(encodeCallHeaders(undefined), Buffer.concat([...encodeClientItems([request])]));
 
   test.each<[string, string | Buffer]>([
     ['a JSON line', `${padding}"Status"\n`],

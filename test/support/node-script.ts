@@ -50,7 +50,7 @@ import {
 } from './node-trace.ts';
 import { type Cast, type Commands, RUN_MS_MAX, Script, type Words } from './script.ts';
 import { scanSegment, parseSegmentNumber } from '../../src/storage/wal/segment.ts';
-import { OPEN_SESSION, writeOf } from '../../src/net/request-kinds.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
 /** The kinds of events that the output omits unless a script asks for them. */
 const HIDDEN: readonly string[] = ['commit', 'quiesce', 'drop', 'reject'];
@@ -291,11 +291,11 @@ class Nodes implements Cast<InFlightMessage> {
     const session = tag === undefined ? undefined : this.#tag(tag);
     switch (verb) {
       case 'put':
-        return writeOf(createPut(key, value), session);
+        return createWriteRequest(createPut(key, value), session);
       case 'get':
         return getOf(key);
       case 'delete':
-        return writeOf(createDelete(key), session);
+        return createWriteRequest(createDelete(key), session);
       case 'session':
         return OPEN_SESSION;
       case 'compact':
@@ -340,7 +340,7 @@ class Nodes implements Cast<InFlightMessage> {
       const number = this.#filled++;
       const key = `f${String(number % of.keys).padStart(5, '0')}`;
       const value = String(number).padStart(of.bytes, '0');
-      const submission = this.#nodes.submit(node, writeOf(createPut(key, value)));
+      const submission = this.#nodes.submit(node, createWriteRequest(createPut(key, value)));
       asked.push(submission);
       this.#open.set(submission, '');
       this.#nodes.runUntil(() => submission.outcome !== undefined, RUN_MS_MAX);

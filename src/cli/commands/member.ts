@@ -3,7 +3,7 @@ import { type StatusDocument, clusterIn, membersIn } from '../../client/status-d
 import { getErrorCode } from '../../lib/errors.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
-import { addressText } from '../../net/address.ts';
+import { formatAddress } from '../../net/address.ts';
 import { nodeId, parseAddress } from '../addresses.ts';
 import { type Args, checkAction } from '../args.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS, done } from '../command.ts';
@@ -53,7 +53,7 @@ export const command: CliCommand = {
             '"member add" needs ADDR',
             'For example: oxide-kv member add 4 127.0.0.1:8004',
           );
-        const addr = addressText(parseAddress(args.positional(2), 'ADDR'));
+        const addr = formatAddress(parseAddress(args.positional(2), 'ADDR'));
         const learner = args.has('learner');
         const index = await withCluster(args, context, async (client) => {
           try {

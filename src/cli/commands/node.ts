@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import type { SingleNodeOptions } from '../../cluster/standalone-node.ts';
 import { omitUndefined } from '../../lib/options.ts';
-import { type Address, addressText } from '../../net/address.ts';
+import { type Address, formatAddress } from '../../net/address.ts';
 import {
   CONNECTIONS_OPTION,
   PROBES_OPTION,
@@ -117,8 +117,8 @@ export function readPlan(args: Args): SingleNodeOptions {
     );
   }
   const join = args.has('join');
-  const { self, ...others } = (join ? assignJoinIds : assignIds)(addressText(addr), args.list('peers'), id);
-  const clientAddr = addressText(client);
+  const { self, ...others } = (join ? assignJoinIds : assignIds)(formatAddress(addr), args.list('peers'), id);
+  const clientAddr = formatAddress(client);
   if (others.peers.some((peer) => peer.addr === clientAddr))
     throw new UsageError(
       `Peer ${clientAddr} is the client address of this node`,
@@ -135,8 +135,8 @@ export function readPlan(args: Args): SingleNodeOptions {
       SNAPSHOT_ENTRIES,
     ),
     clientAddr,
-    listen: addressText(listen),
-    clientListen: addressText(clientListen),
+    listen: formatAddress(listen),
+    clientListen: formatAddress(clientListen),
     dataDir: resolve(args.text('data') ?? `oxide-kv-node-${addr.host.replaceAll(':', '-')}-${addr.port}`),
     electionMs,
     heartbeatMs,
@@ -191,8 +191,8 @@ function readAddresses(args: Args): Addresses {
     [addr, client],
     [listen, clientListen],
   ] as const) {
-    const text = addressText(one);
-    if (text === addressText(other))
+    const text = formatAddress(one);
+    if (text === formatAddress(other))
       throw new UsageError(`Clients and nodes cannot both use ${text}`, 'Give another --client-addr');
   }
   const isAllowed = args.has('insecure-listen');

@@ -13,7 +13,7 @@ import {
   parseHost,
   probesOf,
 } from '../addresses.ts';
-import { addressOf } from '../../net/address.ts';
+import { tryParseAddress } from '../../net/address.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
 import type { TestStoreOptions } from '../../sim/script/test-server.ts';
@@ -175,7 +175,7 @@ async function serveTests(args: Args, host: string, context: Context): Promise<n
   if (unfit !== undefined)
     throw new UsageError(`Option --${unfit} does nothing with --test: that cluster is simulated in memory`);
   const port = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
-  const probes = addressOf(probesOf(args).probes ?? '');
+  const probes = tryParseAddress(probesOf(args).probes ?? '');
   const options: TestStoreOptions = {
     nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
     seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),

@@ -1,6 +1,6 @@
 /** `oxide-kv snapshot`: makes nodes save a snapshot, backs up the cluster to a file, and restores a new cluster from it. */
 import { OxideError } from '../../lib/errors.ts';
-import { connectFailure } from '../../net/address.ts';
+import { describeConnectFailure } from '../../net/address.ts';
 import { type Args, checkAction } from '../args.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
@@ -58,7 +58,7 @@ async function saveInNodes(args: Args, context: Context): Promise<number> {
       exitCodes.add(EXIT.ok);
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      const unreached = connectFailure(error);
+      const unreached = describeConnectFailure(error);
       const message = unreached ?? error.message;
       if (isJson) context.out.json({ endpoint, code: error.code, message });
       else context.err.line(`${endpoint} has saved no snapshot: ${message}`);

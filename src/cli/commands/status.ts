@@ -10,7 +10,7 @@ import {
 import { getErrorMessage } from '../../lib/errors.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
-import { addressFrom, addressOf, connectFailure } from '../../net/address.ts';
+import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../../net/address.ts';
 import { isLoopback } from '../addresses.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
 import type { Args } from '../args.ts';
@@ -133,7 +133,7 @@ async function queryCluster(given: readonly string[], args: Args, context: Conte
     const named = rows.flatMap(({ endpoint, status = {} }) =>
       membersIn(status)
         .filter((member) => member.client !== '' && !ids.has(member.id) && !isDistant(member, status))
-        .map(({ client }) => addressFrom(endpoint, client)),
+        .map(({ client }) => resolveReportedAddress(endpoint, client)),
     );
     endpoints = [...new Set(named)].filter((endpoint) => !queried.has(endpoint));
   }
@@ -146,7 +146,9 @@ async function queryCluster(given: readonly string[], args: Args, context: Conte
  */
 function isDistant({ address, client }: MemberEntry, status: StatusDocument): boolean {
   const self = membersIn(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
-  const [host, clientHost, own] = [address, client, self?.address ?? ''].map((text) => addressOf(text)?.host);
+  const [host, clientHost, own] = [address, client, self?.address ?? ''].map(
+    (text) => tryParseAddress(text)?.host,
+  );
   if (host === undefined || clientHost === undefined || own === undefined) return false;
   return isLoopback(clientHost) && !isLoopback(host) && host !== own;
 }
@@ -156,7 +158,7 @@ function distantIn(rows: readonly Row[]): readonly Row[] {
   const found = new Map<number, Row>();
   for (const { status = {} } of rows) {
     for (const member of membersIn(status).filter((each) => isDistant(each, status))) {
-      const why = `accepts only local clients, on ${addressOf(member.address)?.host}`;
+      const why = `accepts only local clients, on ${tryParseAddress(member.address)?.host}`;
       found.set(member.id, { endpoint: member.client, why, distant: member.id });
     }
   }
@@ -168,7 +170,7 @@ async function query(endpoint: string, options: ConnectOptions): Promise<Row> {
   try {
     return { endpoint, status: await withNode(endpoint, options, (client) => client.status()) };
   } catch (error) {
-    return { endpoint, why: connectFailure(error) ?? getErrorMessage(error) };
+    return { endpoint, why: describeConnectFailure(error) ?? getErrorMessage(error) };
   }
 }
 

@@ -1,7 +1,7 @@
 /** Turns the URL flags and the TLS flags of etcd into the addresses of the test server. */
 import { resolve } from 'node:path';
 import { omitUndefined } from '../../lib/options.ts';
-import { type Address, addressOf, addressText } from '../../net/address.ts';
+import { type Address, tryParseAddress, formatAddress } from '../../net/address.ts';
 import type { Certificates } from '../../net/tls.ts';
 import type { TestStoreOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
@@ -51,7 +51,7 @@ function readUrls(args: Args, flag: string): readonly Url[] {
     const [, scheme = '', rest = ''] = /^(https?|unix):(?:\/\/)?(.+)$/.exec(url) ?? [];
     if (scheme === 'unix') return { scheme, host: resolve(rest), port: 0 };
     const [, host, port] = /^(.*):(\d{1,5})\/?$/.exec(rest) ?? [];
-    const address = addressOf(`${host || '0.0.0.0'}:${Number(port) === 0 ? 1 : port}`);
+    const address = tryParseAddress(`${host || '0.0.0.0'}:${Number(port) === 0 ? 1 : port}`);
     if (address !== undefined) return { scheme, host: address.host, port: Number(port) };
     throw new UsageError(
       `Option --${flag} has "${url}", expected http://HOST:PORT, https://HOST:PORT or unix://PATH`,
@@ -63,7 +63,7 @@ function readUrls(args: Args, flag: string): readonly Url[] {
 function listSockets(urls: readonly Url[]): readonly Url[] {
   const sockets = new Map<string, Url>();
   for (const url of urls.flatMap(expandAddress)) {
-    const address = addressText(url);
+    const address = formatAddress(url);
     const key = url.port === 0 ? `${url.scheme} ${address}` : address;
     if ((sockets.get(key) ?? url).scheme !== url.scheme)
       throw new UsageError(`Cannot serve both http and https on ${address}: give each a port of its own`);

@@ -2,7 +2,7 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { OxideError } from '../../lib/errors.ts';
 import type { HeaderField } from '../../net/http2/frames.ts';
-import { type Failure, call, framed } from '../../net/grpc-call.ts';
+import { type Failure, call, encodeWithPrefix } from '../../net/grpc-call.ts';
 import { encodeRequestHeaders } from '../../net/grpc-frames.ts';
 import type { Http2Connection, Http2Stream, StreamListener } from '../../net/http2/connection.ts';
 import { LIMITS } from '../../net/protocol.ts';
@@ -28,7 +28,7 @@ export interface Login {
   readonly password: string;
 }
 
-/** The result of a call. See `CallEnd` for the cases. */
+/** The result of a call. See `CallOutcome` for the cases. */
 export type CallResult<T> =
   | { readonly kind: 'answered'; readonly answer: T }
   | Failure
@@ -147,7 +147,7 @@ export class EtcdCalls {
   }
 
   async #send({ path, message }: Call<unknown>): ReturnType<typeof call> {
-    const end = await call(this.#http2, this.#headOf(path), framed(message), ANSWER_BYTES_MAX);
+    const end = await call(this.#http2, this.#headOf(path), encodeWithPrefix(message), ANSWER_BYTES_MAX);
     this.#watchdog.heard();
     return end;
   }

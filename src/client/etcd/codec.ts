@@ -198,11 +198,11 @@ const TARGETS = {
 } as const;
 const RESULTS = { equal: 'EQUAL', greater: 'GREATER', less: 'LESS', notEqual: 'NOT_EQUAL' } as const;
 
-function requestOf({ compares, success, failure }: Txn): Sparse<m.TxnRequestOf> {
+function requestOf({ compares, success, failure }: Txn): Sparse<m.TxnRequestMessage> {
   return { compare: compares.map(compareOf), success: success.map(stepOf), failure: failure.map(stepOf) };
 }
 
-function stepOf(step: TxnStep): Sparse<m.RequestOpOf> {
+function stepOf(step: TxnStep): Sparse<m.RequestOpMessage> {
   switch (step.kind) {
     case 'range':
       return {
@@ -267,14 +267,14 @@ export function rowOf(row: TypeOf<typeof m.KeyValue>): KeyValue {
 }
 
 /** @param revision the revision of the whole transaction, because nested responses do not always carry one */
-function resultOf(of: Txn, { succeeded, responses }: m.TxnResponseOf, revision: number): TxnResult {
+function resultOf(of: Txn, { succeeded, responses }: m.TxnResponseMessage, revision: number): TxnResult {
   const steps = succeeded ? of.success : of.failure;
   if (responses.length !== steps.length) malformed();
   const results = steps.map((step, i) => stepResult(step, at(responses, i), revision));
   return { kind: 'txn', revision, succeeded, responses: results };
 }
 
-function stepResult(step: TxnStep, answer: m.ResponseOpOf, revision: number): TxnStepResult {
+function stepResult(step: TxnStep, answer: m.ResponseOpMessage, revision: number): TxnStepResult {
   const {
     response_range: read,
     response_put: put,

@@ -3,7 +3,7 @@ import { OxideError } from '../../lib/errors.ts';
 import { InFlight } from '../../lib/in-flight.ts';
 import { CODES } from '../../net/etcd-errors.ts';
 import type { Failure } from '../../net/grpc-call.ts';
-import { type ErrorReply, type WatchEvent, type WatchRequest, failed } from '../../net/protocol.ts';
+import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
 import { EtcdCalls, type Login } from './calls.ts';
 import { isRejected } from './failures.ts';
 import { EtcdRequests, statusBy } from './requests.ts';
@@ -18,7 +18,7 @@ import {
 } from '../node-connection.ts';
 import { clusterIn } from '../status-document.ts';
 
-const GONE = failed('unavailable', 'The node does not answer');
+const GONE = createErrorReply('unavailable', 'The node does not answer');
 
 export class EtcdConnection implements NodeConnection {
   readonly #options: ConnectionOptions;
@@ -122,7 +122,7 @@ export class EtcdConnection implements NodeConnection {
       this.#end(id, await requests.answerTo(request));
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      this.#end(id, { kind: 'answered', answer: failed(error.code, error.message) });
+      this.#end(id, { kind: 'answered', answer: createErrorReply(error.code, error.message) });
     }
   }
 

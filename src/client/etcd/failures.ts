@@ -1,14 +1,14 @@
 /** Maps etcd's errors to the state machine's rejection reasons, or to this package's error codes with a remedy. */
 import type { RejectionReason } from '../../kv/operation.ts';
 import type { ErrorCode } from '../../lib/errors.ts';
-import { CODES, REFUSALS } from '../../net/etcd-errors.ts';
+import { CODES, REJECTIONS } from '../../net/etcd-errors.ts';
 import type { Failure } from '../../net/grpc-call.ts';
-import { type ErrorReply, failed } from '../../net/protocol.ts';
+import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
 
 const REASONS: ReadonlyMap<string, RejectionReason> = new Map(
-  Object.keys(REFUSALS)
-    .filter((name): name is RejectionReason => name in REFUSALS)
-    .map((reason) => [REFUSALS[reason].message, reason]),
+  Object.keys(REJECTIONS)
+    .filter((name): name is RejectionReason => name in REJECTIONS)
+    .map((reason) => [REJECTIONS[reason].message, reason]),
 );
 
 interface Meaning {
@@ -70,8 +70,8 @@ export function failureOf({ code, text }: Failure, isRead: boolean): RejectionRe
   if (reason !== undefined) return reason;
   if (text.startsWith('grpc: received message larger')) return 'rangeTooLarge';
   const { code: known, remedy = text } = MEANINGS.get(text.replace(/^etcdserver: /, '')) ?? {};
-  if (known !== undefined) return failed(known, remedy);
-  return failed(FINAL.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown', text);
+  if (known !== undefined) return createErrorReply(known, remedy);
+  return createErrorReply(FINAL.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown', text);
 }
 
 /** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */

@@ -2,7 +2,7 @@
 import { PAGE_BYTES_MAX } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { type ReadRequest, type Request, type WriteRequest, failed } from '../../net/protocol.ts';
+import { type ReadRequest, type Request, type WriteRequest, createErrorReply } from '../../net/protocol.ts';
 import type { EtcdCalls, CallResult } from './calls.ts';
 import { MEMBERS, STATUS, operationOf, readCall, writeCall } from './codec.ts';
 import { failureOf } from './failures.ts';
@@ -61,7 +61,9 @@ export class EtcdRequests {
     const document = status.answer;
     if (kind === 'status') return answered({ kind: 'document', document });
     return answered(
-      document['leader'] === null ? failed('unavailable', 'No leader is known') : { kind: 'ok', index: 0 },
+      document['leader'] === null
+        ? createErrorReply('unavailable', 'No leader is known')
+        : { kind: 'ok', index: 0 },
     );
   }
 

@@ -8,10 +8,16 @@ import { OxideError } from '../../lib/errors.ts';
 import { Http2Code } from '../../net/http2/frames.ts';
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import * as m from '../../net/etcd-messages.ts';
-import { type Failure, failureIn, framed } from '../../net/grpc-call.ts';
+import { type Failure, parseFailure, encodeWithPrefix } from '../../net/grpc-call.ts';
 import { MessageSplitter } from '../../net/grpc-frames.ts';
 import type { Http2Stream } from '../../net/http2/connection.ts';
-import { type ErrorReply, LIMITS, type WatchEvent, type WatchRequest, failed } from '../../net/protocol.ts';
+import {
+  type ErrorReply,
+  LIMITS,
+  type WatchEvent,
+  type WatchRequest,
+  createErrorReply,
+} from '../../net/protocol.ts';
 import type { EtcdCalls } from './calls.ts';
 import { rangeIn, readCall, rowOf } from './codec.ts';
 import { failureOf } from './failures.ts';
@@ -118,24 +124,24 @@ export class EtcdWatches {
     );
     let failure: Failure | undefined;
     const stream = calls.open(PATH, {
-      head: (fields) => (failure ??= failureIn(fields)),
+      head: (fields) => (failure ??= parseFailure(fields)),
       data: (chunk) => {
         try {
           answers.push(chunk);
         } catch (error) {
           if (!(error instanceof OxideError)) throw error;
-          this.end(failed('unavailable', error.message));
+          this.end(createErrorReply('unavailable', error.message));
         }
       },
       end: () => undefined,
       close: () => {
         if (this.#stream === stream)
-          this.end(failed('unavailable', failure?.text ?? 'The etcd ended the watches'));
+          this.end(createErrorReply('unavailable', failure?.text ?? 'The etcd ended the watches'));
       },
     });
     this.#token = calls.token;
     if (!stream.isClosed) this.#stream = stream;
-    else this.end(failed('unavailable', 'The etcd accepts no more calls on this connection'));
+    else this.end(createErrorReply('unavailable', 'The etcd accepts no more calls on this connection'));
     return this.#stream;
   }
 
@@ -154,14 +160,16 @@ export class EtcdWatches {
       watch_id: watch.id,
       fragment: true,
     };
-    stream.write(framed((reservedBytes) => m.WatchRequest.encode({ create_request: create }, reservedBytes)));
+    stream.write(
+      encodeWithPrefix((reservedBytes) => m.WatchRequest.encode({ create_request: create }, reservedBytes)),
+    );
   }
 
   #close(watch: OpenWatch): void {
     if (watch.id === 0) return;
     this.#byId.delete(watch.id);
     const cancel = { cancel_request: { watch_id: watch.id } };
-    this.#stream?.write(framed((reservedBytes) => m.WatchRequest.encode(cancel, reservedBytes)));
+    this.#stream?.write(encodeWithPrefix((reservedBytes) => m.WatchRequest.encode(cancel, reservedBytes)));
     watch.id = 0;
   }
 
@@ -191,7 +199,8 @@ export class EtcdWatches {
   async #denied(watch: OpenWatch, end: WatchEvent): Promise<void> {
     const calls = this.#calls();
     await calls?.ask(readCall({ kind: 'query', query: NEWEST_REVISION }));
-    if (calls?.token !== this.#token) this.end(failed('unavailable', 'The token of the user has expired'));
+    if (calls?.token !== this.#token)
+      this.end(createErrorReply('unavailable', 'The token of the user has expired'));
     else if (this.#watches.delete(watch)) watch.onEvent(end);
   }
 

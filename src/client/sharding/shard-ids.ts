@@ -19,7 +19,7 @@ import {
   createRangeQuery,
   createTxn,
 } from '../../kv/operation.ts';
-import { refusal } from '../../net/rejection.ts';
+import { createRejectionError } from '../../net/rejection.ts';
 import type { Clock } from '../clock.ts';
 import { MARK } from './reserved-keys.ts';
 import type { Attempt, TransactionHost } from '../transaction.ts';
@@ -125,7 +125,7 @@ async function newNumber(cluster: ShardHost, i: number): Promise<number> {
 }
 
 function markIn(result: QueryResult | OperationResult): Mark | undefined {
-  if (result.kind !== 'txn') throw refusal(result);
+  if (result.kind !== 'txn') throw createRejectionError(result);
   const [row] = rowsOf(result);
   return row && { number: numberOfMark({ start: row.key }), all: latin1(row.value) };
 }

@@ -38,7 +38,7 @@ import {
   createRangeQuery,
   createTxn,
 } from '../../kv/operation.ts';
-import { refusal } from '../../net/rejection.ts';
+import { createRejectionError } from '../../net/rejection.ts';
 import { pause } from '../clock.ts';
 import {
   type Lock,
@@ -477,13 +477,13 @@ export class TwoPhaseCommit {
 
   async #operate(shard: number, txn: Txn): Promise<TxnResult> {
     const result = await this.#host(shard).operate(txn);
-    return result.kind === 'txn' ? result : Promise.reject(refusal(result, 'write'));
+    return result.kind === 'txn' ? result : Promise.reject(createRejectionError(result, 'write'));
   }
 
   async #read(shard: number, ranges: readonly KeyRange[], keysOnly = false): Promise<Rows> {
     const steps = ranges.map((range) => ({ ...createRangeQuery(range), keysOnly }));
     const result = await this.#host(shard).query(createTxn([], steps));
-    if (result.kind !== 'txn') throw refusal(result);
+    if (result.kind !== 'txn') throw createRejectionError(result);
     return { revision: result.revision, rows: rowsOf(result) };
   }
 }

@@ -16,8 +16,8 @@ import {
   Http2Error,
   Setting,
   areValid,
-  unwrap,
-  demand,
+  unwrapPayload,
+  checkProtocol,
 } from './frames.ts';
 import { InFlight } from '../../lib/in-flight.ts';
 import { Http2Stream, STREAM_WINDOW_BYTES, type StreamHost, type StreamListener } from './stream.ts';
@@ -38,11 +38,11 @@ const LINGER_MS = 1_000;
  * The budget for frames that are cheap to flood with. It refills by one a millisecond, and by four for each DATA or HEADERS frame
  * sent.
  */
-const PATIENCE_MAX = 10_000;
+const FLOOD_BUDGET_MAX = 10_000;
 /** The cost of a frame, by type. SETTINGS costs more, since it affects all streams. */
 const COSTS: readonly number[] = [0, 0, 1, 1, 100, 1, 1, 1, 1, 100];
 /** The extra cost of a stream that is reset before its response, which wastes the server's work (Rapid Reset, CVE-2023-44487). */
-const VAIN_COST = 4;
+const RAPID_RESET_COST = 4;
 
 export interface Http2Options {
   readonly role: 'server' | 'client';
@@ -71,8 +71,8 @@ export class Http2Connection {
   #streamsMax = Infinity;
   /** Bytes received since the last WINDOW_UPDATE for the connection. */
   #receivedBytes = 0;
-  #patience = PATIENCE_MAX;
-  #patienceGiven: number = performance.now();
+  #floodBudget = FLOOD_BUDGET_MAX;
+  #floodBudgetGranted: number = performance.now();
 
   constructor(socket: Duplex, options: Http2Options) {
     const { role } = options;
@@ -86,7 +86,7 @@ export class Http2Connection {
     };
     this.#host = { role, writer, forget };
     this.#state = role === 'server' ? 'preface' : 'settings';
-    socket.on('data', (chunk: Buffer) => this.#take(chunk));
+    socket.on('data', (chunk: Buffer) => this.#handleChunk(chunk));
     socket.on('end', () => socket.end());
     // Every error is followed by a `close` event, which does the cleanup.
     socket.on('error', () => undefined);
@@ -97,8 +97,8 @@ export class Http2Connection {
       [Setting.window, STREAM_WINDOW_BYTES],
       [Setting.fields, FIELDS_BYTES_MAX],
     ].map(([name = 0, value = 0]) => name * 2 ** 32 + value);
-    writer.numbers(Frame.settings, 0, 6, ...settings);
-    writer.numbers(Frame.windowUpdate, 0, 4, UNREAD_BYTES_MAX - WINDOW_BYTES);
+    writer.writeIntegers(Frame.settings, 0, 6, ...settings);
+    writer.writeIntegers(Frame.windowUpdate, 0, 4, UNREAD_BYTES_MAX - WINDOW_BYTES);
   }
 
   /** The number of bytes not sent yet, in the queues of all streams and in the socket's buffer. */
@@ -123,7 +123,7 @@ export class Http2Connection {
     if (isFull || this.#state === 'finishing' || this.#state === 'over') stream.close();
     else this.#streams.set(stream.id >>> 1, stream);
     if (!stream.isClosed) this.#lastId = stream.id;
-    stream.head(head);
+    stream.sendHeaders(head);
     return stream;
   }
 
@@ -136,14 +136,14 @@ export class Http2Connection {
   finish(): void {
     if (this.#state === 'finishing' || this.#state === 'over') return;
     this.#state = 'finishing';
-    this.#sayGoodbye(Http2Code.none, '');
+    this.#sendGoAway(Http2Code.none, '');
     this.#endIfDone();
   }
 
-  #take(chunk: Buffer): void {
+  #handleChunk(chunk: Buffer): void {
     if (this.#state === 'over') return;
     try {
-      demand(
+      checkProtocol(
         this.#writer.unsentBytes <= UNREAD_BYTES_MAX,
         Http2Code.calmDown,
         'Peer does not read the frames sent to it',
@@ -154,7 +154,7 @@ export class Http2Connection {
       this.#unread = offset === bytes.length ? NOTHING : bytes.subarray(offset);
     } catch (error) {
       if (!(error instanceof Http2Error)) throw error;
-      this.#sayGoodbye(error.code, error.message);
+      this.#sendGoAway(error.code, error.message);
       this.#state = 'finishing';
       this.#closeStreams(0);
       this.#endIfDone();
@@ -167,7 +167,7 @@ export class Http2Connection {
     let offset = 0;
     if (this.#state === 'preface') {
       offset = Math.min(bytes.length, PREFACE.length);
-      demand(
+      checkProtocol(
         bytes.compare(PREFACE, 0, offset, 0, offset) === 0,
         Http2Code.protocol,
         'Invalid HTTP/2 connection preface',
@@ -178,89 +178,94 @@ export class Http2Connection {
     while (bytes.length - offset >= 9 && this.#state !== 'over') {
       const start = offset + 9;
       const end = start + bytes.readUIntBE(offset, 3);
-      demand(end - start <= FRAME_BYTES, Http2Code.frameSize, 'Frame exceeds SETTINGS_MAX_FRAME_SIZE');
+      checkProtocol(end - start <= FRAME_BYTES, Http2Code.frameSize, 'Frame exceeds SETTINGS_MAX_FRAME_SIZE');
       if (end > bytes.length) break;
       const id = bytes.readUInt32BE(offset + 5) & NUMBER_MAX;
-      this.#frame(bytes[offset + 3] ?? 0, bytes[offset + 4] ?? 0, id, bytes.subarray(start, end));
+      this.#handleFrame(bytes[offset + 3] ?? 0, bytes[offset + 4] ?? 0, id, bytes.subarray(start, end));
       if (this.#block === undefined) this.#frameCount += 1;
       offset = end;
     }
     return offset;
   }
 
-  #frame(type: number, flags: number, id: number, payload: Buffer): void {
+  #handleFrame(type: number, flags: number, id: number, payload: Buffer): void {
     const isExpected = this.#state !== 'settings' || type === Frame.settings;
     const isInPlace = type === Frame.continuation ? id === this.#block?.id : this.#block === undefined;
-    demand(
+    checkProtocol(
       isExpected && isInPlace,
       Http2Code.protocol,
       'Frame before SETTINGS, or broken CONTINUATION sequence',
     );
-    demand(type !== Frame.pushPromise, Http2Code.protocol, 'PUSH_PROMISE is not supported');
-    const content = unwrap(type, flags, id, payload);
+    checkProtocol(type !== Frame.pushPromise, Http2Code.protocol, 'PUSH_PROMISE is not supported');
+    const content = unwrapPayload(type, flags, id, payload);
     this.#spend(COSTS[type] ?? 1);
     const isAck = (flags & Flag.ack) !== 0;
     // PRIORITY frames and frames of unknown types are ignored.
-    if (type === Frame.data) this.#data(id, flags, content, payload.length);
-    else if (type === Frame.headers || type === Frame.continuation) this.#headers(id, flags, content);
-    else if (type === Frame.resetStream) this.#cancel(this.#streamAt(id));
-    else if (type === Frame.settings) this.#settings(isAck, payload);
-    else if (type === Frame.ping && !isAck) this.#writer.frame(type, Flag.ack, 0, payload);
-    else if (type === Frame.goAway) this.#goAway(payload);
-    else if (type === Frame.windowUpdate) this.#widen(id, payload.readUInt32BE() & NUMBER_MAX);
+    if (type === Frame.data) this.#handleData(id, flags, content, payload.length);
+    else if (type === Frame.headers || type === Frame.continuation) this.#handleHeaders(id, flags, content);
+    else if (type === Frame.resetStream) this.#handleReset(this.#getStream(id));
+    else if (type === Frame.settings) this.#handleSettings(isAck, payload);
+    else if (type === Frame.ping && !isAck) this.#writer.writeFrame(type, Flag.ack, 0, payload);
+    else if (type === Frame.goAway) this.#handleGoAway(payload);
+    else if (type === Frame.windowUpdate) this.#handleWindowUpdate(id, payload.readUInt32BE() & NUMBER_MAX);
   }
 
   /** @param windowBytes the amount by which the flow-control windows shrink, which includes padding */
-  #data(id: number, flags: number, content: Buffer, windowBytes: number): void {
+  #handleData(id: number, flags: number, content: Buffer, windowBytes: number): void {
     this.#receivedBytes += windowBytes;
     if (this.#receivedBytes > UNREAD_BYTES_MAX / 2) {
-      this.#writer.numbers(Frame.windowUpdate, 0, 4, this.#receivedBytes);
+      this.#writer.writeIntegers(Frame.windowUpdate, 0, 4, this.#receivedBytes);
       this.#receivedBytes = 0;
     }
     const isLast = (flags & Flag.endStream) !== 0;
     if (content.length === 0 && !isLast) this.#spend(1);
-    this.#streamAt(id)?.receive(content, windowBytes, isLast);
+    this.#getStream(id)?.receive(content, windowBytes, isLast);
   }
 
   /** Collects the fragments of a field block, and handles the block when it is complete. */
-  #headers(id: number, flags: number, content: Buffer): void {
+  #handleHeaders(id: number, flags: number, content: Buffer): void {
     const begun = this.#block;
     const bytes = begun === undefined ? content : Buffer.concat([begun.bytes, content]);
-    demand(bytes.length <= FIELDS_BYTES_MAX, Http2Code.calmDown, 'Field block is too large');
+    checkProtocol(bytes.length <= FIELDS_BYTES_MAX, Http2Code.calmDown, 'Field block is too large');
     const first = begun?.flags ?? flags;
     this.#block = (flags & Flag.endHeaders) === 0 ? { id, flags: first, bytes } : undefined;
     if (this.#block === undefined)
-      this.#message(id, (first & Flag.endStream) !== 0, this.#fields.read(bytes));
+      this.#handleFields(id, (first & Flag.endStream) !== 0, this.#fields.read(bytes));
   }
 
   /** Handles the header fields or trailers of a request or a response. */
-  #message(id: number, isLast: boolean, fields: readonly HeaderField[]): void {
+  #handleFields(id: number, isLast: boolean, fields: readonly HeaderField[]): void {
     const { role, open } = this.#options;
     if (role === 'client' || id <= this.#lastId) {
-      const isRight = role === 'client' || (isLast && areValid(fields, false));
-      demand(isRight, Http2Code.protocol, 'Trailers are malformed or lack END_STREAM');
-      return this.#streamAt(id)?.receive(fields, 0, isLast);
+      const isValid = role === 'client' || (isLast && areValid(fields, false));
+      checkProtocol(isValid, Http2Code.protocol, 'Trailers are malformed or lack END_STREAM');
+      return this.#getStream(id)?.receive(fields, 0, isLast);
     }
-    demand(id % 2 === 1, Http2Code.protocol, 'Client-initiated stream has an even identifier');
+    checkProtocol(id % 2 === 1, Http2Code.protocol, 'Client-initiated stream has an even identifier');
     this.#lastId = id;
     const isFull = this.#state === 'finishing' || this.#streams.size >= STREAMS_MAX;
     if (open === undefined || isFull || !areValid(fields, true)) {
       this.#spend(1);
-      return this.#writer.numbers(Frame.resetStream, id, 4, isFull ? Http2Code.refused : Http2Code.protocol);
+      return this.#writer.writeIntegers(
+        Frame.resetStream,
+        id,
+        4,
+        isFull ? Http2Code.refused : Http2Code.protocol,
+      );
     }
     const stream = new Http2Stream(this.#host, id, this.#windowBytes, isLast);
     this.#streams.set(id >>> 1, stream);
     stream.listen(open(stream, fields));
   }
 
-  #cancel(stream: Http2Stream | undefined): void {
-    if (stream?.isAnswered === false) this.#spend(VAIN_COST);
+  #handleReset(stream: Http2Stream | undefined): void {
+    if (stream?.hasSentHeaders === false) this.#spend(RAPID_RESET_COST);
     stream?.close();
   }
 
-  #settings(isAck: boolean, payload: Buffer): void {
+  #handleSettings(isAck: boolean, payload: Buffer): void {
     const isWhole = payload.length % 6 === 0 && (payload.length === 0 || !isAck);
-    demand(isWhole, Http2Code.frameSize, 'SETTINGS frame has an invalid length');
+    checkProtocol(isWhole, Http2Code.frameSize, 'SETTINGS frame has an invalid length');
     if (this.#state === 'settings') this.#state = 'open';
     if (isAck) return;
     let windowBytes = this.#windowBytes;
@@ -270,23 +275,27 @@ export class Http2Connection {
       if (name === Setting.streams) this.#streamsMax = value;
       if (name === Setting.window) windowBytes = value;
       const isFrameSize = value >= FRAME_BYTES && value < 2 ** 24;
-      const isRight = name === Setting.push ? value <= 1 : name !== Setting.frame || isFrameSize;
-      demand(isRight, Http2Code.protocol, 'Invalid SETTINGS_ENABLE_PUSH or SETTINGS_MAX_FRAME_SIZE');
+      const isValid = name === Setting.push ? value <= 1 : name !== Setting.frame || isFrameSize;
+      checkProtocol(isValid, Http2Code.protocol, 'Invalid SETTINGS_ENABLE_PUSH or SETTINGS_MAX_FRAME_SIZE');
     }
-    demand(windowBytes <= NUMBER_MAX, Http2Code.flowControl, 'SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1');
-    for (const [, stream] of this.#streams) stream.widen(windowBytes - this.#windowBytes);
+    checkProtocol(
+      windowBytes <= NUMBER_MAX,
+      Http2Code.flowControl,
+      'SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1',
+    );
+    for (const [, stream] of this.#streams) stream.adjustWindow(windowBytes - this.#windowBytes);
     this.#windowBytes = windowBytes;
-    this.#writer.frame(Frame.settings, Flag.ack, 0, payload.subarray(0, 0));
+    this.#writer.writeFrame(Frame.settings, Flag.ack, 0, payload.subarray(0, 0));
   }
 
-  #widen(id: number, bytes: number): void {
-    demand(bytes > 0, Http2Code.protocol, 'WINDOW_UPDATE has an increment of 0');
-    if (id === 0) this.#writer.widen(bytes);
-    else this.#streamAt(id)?.widen(bytes);
+  #handleWindowUpdate(id: number, bytes: number): void {
+    checkProtocol(bytes > 0, Http2Code.protocol, 'WINDOW_UPDATE has an increment of 0');
+    if (id === 0) this.#writer.adjustWindow(bytes);
+    else this.#getStream(id)?.adjustWindow(bytes);
   }
 
-  #goAway(payload: Buffer): void {
-    demand(payload.length >= 8, Http2Code.frameSize, 'GOAWAY frame is too short');
+  #handleGoAway(payload: Buffer): void {
+    checkProtocol(payload.length >= 8, Http2Code.frameSize, 'GOAWAY frame is too short');
     // A client's GOAWAY concerns only pushed streams.
     if (this.#options.role === 'server') return;
     this.#state = 'finishing';
@@ -295,18 +304,22 @@ export class Http2Connection {
   }
 
   /** Returns undefined for a closed stream. The peer may not know yet that it is closed, so the frame is ignored. */
-  #streamAt(id: number): Http2Stream | undefined {
-    demand(id % 2 === 1 && id <= this.#lastId, Http2Code.protocol, 'Frame on an idle stream');
+  #getStream(id: number): Http2Stream | undefined {
+    checkProtocol(id % 2 === 1 && id <= this.#lastId, Http2Code.protocol, 'Frame on an idle stream');
     return this.#streams.get(id >>> 1);
   }
 
   #spend(cost: number): void {
-    this.#patience -= cost;
-    if (this.#patience >= 0) return;
+    this.#floodBudget -= cost;
+    if (this.#floodBudget >= 0) return;
     const given = performance.now() + 4 * this.#writer.messageFrameCount;
-    this.#patience = Math.min(PATIENCE_MAX, this.#patience + given - this.#patienceGiven);
-    this.#patienceGiven = given;
-    demand(this.#patience >= 0, Http2Code.calmDown, 'Too many control frames, empty frames or reset streams');
+    this.#floodBudget = Math.min(FLOOD_BUDGET_MAX, this.#floodBudget + given - this.#floodBudgetGranted);
+    this.#floodBudgetGranted = given;
+    checkProtocol(
+      this.#floodBudget >= 0,
+      Http2Code.calmDown,
+      'Too many control frames, empty frames or reset streams',
+    );
   }
 
   #closeStreams(afterId: number): void {
@@ -320,10 +333,10 @@ export class Http2Connection {
     this.#socket.end();
   }
 
-  #sayGoodbye(code: number, message: string): void {
+  #sendGoAway(code: number, message: string): void {
     const payload = Buffer.from(`--------${message}`, 'latin1');
     payload.writeUInt32BE(this.#options.role === 'server' ? Math.max(0, this.#lastId) : 0);
     payload.writeUInt32BE(code, 4);
-    this.#writer.frame(Frame.goAway, 0, 0, payload);
+    this.#writer.writeFrame(Frame.goAway, 0, 0, payload);
   }
 }

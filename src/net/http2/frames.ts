@@ -41,27 +41,27 @@ export class Http2Error extends Error {
   }
 }
 
-/** Throws an {@link Http2Error} unless `isKept`, which tells whether the peer has followed a rule of the protocol. */
-export function demand(isKept: boolean, code: number, message: string): asserts isKept {
-  if (!isKept) throw new Http2Error(code, message);
+/** Throws an {@link Http2Error} unless `condition`, which tells whether the peer has followed a rule of the protocol. */
+export function checkProtocol(condition: boolean, code: number, message: string): asserts condition {
+  if (!condition) throw new Http2Error(code, message);
 }
 
 /** The fixed payload length of each frame type, or 0 if the length is variable. */
 const PAYLOAD_BYTES: readonly number[] = [0, 0, 5, 4, 0, 0, 8, 0, 4];
 
 /** Validates the length and stream id of a frame, and strips padding and priority from its payload. Unknown types are allowed. */
-export function unwrap(type: number, flags: number, stream: number, payload: Buffer): Buffer {
-  const isRight = payload.length === (PAYLOAD_BYTES[type] || payload.length);
-  demand(isRight, Http2Code.frameSize, 'Invalid length for this frame type');
-  const isOfConnection = type === Frame.settings || type === Frame.ping || type === Frame.goAway;
-  const isOfEither = type === Frame.windowUpdate || type > Frame.continuation;
-  const isInPlace = isOfEither || isOfConnection === (stream === 0);
-  demand(isInPlace, Http2Code.protocol, 'Invalid stream identifier for this frame type');
+export function unwrapPayload(type: number, flags: number, stream: number, payload: Buffer): Buffer {
+  const isValid = payload.length === (PAYLOAD_BYTES[type] || payload.length);
+  checkProtocol(isValid, Http2Code.frameSize, 'Invalid length for this frame type');
+  const isConnectionFrame = type === Frame.settings || type === Frame.ping || type === Frame.goAway;
+  const allowsAnyStream = type === Frame.windowUpdate || type > Frame.continuation;
+  const isInPlace = allowsAnyStream || isConnectionFrame === (stream === 0);
+  checkProtocol(isInPlace, Http2Code.protocol, 'Invalid stream identifier for this frame type');
   if (type > Frame.headers) return payload;
   const isPadded = (flags & Flag.padded) !== 0;
   const start = (isPadded ? 1 : 0) + (type === Frame.headers && (flags & Flag.priority) !== 0 ? 5 : 0);
   const end = payload.length - (isPadded ? (payload[0] ?? 0) : 0);
-  demand(start <= end, Http2Code.protocol, 'Padding exceeds the frame payload');
+  checkProtocol(start <= end, Http2Code.protocol, 'Padding exceeds the frame payload');
   return start === 0 ? payload : payload.subarray(start, end);
 }
 

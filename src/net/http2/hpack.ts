@@ -4,8 +4,8 @@
  */
 import { defined } from '../../lib/assert.ts';
 import { equalBytes, readLatin1 } from '../../lib/bytes.ts';
-import { type HeaderField, Http2Code, demand } from './frames.ts';
-import { huffmanDecoded } from './huffman.ts';
+import { type HeaderField, Http2Code, checkProtocol } from './frames.ts';
+import { decodeHuffman } from './huffman.ts';
 
 /** SETTINGS_MAX_HEADER_LIST_SIZE. It counts decoded fields (§4.1), since a short index can stand for a large field. */
 export const FIELDS_BYTES_MAX = 65_536;
@@ -32,8 +32,8 @@ const NAME = /^:?[!#$%&'*+.^_`|~0-9a-z-]+$/;
 const VALUE = /^[^\0\r\n]*$/;
 
 /** The cache of decoded blocks limits both the number of blocks and the size of each. */
-const KNOWN_MAX = 8;
-const KNOWN_BYTES_MAX = 512;
+const CACHED_BLOCKS_MAX = 8;
+const CACHED_BLOCK_BYTES_MAX = 512;
 
 export class FieldReader {
   /** The dynamic table, the newest field last. */
@@ -42,35 +42,35 @@ export class FieldReader {
   #tableBytesMax = TABLE_BYTES_MAX;
   #block: Uint8Array = new Uint8Array(0);
   /** Caches blocks that do not use the dynamic table, and so always decode alike. Clients repeat a few such blocks. */
-  readonly #known: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
+  readonly #cache: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
   /** Whether the current block has not used the dynamic table. */
-  #isFixed = true;
+  #isCacheable = true;
   #offset = 0;
 
   /** Decodes a whole block. After an {@link Http2Error} the tables of both ends differ, and the connection must be closed. */
   read(block: Uint8Array): readonly HeaderField[] {
-    for (const each of this.#known) if (equalBytes(each.block, block)) return each.fields;
+    for (const each of this.#cache) if (equalBytes(each.block, block)) return each.fields;
     const fields = this.#read(block);
-    const { length } = this.#known;
-    if (this.#isFixed && block.length <= KNOWN_BYTES_MAX)
-      this.#known[length < KNOWN_MAX ? length : 0] = { block: Uint8Array.from(block), fields };
+    const { length } = this.#cache;
+    if (this.#isCacheable && block.length <= CACHED_BLOCK_BYTES_MAX)
+      this.#cache[length < CACHED_BLOCKS_MAX ? length : 0] = { block: Uint8Array.from(block), fields };
     return fields;
   }
 
   #read(block: Uint8Array): readonly HeaderField[] {
     this.#block = block;
     this.#offset = 0;
-    this.#isFixed = true;
+    this.#isCacheable = true;
     const fields: HeaderField[] = [];
     let bytes = 0;
     while (this.#offset < block.length) {
       // The first bits tell the representation of the field (§6).
       const first = block[this.#offset] ?? 0;
       if (first >= 0x20 && first < 0x40) {
-        demand(fields.length === 0, MALFORMED, 'Dynamic table size update after a header field');
-        this.#isFixed = false;
-        this.#tableBytesMax = this.#integer(5);
-        demand(
+        checkProtocol(fields.length === 0, MALFORMED, 'Dynamic table size update after a header field');
+        this.#isCacheable = false;
+        this.#tableBytesMax = this.#readInteger(5);
+        checkProtocol(
           this.#tableBytesMax <= TABLE_BYTES_MAX,
           MALFORMED,
           'Dynamic table size update exceeds SETTINGS_HEADER_TABLE_SIZE',
@@ -78,9 +78,9 @@ export class FieldReader {
         this.#evict();
         continue;
       }
-      const field = first >= 0x80 ? this.#fieldAt(this.#integer(7)) : this.#literal(first >= 0x40);
-      bytes += sizeOf(field);
-      demand(
+      const field = first >= 0x80 ? this.#getField(this.#readInteger(7)) : this.#readLiteral(first >= 0x40);
+      bytes += getFieldSize(field);
+      checkProtocol(
         bytes <= FIELDS_BYTES_MAX,
         Http2Code.calmDown,
         'Header list exceeds SETTINGS_MAX_HEADER_LIST_SIZE',
@@ -90,25 +90,25 @@ export class FieldReader {
     return fields;
   }
 
-  #fieldAt(index: number): HeaderField {
-    const place = index - STATIC.length;
-    if (place > 0) this.#isFixed = false;
-    const field = place <= 0 ? STATIC[index - 1] : this.#table[this.#table.length - place];
-    demand(field !== undefined, MALFORMED, 'Index is in neither the static nor the dynamic table');
+  #getField(index: number): HeaderField {
+    const dynamicIndex = index - STATIC.length;
+    if (dynamicIndex > 0) this.#isCacheable = false;
+    const field = dynamicIndex <= 0 ? STATIC[index - 1] : this.#table[this.#table.length - dynamicIndex];
+    checkProtocol(field !== undefined, MALFORMED, 'Index is in neither the static nor the dynamic table');
     return field;
   }
 
   /** Reads a literal field, whose name may be indexed. Its characters are validated here, not at each later reference. */
-  #literal(isForTable: boolean): HeaderField {
-    const index = this.#integer(isForTable ? 6 : 4);
-    const name = index === 0 ? this.#string() : this.#fieldAt(index).name;
-    const field = { name, value: this.#string() };
+  #readLiteral(isForTable: boolean): HeaderField {
+    const index = this.#readInteger(isForTable ? 6 : 4);
+    const name = index === 0 ? this.#readString() : this.#getField(index).name;
+    const field = { name, value: this.#readString() };
     const isAllowed = (index > 0 || NAME.test(name)) && VALUE.test(field.value);
-    demand(isAllowed, Http2Code.protocol, 'A header field has forbidden characters');
+    checkProtocol(isAllowed, Http2Code.protocol, 'A header field has forbidden characters');
     if (isForTable) {
-      this.#isFixed = false;
+      this.#isCacheable = false;
       this.#table.push(field);
-      this.#tableBytes += sizeOf(field);
+      this.#tableBytes += getFieldSize(field);
       this.#evict();
     }
     return field;
@@ -116,37 +116,37 @@ export class FieldReader {
 
   #evict(): void {
     while (this.#tableBytes > this.#tableBytesMax)
-      this.#tableBytes -= sizeOf(defined(this.#table.shift(), 'oldest field'));
+      this.#tableBytes -= getFieldSize(defined(this.#table.shift(), 'oldest field'));
   }
 
   /** Reads an integer with a prefix of `bits` bits (§5.1). */
-  #integer(bits: number): number {
+  #readInteger(bits: number): number {
     const mask = (1 << bits) - 1;
     let value = (this.#block[this.#offset++] ?? 0) & mask;
     if (value < mask) return value;
     for (let shift = 0; ; shift += 7) {
       const byte = this.#block[this.#offset++];
-      demand(byte !== undefined && shift <= 21, MALFORMED, 'HPACK integer is truncated or too large');
+      checkProtocol(byte !== undefined && shift <= 21, MALFORMED, 'HPACK integer is truncated or too large');
       value += (byte & 0x7f) << shift;
       if (byte < 0x80) return value;
     }
   }
 
-  #string(): string {
+  #readString(): string {
     const isHuffman = (this.#block[this.#offset] ?? 0) >= 0x80;
-    const length = this.#integer(7);
+    const length = this.#readInteger(7);
     const start = this.#offset;
     this.#offset += length;
-    demand(this.#offset <= this.#block.length, MALFORMED, 'A header field is truncated');
+    checkProtocol(this.#offset <= this.#block.length, MALFORMED, 'A header field is truncated');
     if (!isHuffman) return readLatin1(this.#block, start, this.#offset);
-    const text = huffmanDecoded(this.#block, start, this.#offset);
-    demand(text !== undefined, MALFORMED, 'A header field has an invalid Huffman code');
+    const text = decodeHuffman(this.#block, start, this.#offset);
+    checkProtocol(text !== undefined, MALFORMED, 'A header field has an invalid Huffman code');
     return text;
   }
 }
 
 /** Returns the size of a field as the dynamic table (§4.1) and {@link FIELDS_BYTES_MAX} count it. */
-function sizeOf({ name, value }: HeaderField): number {
+function getFieldSize({ name, value }: HeaderField): number {
   return 32 + name.length + value.length;
 }
 

@@ -39,7 +39,7 @@ const ENDS = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((o
 let text = Buffer.allocUnsafeSlow(1024);
 
 /** Decodes `bytes[start..end)` to a Latin-1 string. Returns undefined if the bytes are malformed. */
-export function huffmanDecoded(bytes: Uint8Array, start: number, end: number): string | undefined {
+export function decodeHuffman(bytes: Uint8Array, start: number, end: number): string | undefined {
   // The shortest codes have five bits.
   const lengthMax = Math.ceil((end - start) * 1.6);
   if (text.length < lengthMax) text = Buffer.allocUnsafeSlow(lengthMax);

@@ -1,6 +1,6 @@
 /** One request and its response on an HTTP/2 connection, at either end (RFC 9113, §5). */
 import { isBytes } from '../../lib/bytes.ts';
-import { type HeaderField, Flag, Frame, Http2Code, demand } from './frames.ts';
+import { type HeaderField, Flag, Frame, Http2Code, checkProtocol } from './frames.ts';
 import type { FrameWriter } from './writer.ts';
 
 /** The flow-control window for receiving on a stream. The largest request of an etcd client fits in it. */
@@ -30,7 +30,7 @@ export class Http2Stream {
   /** Called when all queued data has been sent, so that `unsentBytes` is 0 again. */
   onDrained: (() => void) | undefined;
   /** Whether header fields were sent. */
-  isAnswered: boolean = false;
+  hasSentHeaders: boolean = false;
   readonly #host: StreamHost;
   #listener: StreamListener | undefined;
   #sendWindowBytes: number;
@@ -39,18 +39,18 @@ export class Http2Stream {
   #hasWaited = false;
   /** The trailers, which are undefined until `end` is called, and empty if there are none. */
   #trailers: Uint8Array | undefined;
-  #hasHeardAll: boolean;
+  #hasReceivedEnd: boolean;
   #isPaused = false;
   /** Bytes received since the last WINDOW_UPDATE. */
   #receivedBytes = 0;
   #isClosed = false;
 
-  /** @param hasHeardAll whether the peer's HEADERS frame had END_STREAM */
-  constructor(host: StreamHost, id: number, sendWindowBytes: number, hasHeardAll: boolean) {
+  /** @param hasReceivedEnd whether the peer's HEADERS frame had END_STREAM */
+  constructor(host: StreamHost, id: number, sendWindowBytes: number, hasReceivedEnd: boolean) {
     this.#host = host;
     this.id = id;
     this.#sendWindowBytes = sendWindowBytes;
-    this.#hasHeardAll = hasHeardAll;
+    this.#hasReceivedEnd = hasReceivedEnd;
   }
 
   get isClosed(): boolean {
@@ -63,9 +63,9 @@ export class Http2Stream {
   }
 
   /** Sends header fields that `encodeFields` has encoded. */
-  head(fields: Uint8Array): void {
-    this.isAnswered = true;
-    if (!this.#isClosed) this.#host.writer.headers(0, this.id, fields);
+  sendHeaders(fields: Uint8Array): void {
+    this.hasSentHeaders = true;
+    if (!this.#isClosed) this.#host.writer.writeHeaders(0, this.id, fields);
   }
 
   /** Sends data. The caller must not modify the bytes afterwards. */
@@ -87,13 +87,13 @@ export class Http2Stream {
   end(trailers: Uint8Array = new Uint8Array(0)): void {
     if (this.#isClosed || this.#trailers !== undefined) return;
     this.#trailers = trailers;
-    if (this.#unsentBytes === 0) this.#sayLast(trailers);
+    if (this.#unsentBytes === 0) this.#sendEndStream(trailers);
   }
 
   /** Sends RST_STREAM and closes the stream. @param code one of `Http2Code` */
   reset(code: number): void {
     if (this.#isClosed) return;
-    this.#host.writer.numbers(Frame.resetStream, this.id, 4, code);
+    this.#host.writer.writeIntegers(Frame.resetStream, this.id, 4, code);
     this.close();
   }
 
@@ -104,36 +104,36 @@ export class Http2Stream {
 
   resume(): void {
     this.#isPaused = false;
-    this.#giveBack();
+    this.#sendWindowUpdate();
   }
 
   listen(listener: StreamListener): void {
     this.#listener = listener;
     // The stream may have been closed by its response before it had a listener.
     if (this.#isClosed) listener.close();
-    else this.#tellEnd();
+    else this.#notifyEnd();
   }
 
   /** Receives header fields or data. `windowBytes` is the amount by which the flow-control window shrinks. */
   receive(item: readonly HeaderField[] | Uint8Array, windowBytes: number, isLast: boolean): void {
-    demand(!this.#hasHeardAll, Http2Code.streamClosed, 'Frame received after END_STREAM');
-    this.#hasHeardAll = isLast;
+    checkProtocol(!this.#hasReceivedEnd, Http2Code.streamClosed, 'Frame received after END_STREAM');
+    this.#hasReceivedEnd = isLast;
     this.#receivedBytes += windowBytes;
-    demand(
+    checkProtocol(
       this.#receivedBytes <= STREAM_WINDOW_BYTES,
       Http2Code.flowControl,
       'DATA exceeds the flow-control window of the stream',
     );
     if (!isBytes(item)) this.#listener?.head?.(item);
     else if (item.length > 0) this.#listener?.data(item);
-    this.#giveBack();
-    this.#tellEnd();
+    this.#sendWindowUpdate();
+    this.#notifyEnd();
   }
 
   /** Adjusts the flow-control window for sending. `bytes` may be negative after a SETTINGS frame. */
-  widen(bytes: number): void {
+  adjustWindow(bytes: number): void {
     this.#sendWindowBytes += bytes;
-    demand(
+    checkProtocol(
       this.#sendWindowBytes < 2 ** 31,
       Http2Code.flowControl,
       'Stream flow-control window exceeds 2^31-1',
@@ -145,7 +145,7 @@ export class Http2Stream {
   sendPart(): boolean {
     const { writer } = this.#host;
     const [first] = this.#unsent;
-    const allowedBytes = Math.min(this.#sendWindowBytes, writer.roomBytes);
+    const allowedBytes = Math.min(this.#sendWindowBytes, writer.sendableBytes);
     if (first !== undefined && allowedBytes > 0) {
       const part = first.length <= allowedBytes ? first : first.subarray(0, allowedBytes);
       if (part === first) this.#unsent.shift();
@@ -154,10 +154,10 @@ export class Http2Stream {
       if (this.#sendWindowBytes === 0) this.#shrinkFirst();
       this.#unsentBytes -= part.length;
       writer.waitingBytes -= part.length;
-      writer.frame(Frame.data, 0, this.id, part);
+      writer.writeFrame(Frame.data, 0, this.id, part);
       const trailers = this.#trailers;
       if (this.#unsentBytes === 0 && this.#hasWaited) this.onDrained?.();
-      if (this.#unsentBytes === 0 && trailers !== undefined && !this.#isClosed) this.#sayLast(trailers);
+      if (this.#unsentBytes === 0 && trailers !== undefined && !this.#isClosed) this.#sendEndStream(trailers);
     }
     return this.#unsentBytes > 0 && this.#sendWindowBytes > 0;
   }
@@ -180,29 +180,29 @@ export class Http2Stream {
     if (first !== undefined && first.byteOffset > first.length) this.#unsent[0] = new Uint8Array(first);
   }
 
-  #tellEnd(): void {
-    if (!this.#hasHeardAll || this.#isClosed) return;
+  #notifyEnd(): void {
+    if (!this.#hasReceivedEnd || this.#isClosed) return;
     this.#listener?.end();
-    this.#endIfAnswered();
+    this.#endIfResponded();
   }
 
   /** A complete response ends the stream, even if the client has not sent its whole request. */
-  #endIfAnswered(): void {
-    const hasSaidAll = this.#trailers !== undefined && this.#unsentBytes === 0;
-    if (hasSaidAll && this.#hasHeardAll) this.close();
-    else if (this.#host.role === 'server' ? hasSaidAll : this.#hasHeardAll) this.reset(Http2Code.none);
+  #endIfResponded(): void {
+    const hasSentEnd = this.#trailers !== undefined && this.#unsentBytes === 0;
+    if (hasSentEnd && this.#hasReceivedEnd) this.close();
+    else if (this.#host.role === 'server' ? hasSentEnd : this.#hasReceivedEnd) this.reset(Http2Code.none);
   }
 
   /** Sends a WINDOW_UPDATE, but only once half of the window is used, because each update costs a frame. */
-  #giveBack(): void {
+  #sendWindowUpdate(): void {
     if (this.#isPaused || this.#isClosed || this.#receivedBytes < STREAM_WINDOW_BYTES / 2) return;
-    this.#host.writer.numbers(Frame.windowUpdate, this.id, 4, this.#receivedBytes);
+    this.#host.writer.writeIntegers(Frame.windowUpdate, this.id, 4, this.#receivedBytes);
     this.#receivedBytes = 0;
   }
 
-  #sayLast(trailers: Uint8Array): void {
-    if (trailers.length > 0) this.#host.writer.headers(Flag.endStream, this.id, trailers);
-    else this.#host.writer.frame(Frame.data, Flag.endStream, this.id, trailers);
-    this.#endIfAnswered();
+  #sendEndStream(trailers: Uint8Array): void {
+    if (trailers.length > 0) this.#host.writer.writeHeaders(Flag.endStream, this.id, trailers);
+    else this.#host.writer.writeFrame(Frame.data, Flag.endStream, this.id, trailers);
+    this.#endIfResponded();
   }
 }

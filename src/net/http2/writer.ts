@@ -4,7 +4,7 @@
  */
 import type { Duplex } from 'node:stream';
 import { concatBytes } from '../../lib/bytes.ts';
-import { Flag, Frame, Http2Code, demand } from './frames.ts';
+import { Flag, Frame, Http2Code, checkProtocol } from './frames.ts';
 
 /**
  * The initial SETTINGS_MAX_FRAME_SIZE, which every endpoint must accept. Larger frames would save nothing, and delay other
@@ -55,7 +55,7 @@ export class FrameWriter {
   }
 
   /** The maximum payload size of the next DATA frame. */
-  get roomBytes(): number {
+  get sendableBytes(): number {
     return this.unsentBytes >= PIECE_BYTES ? 0 : Math.min(this.#windowBytes, FRAME_BYTES);
   }
 
@@ -67,9 +67,9 @@ export class FrameWriter {
   }
 
   /** Applies a WINDOW_UPDATE to the connection's flow-control window. */
-  widen(bytes: number): void {
+  adjustWindow(bytes: number): void {
     this.#windowBytes += bytes;
-    demand(
+    checkProtocol(
       this.#windowBytes < 2 ** 31,
       Http2Code.flowControl,
       'Connection flow-control window exceeds 2^31-1',
@@ -82,7 +82,7 @@ export class FrameWriter {
     if (this.#isSending) return;
     this.#isSending = true;
     for (const stream of this.waiting) {
-      if (this.roomBytes <= 0) break;
+      if (this.sendableBytes <= 0) break;
       this.waiting.delete(stream);
       // A stream that is added again goes to the end of the set, so this loop visits it again.
       if (stream.sendPart()) this.waiting.add(stream);
@@ -91,23 +91,23 @@ export class FrameWriter {
   }
 
   /** Sends encoded header fields, in several frames if need be. */
-  headers(flags: number, stream: number, fields: Uint8Array, type: number = Frame.headers): void {
+  writeHeaders(flags: number, stream: number, fields: Uint8Array, type: number = Frame.headers): void {
     const block = this.mustShrinkTable ? concatBytes([NO_TABLE, fields]) : fields;
     this.mustShrinkTable = false;
-    if (block.length <= FRAME_BYTES) return this.frame(type, flags | Flag.endHeaders, stream, block);
-    this.frame(type, flags, stream, block.subarray(0, FRAME_BYTES));
-    this.headers(0, stream, block.subarray(FRAME_BYTES), Frame.continuation);
+    if (block.length <= FRAME_BYTES) return this.writeFrame(type, flags | Flag.endHeaders, stream, block);
+    this.writeFrame(type, flags, stream, block.subarray(0, FRAME_BYTES));
+    this.writeHeaders(0, stream, block.subarray(FRAME_BYTES), Frame.continuation);
   }
 
   /** Sends a frame whose payload is big-endian integers of `bytesEach` bytes. */
-  numbers(type: number, stream: number, bytesEach: number, ...values: readonly number[]): void {
+  writeIntegers(type: number, stream: number, bytesEach: number, ...values: readonly number[]): void {
     const payload = Buffer.alloc(bytesEach * values.length);
     for (const [i, value] of values.entries()) payload.writeUIntBE(value, bytesEach * i, bytesEach);
-    this.frame(type, 0, stream, payload);
+    this.writeFrame(type, 0, stream, payload);
   }
 
   /** Sends a frame: length u24 | type u8 | flags u8 | stream u32, 0 for the connection | payload, big-endian (§4.1). */
-  frame(type: number, flags: number, stream: number, payload: Uint8Array): void {
+  writeFrame(type: number, flags: number, stream: number, payload: Uint8Array): void {
     if (type <= Frame.headers) this.messageFrameCount += 1;
     if (type === Frame.data) this.#windowBytes -= payload.length;
     const bytes = HEAD_BYTES + payload.length;

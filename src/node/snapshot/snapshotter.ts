@@ -3,7 +3,7 @@
  * the log. It writes one slice per turn, because saving a large store takes longer than an election timeout.
  */
 import type { StateMachine } from '../../kv/state-machine.ts';
-import { type ErrorReply, type Reply, failed } from '../../net/protocol.ts';
+import { type ErrorReply, type Reply, createErrorReply } from '../../net/protocol.ts';
 import type { LogIndex } from '../../raft/entry.ts';
 import type { Raft } from '../../raft/raft.ts';
 import type { CheckpointWriter } from '../../storage/checkpoint.ts';
@@ -128,7 +128,7 @@ export class Snapshotter {
   /** Requests a snapshot of the current state, and compaction of the whole log before it. `done` is called once. */
   request(done: (reply: Reply) => void): void {
     if (this.#requests.length >= WAITING_MAX)
-      return done(failed('unavailable', 'Too many compaction requests are waiting'));
+      return done(createErrorReply('unavailable', 'Too many compaction requests are waiting'));
     this.#requests.push(done);
   }
 

@@ -6,12 +6,12 @@ import type { JsonCodec } from '../../lib/codec/json.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import type { Operation, OperationResult, Query, QueryResult } from '../../kv/operation.ts';
-import { addressFrom, addressOf, addressText } from '../../net/address.ts';
+import { resolveReportedAddress, tryParseAddress, formatAddress } from '../../net/address.ts';
 import type { NodeService, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
-import { writeOf } from '../../net/request-kinds.ts';
+import { createWriteRequest } from '../../net/request-kinds.ts';
 import { ServerFigures } from '../counters.ts';
 import type { Gate } from '../admission.ts';
-import { type EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
+import { type EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
 import { UNEXPECTED, failureOf } from './errors.ts';
 import type { Header } from '../../net/etcd-messages.ts';
 
@@ -134,7 +134,7 @@ export class Context {
     this.figures = figures;
     this.forward = forward;
     const { localAddress = '127.0.0.1', localPort = 1 } = socket;
-    this.#dialled = addressText({ host: localAddress.replace(/^::ffff:/, ''), port: localPort });
+    this.#dialled = formatAddress({ host: localAddress.replace(/^::ffff:/, ''), port: localPort });
     this.#scheme = 'encrypted' in socket ? 'https' : 'http';
     this.#clusterId = fnv64(utf8(service.facts.cluster));
   }
@@ -152,13 +152,13 @@ export class Context {
 
   /** Returns the URL at which this client reaches a node that listens on `address`, which may be a wildcard address. */
   urlOf(address: string): string {
-    return `${this.#scheme}://${addressFrom(this.#dialled, address)}`;
+    return `${this.#scheme}://${resolveReportedAddress(this.#dialled, address)}`;
   }
 
   /** The URL at which this client has reached the server. */
   get dialledUrl(): string {
     const { authority = '' } = this;
-    return `${this.#scheme}://${addressOf(authority) === undefined ? this.#dialled : authority}`;
+    return `${this.#scheme}://${tryParseAddress(authority) === undefined ? this.#dialled : authority}`;
   }
 
   optionsFor({ timeoutMs, isInternal }: Caller): SubmitOptions {
@@ -179,8 +179,8 @@ export class Context {
         this.#settle<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);
       else caller.fail(reply.kind === 'error' ? failureOf(reply) : UNEXPECTED);
     };
-    if (caller.gate === undefined) this.service.submit(writeOf(operation), options, onReply);
-    else caller.gate.submit(this.service, writeOf(operation), options, onReply, operation);
+    if (caller.gate === undefined) this.service.submit(createWriteRequest(operation), options, onReply);
+    else caller.gate.submit(this.service, createWriteRequest(operation), options, onReply, operation);
   }
 
   /** Runs a linearizable read or, with `isLocal`, a serializable read from this node's state. */
@@ -207,7 +207,7 @@ export class Context {
     caller: Caller,
     done: (result: Of<R, K>) => void,
   ): void {
-    if (result.kind === 'refused') caller.fail(REFUSALS[result.reason]);
+    if (result.kind === 'refused') caller.fail(REJECTIONS[result.reason]);
     else if (isOf(result, kind)) done(result);
     else caller.fail(UNEXPECTED);
   }

@@ -2,7 +2,7 @@
 import { KEY_LEASES_END, createDelete, compareLockToken, createPut, createTxn } from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, answer, unary } from './context.ts';
-import { EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
+import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
 import { NO_KEY, secondHand } from './errors.ts';
 import * as m from '../../net/etcd-messages.ts';
 import { Observer, leaderOf } from './observer.ts';
@@ -50,7 +50,7 @@ export const Election = {
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = leaderIn(leader);
-    if (lease < KEY_LEASES_END) throw secondHand(REFUSALS.leaseNotFound);
+    if (lease < KEY_LEASES_END) throw secondHand(REJECTIONS.leaseNotFound);
     const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
     context.write(
       createTxn([compareLockToken(key, rev)], [put]),

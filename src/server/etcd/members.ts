@@ -1,6 +1,6 @@
 /** Implements etcd's membership service, with the same changes that `oxide-kv member` makes. */
 import type { TypeOf } from '../../lib/codec/schema.ts';
-import { addressOf, addressText } from '../../net/address.ts';
+import { tryParseAddress, formatAddress } from '../../net/address.ts';
 import {
   type ErrorReply,
   LIMITS,
@@ -149,7 +149,7 @@ function nodeIn(id: bigint): number {
 
 /** Parses a list of peer URLs. A node has exactly one peer address. */
 function addressIn([url = '', ...others]: readonly string[]): string {
-  const address = addressOf(url.replace(/^https?:\/\//, ''));
+  const address = tryParseAddress(url.replace(/^https?:\/\//, ''));
   if (address === undefined || others.length > 0) throw BAD_URLS;
-  return addressText(address);
+  return formatAddress(address);
 }

@@ -15,7 +15,7 @@ import {
 import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import type { Watch, WatchEvent } from '../../net/protocol.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
-import { EtcdError, REFUSALS } from '../../net/etcd-errors.ts';
+import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, secondHand } from './errors.ts';
 
 /** The TTL of the lease for a client that supplies none. The client does not know this lease, so it cannot renew it. */
@@ -94,7 +94,7 @@ export class Queueing implements Input<Candidate> {
 
   /** A lease has one entry in a queue, and keeps its position when the client asks again. */
   #enter(name: string, lease: bigint, value: string): void {
-    if (lease < KEY_LEASES_END) return this.#caller.fail(REFUSALS.leaseNotFound);
+    if (lease < KEY_LEASES_END) return this.#caller.fail(REJECTIONS.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;
     const put = createPut(key, value, lease);
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];

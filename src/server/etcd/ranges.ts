@@ -6,7 +6,7 @@
 import { PAGE_KEYS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { Caller, Context, Output } from './context.ts';
-import { REFUSALS } from '../../net/etcd-errors.ts';
+import { REJECTIONS } from '../../net/etcd-errors.ts';
 import type { RangeResponse } from '../../net/etcd-messages.ts';
 import { rowOf } from './operations.ts';
 
@@ -21,7 +21,7 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
     timeoutMs: output.timeoutMs,
     gate: output.gate,
     fail(error) {
-      if (error === REFUSALS.rangeTooLarge && isInKeyOrder(query))
+      if (error === REJECTIONS.rangeTooLarge && isInKeyOrder(query))
         readInPages(context, query, isLocal, output);
       else output.fail(error);
     },

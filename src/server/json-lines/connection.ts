@@ -19,9 +19,9 @@ import {
   type Request,
   type Watch,
   type WatchEvent,
-  failed,
+  createErrorReply,
 } from '../../net/protocol.ts';
-import { effectOf } from '../../net/request-kinds.ts';
+import { getEffect } from '../../net/request-kinds.ts';
 import { CROWDED, type Connection, type ConnectionHost, isAboutNode } from '../connection.ts';
 import { Gates, Pass } from '../admission.ts';
 import { FairSocket } from '../turns.ts';
@@ -333,7 +333,7 @@ export class JsonConnection implements Connection {
       return decodeRequest(line);
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      if (error.code === 'too_large') this.#answer(failed(error.code, error.message));
+      if (error.code === 'too_large') this.#answer(createErrorReply(error.code, error.message));
       else this.#refuseInput(error.code, error.message);
       return undefined;
     }
@@ -437,7 +437,7 @@ export class JsonConnection implements Connection {
 }
 
 function classify(request: Request): Phase {
-  if (effectOf(request) !== undefined) return 'write';
+  if (getEffect(request) !== undefined) return 'write';
   return request.kind === 'query' && request.serializable === true ? 'serializableRead' : 'read';
 }
 

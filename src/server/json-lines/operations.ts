@@ -15,9 +15,9 @@ import {
   type TxnStepResult,
   toKeyMetadata,
 } from '../../kv/operation.ts';
-import { refusal } from '../../net/rejection.ts';
+import { createRejectionError } from '../../net/rejection.ts';
 import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protocol.ts';
-import { writeOf } from '../../net/request-kinds.ts';
+import { createWriteRequest } from '../../net/request-kinds.ts';
 import { encodeMismatch, encodePage, encodeReply, encodeValue } from './replies.ts';
 
 export interface ParsedRequest {
@@ -46,7 +46,7 @@ export function operate(
   encodeTxn?: (txn: TxnResult, index: number) => string,
 ): ParsedRequest {
   return {
-    request: writeOf(operation, session),
+    request: createWriteRequest(operation, session),
     encode(reply) {
       if (reply.kind !== 'done') return encodeReply(reply);
       const { index, result } = reply;
@@ -58,7 +58,7 @@ export function operate(
 
 /** Encodes the result of an operation, or of a step in a transaction. */
 function lineOf(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
-  if (result.kind === 'refused') return refused(refusal(result, 'write'));
+  if (result.kind === 'refused') return refused(createRejectionError(result, 'write'));
   if (result.kind === 'range') return encodeValue(result.rows[0]?.value, isBase64);
   if (result.kind === 'put' && result.isUnmet === true)
     return encodeMismatch(result.previous?.value, isBase64);
@@ -106,7 +106,7 @@ function ask(
 
 export function getOf(body: Reading & { readonly key: Uint8Array }, isBase64: boolean): ParsedRequest {
   return ask({ kind: 'row', key: latin1(body.key) }, body, (result) =>
-    result.kind === 'row' ? encodeValue(result.row?.value, isBase64) : refused(refusal(result)),
+    result.kind === 'row' ? encodeValue(result.row?.value, isBase64) : refused(createRejectionError(result)),
   );
 }
 
@@ -117,7 +117,7 @@ export function scanOf(
 ): ParsedRequest {
   const range = createPrefixRange(latin1(body.prefix), body.after && latin1(body.after));
   return ask({ kind: 'page', range, revision: 0, limit: body.limit }, body, (result) =>
-    result.kind === 'page' ? encodePage(result, isBase64) : refused(refusal(result)),
+    result.kind === 'page' ? encodePage(result, isBase64) : refused(createRejectionError(result)),
   );
 }
 
@@ -136,7 +136,7 @@ export function watchOf(
         case 'changes':
           return event.changes.map((change) => changeLine(change, isBase64, prevKv)).join('\n');
         case 'refused':
-          return refused(refusal(event, 'watch'));
+          return refused(createRejectionError(event, 'watch'));
         case 'error':
           return encodeReply(event);
         default:

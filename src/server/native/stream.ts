@@ -14,12 +14,12 @@ import {
   decodeClientItems,
   encodeNodeItems,
   acceptsCluster,
-  refusalFields,
+  createRejectionTrailers,
 } from '../../net/client-stream.ts';
 import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
-import { MessageSplitter, endFields } from '../../net/grpc-frames.ts';
+import { MessageSplitter, createTrailers } from '../../net/grpc-frames.ts';
 import type { Http2Stream, StreamListener } from '../../net/http2/connection.ts';
-import { type ErrorReply, type NodeService, failed } from '../../net/protocol.ts';
+import { type ErrorReply, type NodeService, createErrorReply } from '../../net/protocol.ts';
 import { Arrival } from '../read-deadline.ts';
 import { ClientTalk } from './handler.ts';
 import { CROWDED, isAboutNode } from '../connection.ts';
@@ -37,8 +37,8 @@ const HEAD = encodeFields([
 ]);
 /** The gRPC status `RESOURCE_EXHAUSTED`. */
 const FAILED = 8;
-const SECOND = failed('bad_request', 'Only one Talk call is allowed per connection');
-const STOPPING = failed('unavailable', 'The node is stopping');
+const SECOND = createErrorReply('bad_request', 'Only one Talk call is allowed per connection');
+const STOPPING = createErrorReply('unavailable', 'The node is stopping');
 
 export class TalkCall implements StreamListener {
   readonly #stream: Http2Stream;
@@ -91,12 +91,14 @@ export class TalkCall implements StreamListener {
       isFull: () => stream.unsentBytes >= UNREAD_BYTES_MAX,
       submit: { forward, repeat: true },
     });
-    stream.head(HEAD);
+    stream.sendHeaders(HEAD);
     stream.onDrained = () => this.#goOn();
     const { cluster } = service.facts;
     if (isSecond) this.#refuse(SECOND);
     else if (!acceptsCluster(cluster, valueOf))
-      this.#refuse(failed('other_cluster', `This node belongs to cluster ${describeValue(cluster)}`));
+      this.#refuse(
+        createErrorReply('other_cluster', `This node belongs to cluster ${describeValue(cluster)}`),
+      );
   }
 
   get isIdle(): boolean {
@@ -127,7 +129,7 @@ export class TalkCall implements StreamListener {
     if (this.#state === 'over') return;
     if (!this.#arrival.take(chunk.length)) return this.#fail(CROWDED.message);
     try {
-      if (this.#messages.push(chunk) > 0) this.#arrival.leave(this.#messages.restBytes);
+      if (this.#messages.push(chunk) > 0) this.#arrival.leave(this.#messages.pendingBytes);
     } catch (error) {
       this.#failBy(error);
     }
@@ -273,7 +275,7 @@ export class TalkCall implements StreamListener {
 
   #endIfDone(): void {
     const isDone = this.#inFlight === 0 && !this.#isBehind && !this.#isDue;
-    if (isDone && (this.#state === 'ended' || this.#state === 'stopping')) this.#finish(endFields(0));
+    if (isDone && (this.#state === 'ended' || this.#state === 'stopping')) this.#finish(createTrailers(0));
   }
 
   /** Fails the call with an error that the client has caused, and rethrows any other error. */
@@ -284,12 +286,12 @@ export class TalkCall implements StreamListener {
 
   /** Rejects the call before any of its requests is processed. */
   #refuse(why: ErrorReply): void {
-    this.#finish(refusalFields(why));
+    this.#finish(createRejectionTrailers(why));
   }
 
   /** Fails the call. Its requests may have taken effect. */
   #fail(why: string): void {
-    this.#finish(endFields(FAILED, why));
+    this.#finish(createTrailers(FAILED, why));
   }
 
   #finish(fields: readonly HeaderField[]): void {

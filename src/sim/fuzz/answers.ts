@@ -5,7 +5,7 @@
 import { isErrorCode } from '../../lib/errors.ts';
 import type { CommandSession } from '../../kv/command.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
-import { operationIn } from '../../net/request-kinds.ts';
+import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { LogIndex } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 
@@ -32,7 +32,7 @@ export class Answers {
   /** Records that a node received a request. Each `id` must be unique within the run. */
   submitted(id: number, request: Request): void {
     this.#requests.set(id, request);
-    const session = operationIn(request)?.session;
+    const session = decodeWriteOperation(request)?.session;
     if (session === undefined) return;
     const answers = this.#sessions.get(session.id);
     if (answers === undefined) return;
@@ -54,7 +54,7 @@ export class Answers {
         fail('classified errors', `request ${id} ended with "${String(reply.code)}": ${reply.message}`);
       return;
     }
-    const command = operationIn(request);
+    const command = decodeWriteOperation(request);
     const kind = command?.kind ?? request.kind;
     if (reply.kind !== RESPONSES[kind]) fail('one response', `a ${kind} was answered with ${reply.kind}`);
     if (reply.kind !== 'done') return;

@@ -4,7 +4,7 @@
  */
 import type { Random } from '../../lib/random.ts';
 import { type Put, encodeKeyLeaseTtl, createPut } from '../../kv/operation.ts';
-import { writeOf } from '../../net/request-kinds.ts';
+import { createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 import type { WorkloadOptions } from './workload.ts';
@@ -72,7 +72,7 @@ export class ExpiringKeys {
       it.untilMs = Math.max(it.untilMs, sentMs + it.ttlMs / (1 + this.#options.clockSpread));
       if (!isRenewal && this.#keys.push(it) > KEYS_MAX) this.#keys.shift();
     };
-    this.#options.ask(node, writeOf(put), done, { forward: true, repeat: true });
+    this.#options.ask(node, createWriteRequest(put), done, { forward: true, repeat: true });
   }
 
   #read(node: NodeId, it: Expiring): void {

@@ -16,7 +16,7 @@ import { Availability } from './service.ts';
 import type { RunState } from './run-state.ts';
 import { fail } from './violation.ts';
 import { createPut } from '../../kv/operation.ts';
-import { writeOf } from '../../net/request-kinds.ts';
+import { createWriteRequest } from '../../net/request-kinds.ts';
 
 /** The number of writes that the majority must acknowledge, and the number of clients that send them. */
 const OPERATIONS = 20;
@@ -213,7 +213,7 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
   const write = (i: number): void => {
     const able = membersIn(run, core, slow)?.map(({ id }) => id) ?? core;
     const value = `value ${String((asked += 1)).padStart(4, '0')}`;
-    const request = writeOf(createPut(`live${i}`, value));
+    const request = createWriteRequest(createPut(`live${i}`, value));
     scheduler.submit(random.pick(able), request, (answer) => {
       const isDone = answer !== 'lost' && answer.kind === 'done';
       if (!isDone) return scheduler.after(RETRY_MS, () => write(i));

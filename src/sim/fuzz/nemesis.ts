@@ -5,7 +5,7 @@
 import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
 import type { Request } from '../../net/protocol.ts';
-import { writeOf } from '../../net/request-kinds.ts';
+import { createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { listMembers } from '../../raft/membership.ts';
 import { drawRate } from '../engine/clock.ts';
@@ -154,7 +154,7 @@ export class Nemesis {
     const writes = random.int(1, DEPOSED_WRITES_MAX);
     this.#cut(partition('isolate', plan.nodes, leader, random), durationMs);
     for (let i = 0; i < writes; i++) {
-      const request = writeOf(createPut('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
+      const request = createWriteRequest(createPut('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
       this.disturbances.later((random.ratio() * plan.electionMs) / 4, () => {
         if (scheduler.node(leader).isUp) scheduler.submit(leader, request);
       });

@@ -10,7 +10,7 @@ import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
 import type { RunState } from './run-state.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { fail } from './violation.ts';
-import { writeOf } from '../../net/request-kinds.ts';
+import { createWriteRequest } from '../../net/request-kinds.ts';
 
 const NAME = 'availability';
 /** How long a resource stays exhausted, and the time limit for each response, in election timeouts. */
@@ -56,7 +56,7 @@ function checkShortage(
     const { id } = random.pick(nodes);
     scheduler.after(random.ratio() * shortageMs, () => {
       if (isRead) watch.ask(id, READ, shortage.keepsLeader ? 'read' : undefined);
-      else watch.ask(id, writeOf(createPut(KEY, `${i}`)), undefined);
+      else watch.ask(id, createWriteRequest(createPut(KEY, `${i}`)), undefined);
     });
   }
   watch.run(shortageMs + ANSWER_ELECTIONS * plan.electionMs, true);
@@ -66,7 +66,7 @@ function checkShortage(
   watch.run((shortage.keepsLeader ? ANSWER_ELECTIONS : ELECTIONS) * plan.electionMs, false);
   for (let i = 0; i < WRITES_AFTER; i++) {
     const { id } = random.pick(nodes);
-    watch.ask(id, writeOf(createPut(KEY, `after ${i}`)), 'done');
+    watch.ask(id, createWriteRequest(createPut(KEY, `after ${i}`)), 'done');
   }
   watch.run(ANSWER_ELECTIONS * plan.electionMs, false);
 }

@@ -11,7 +11,7 @@ import type { RunState } from './run-state.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { fail } from './violation.ts';
 import { createPut } from '../../kv/operation.ts';
-import { writeOf } from '../../net/request-kinds.ts';
+import { createWriteRequest } from '../../net/request-kinds.ts';
 
 const WRITES = 5;
 /** The time limit for each step, in election timeouts of up to twice `electionMs`. */
@@ -45,7 +45,7 @@ export function rotDeposedLeader(run: RunState): void {
     scheduler.submit(other, { kind: 'query', query: { kind: 'row', key: 'tampered' } });
   }
   for (let i = 0; i < 4 * WRITES; i++)
-    scheduler.submit(id, writeOf(createPut('tampered', `never committed ${i}`)));
+    scheduler.submit(id, createWriteRequest(createPut('tampered', `never committed ${i}`)));
   const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
     fail('liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
@@ -127,7 +127,7 @@ function write({ scheduler, plan }: RunState): void {
     const [first] = scheduler.up;
     const to = scheduler.leader === 0 ? defined(first, 'a node that runs').id : scheduler.leader;
     const value = String(scheduler.events).padStart(10, '0');
-    scheduler.submit(to, writeOf(createPut('tampered', value)), (answer) => {
+    scheduler.submit(to, createWriteRequest(createPut('tampered', value)), (answer) => {
       if (answer !== 'lost' && answer.kind === 'done') done += 1;
       if (done < WRITES) scheduler.after(plan.electionMs / 4, next);
     });

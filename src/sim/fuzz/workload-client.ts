@@ -10,7 +10,7 @@ import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
 import type { Random } from '../../lib/random.ts';
 import type { Reply, Request, SubmitOptions } from '../../net/protocol.ts';
-import { OPEN_SESSION, operationIn, writeOf } from '../../net/request-kinds.ts';
+import { OPEN_SESSION, decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Answer } from '../engine/scheduler.ts';
 import { fail } from './violation.ts';
@@ -129,13 +129,13 @@ export class WorkloadClient {
       case 'get':
         return { kind: 'query', query: { kind: 'row', key: textToLatin1(plan.key) } };
       case 'delete':
-        return writeOf(createDelete(textToLatin1(plan.key)), this.#tag());
+        return createWriteRequest(createDelete(textToLatin1(plan.key)), this.#tag());
       case 'set':
-        return writeOf(createPut(textToLatin1(plan.key), textToLatin1(plan.value)), this.#tag());
+        return createWriteRequest(createPut(textToLatin1(plan.key), textToLatin1(plan.value)), this.#tag());
       case 'cas': {
         const expected = plan.expected === undefined ? undefined : textToLatin1(plan.expected);
         const put = createCas(textToLatin1(plan.key), expected, textToLatin1(plan.value));
-        return writeOf({ ...put, prevKv: true }, this.#tag());
+        return createWriteRequest({ ...put, prevKv: true }, this.#tag());
       }
       default:
         return unreachable(plan);
@@ -191,7 +191,9 @@ export class WorkloadClient {
   /** Retries the operation if that is safe, and otherwise ends it. */
   #again(task: Task): void {
     const isHarmless =
-      !isWrite(task.plan) || !task.mayHaveHappened || operationIn(task.request)?.session !== undefined;
+      !isWrite(task.plan) ||
+      !task.mayHaveHappened ||
+      decodeWriteOperation(task.request)?.session !== undefined;
     if (isHarmless && (task.isFinal || task.attempts < ATTEMPTS_MAX))
       this.wakeMs = this.#workload.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
     else this.#giveUp(task);

@@ -6,7 +6,7 @@ import { decodeUtf8Lossy, fromLatin1, isBytes, latin1 } from '../../lib/bytes.ts
 import { getSingleKey } from '../../lib/key-range.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
-import { operationIn, writeOf } from '../../net/request-kinds.ts';
+import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 import { RunHash } from '../engine/run-hash.ts';
 import { Numbering } from './ids.ts';
 
@@ -109,7 +109,7 @@ export class EventLog {
 function contentOf(what: ProcessEvent): string {
   if (what.kind === 'text') return what.text;
   const { request, reply } = what;
-  const sent = request && (operationIn(request)?.operation ?? request);
+  const sent = request && (decodeWriteOperation(request)?.operation ?? request);
   return JSON.stringify([sent, reply], function (this: object, key, value: unknown) {
     // `value` cannot be used here, because `toJSON` has already turned a Buffer into a list of numbers.
     const original: unknown = Reflect.get(this, key);
@@ -154,7 +154,7 @@ function isLook(query: Query): boolean {
 /** Describes a request in terms of the client's methods. The text is empty for the client's internal requests. */
 function requestText(request: Request): string {
   if (request.kind === 'query') return queryText(request.query);
-  const operation = operationIn(request)?.operation;
+  const operation = decodeWriteOperation(request)?.operation;
   return operation === undefined ? '' : operationText(operation);
 }
 
@@ -187,7 +187,7 @@ function operationText(operation: Operation): string {
       onlyIf === undefined ? '' : ` if it is ${onlyIf.value === undefined ? 'absent' : shown(onlyIf.value)}`;
     return `${shown(key)}=${shown(value)}${condition}`;
   }
-  if (operation.kind !== 'txn') return describeCommand(writeOf(operation).command);
+  if (operation.kind !== 'txn') return describeCommand(createWriteRequest(operation).command);
   const [held] = operation.compares;
   const [first] = operation.success;
   if (held?.kind !== 'createRevision' || first === undefined)

@@ -13,7 +13,7 @@ import {
 } from '../../kv/operation.ts';
 import { contains, getSingleKey } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
-import { operationIn } from '../../net/request-kinds.ts';
+import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** A process, from one start to its end. A restarted process is a different holder. */
 export interface Holder {
@@ -42,7 +42,7 @@ export class Locks {
   /** Must be called with each response of the store, even if the process never receives it. */
   answered(caller: Caller, request: Request, reply: Reply): void {
     if (reply.kind !== 'done') return;
-    const operation = operationIn(request)?.operation;
+    const operation = decodeWriteOperation(request)?.operation;
     if (operation !== undefined) this.#follow(operation, reply.result, caller);
   }
 

@@ -7,7 +7,7 @@ import type { LeaderRequest } from '../../net/protocol.ts';
 import { SAFETY_HOOKS, type SafetyHooks } from '../../node/safety-hooks.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';
 import { scanSegment, parseSegmentNumber } from '../../storage/wal/segment.ts';
-import { operationIn, writeOf } from '../../net/request-kinds.ts';
+import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 
 export interface BrokenDuty {
   /** A kebab-case name that is unique among all mutants. */
@@ -96,8 +96,8 @@ function broken(name: string, what: string, wrong: Partial<SafetyHooks>): Broken
 }
 
 function withoutSession(request: LeaderRequest): LeaderRequest {
-  const command = operationIn(request);
-  return command === undefined ? request : writeOf(command.operation);
+  const command = decodeWriteOperation(request);
+  return command === undefined ? request : createWriteRequest(command.operation);
 }
 
 /** Wraps a file system so that a log segment ends at its first damaged record. */

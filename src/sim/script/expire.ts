@@ -2,7 +2,7 @@
 import type { StoreClient } from '../../client/store-client.ts';
 import { textToLatin1 } from '../../lib/bytes.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { refusal } from '../../net/rejection.ts';
+import { createRejectionError } from '../../net/rejection.ts';
 
 /**
  * Generated lease ids have at least this many hex digits. Shorter numbers are read only as decimal, because otherwise a repeated
@@ -17,7 +17,7 @@ const HEX_DIGITS_MIN = 14;
  */
 export async function expireLease(word: string, client: StoreClient): Promise<void> {
   const found = await client.query({ kind: 'row', key: textToLatin1(word) });
-  if (found.kind !== 'row') throw refusal(found);
+  if (found.kind !== 'row') throw createRejectionError(found);
   const remedy = 'name a key that has a lease, or the id of a lease, such as 77 or 0x4d';
   if (found.row?.lease === 0n) throw new OxideError('bad_request', `key "${word}" has no lease: ${remedy}`);
   for (const id of found.row === undefined ? parseLeaseIds(word) : [found.row.lease]) {

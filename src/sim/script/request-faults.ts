@@ -4,14 +4,17 @@ import type { Operation, Query } from '../../kv/operation.ts';
 import { textToLatin1 } from '../../lib/bytes.ts';
 import { throwBadRequest } from '../../lib/errors.ts';
 import { type KeyRange, createSingleKeyRange, createPrefixRange, overlaps } from '../../lib/key-range.ts';
-import { type NodeService, type Reply, type Request, failed } from '../../net/protocol.ts';
-import { operationIn } from '../../net/request-kinds.ts';
+import { type NodeService, type Reply, type Request, createErrorReply } from '../../net/protocol.ts';
+import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** The maximum number of requests that all pending faults together may affect. It also bounds the memory of delayed requests. */
 const REQUESTS_MAX = 100_000;
-const FAILED = failed('unavailable', 'the test has failed this request, which had no effect');
-const LOST = failed('unknown', 'The test has dropped the response: the write may or may not have happened');
-const NO_SPACE = failed('storage_full', 'The alarm NOSPACE is raised: run "etcdctl alarm disarm"');
+const FAILED = createErrorReply('unavailable', 'the test has failed this request, which had no effect');
+const LOST = createErrorReply(
+  'unknown',
+  'The test has dropped the response: the write may or may not have happened',
+);
+const NO_SPACE = createErrorReply('storage_full', 'The alarm NOSPACE is raised: run "etcdctl alarm disarm"');
 
 /** A fault for the next `count` requests. If `prefix` is not empty, only requests that may touch a key with that prefix count. */
 export type RequestFault = { readonly count: number; readonly prefix: string } & (
@@ -56,7 +59,7 @@ export class RequestFaults {
   /** Returns a `submit` that gives each request the oldest fault that matches it. */
   wrap(service: NodeService): NodeService['submit'] {
     return (request, options, onReply) => {
-      if (this.noSpaceAlarms.size > 0 && needsSpace(operationIn(request)?.operation))
+      if (this.noSpaceAlarms.size > 0 && needsSpace(decodeWriteOperation(request)?.operation))
         return onReply(NO_SPACE);
       const writeCount = request.kind === 'write' ? 1 : 0;
       this.#pendingWriteCount += writeCount;
@@ -81,7 +84,7 @@ export class RequestFaults {
 
   /** Finds the oldest matching fault. Background requests (lease renewals, sessions, status and health) are never affected. */
   #find(request: Request): RequestFault | undefined {
-    const call = request.kind === 'query' ? request.query : operationIn(request)?.operation;
+    const call = request.kind === 'query' ? request.query : decodeWriteOperation(request)?.operation;
     if (call === undefined || call.kind === 'leaseKeepAlive') return undefined;
     const ranges = listRanges(call);
     // Only writes to keys lose their response, because etcd's Go client silently retries lease calls.

@@ -3,7 +3,7 @@
  * control its time and inject faults.
  */
 import { getErrorMessage } from '../../lib/errors.ts';
-import { addressText } from '../../net/address.ts';
+import { formatAddress } from '../../net/address.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
@@ -115,7 +115,7 @@ export class TestStore {
     for (const address of listen) {
       const server = await NodeServer.listen({ ...address, service, forward: true });
       this.#servers.push(server);
-      this.addresses.push(addressText({ host: address.host, port: server.port }));
+      this.addresses.push(formatAddress({ host: address.host, port: server.port }));
     }
   }
 

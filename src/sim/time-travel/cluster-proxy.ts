@@ -16,17 +16,17 @@ import {
   type Watch,
   type WatchEvent,
   type WatchRequest,
-  failed,
+  createErrorReply,
 } from '../../net/protocol.ts';
 import {
   NO_LEADER,
   OPEN_SESSION,
   TIMED_OUT,
-  finalRefusal,
+  createFinalError,
   isRepeatable,
-  operationIn,
+  decodeWriteOperation,
 } from '../../net/request-kinds.ts';
-import { CLIENT_SESSION_IDS_END, drawSessionId } from '../../net/session.ts';
+import { CLIENT_SESSION_IDS_END, generateSessionId } from '../../net/session.ts';
 import { ProxySession } from '../../node/proxy-session.ts';
 import type { Answer } from '../engine/scheduler.ts';
 import type { VisitListener } from './api.ts';
@@ -40,8 +40,8 @@ const ELECTION_GRACE_MS = 1500;
 const RETRY_MS = 20;
 /** After these errors, another node or a later attempt may succeed. */
 const RETRYABLE: ReadonlySet<string> = new Set(['unavailable', 'unknown', 'storage_failed', 'closed']);
-const LOST = failed('unknown', 'The node crashed before it answered');
-const ALL_DOWN = failed('unavailable', 'No node is running');
+const LOST = createErrorReply('unknown', 'The node crashed before it answered');
+const ALL_DOWN = createErrorReply('unavailable', 'No node is running');
 
 interface ProxyOptions {
   readonly clock: VirtualTime;
@@ -82,7 +82,7 @@ export class ClusterProxy implements NodeService {
   // The cluster id and the session ids of the run follow from its seed. Clients see random ones, so that they cannot mistake one
   // store for another, and the run stays repeatable.
   readonly #cluster: string = crypto.randomUUID();
-  readonly #sessionShift: number = drawSessionId(new Random(crypto.randomUUID()), 'client');
+  readonly #sessionShift: number = generateSessionId(new Random(crypto.randomUUID()), 'client');
   /**
    * This session numbers the writes that have none, so that they can be retried at the next leader and still take effect only
    * once.
@@ -242,7 +242,7 @@ export class ClusterProxy implements NodeService {
       this.#stopTimer = undefined;
     }
     const { request, mayHaveHappened, done } = pending;
-    done(reply.kind === 'error' ? finalRefusal(reply, request, mayHaveHappened) : reply);
+    done(reply.kind === 'error' ? createFinalError(reply, request, mayHaveHappened) : reply);
   }
 
   /**
@@ -284,7 +284,7 @@ export class ClusterProxy implements NodeService {
 
   #unmaskSession(request: Request): Request {
     if (request.kind !== 'write' || lacksSession(request.command)) return request;
-    const tag = operationIn(request)?.session;
+    const tag = decodeWriteOperation(request)?.session;
     if (tag === undefined) return request;
     const command = Uint8Array.from(request.command);
     tagCommand(command, { ...tag, id: shiftSessionId(tag.id, -this.#sessionShift) });

@@ -20,7 +20,7 @@ import {
   via,
 } from '../../lib/codec/schema.ts';
 import { request } from '../../net/client-messages.ts';
-import { line, words } from '../../net/watch-codec.ts';
+import { line, truncatedText } from '../../net/watch-codec.ts';
 import { NODES_MAX } from '../../net/faults.ts';
 import { selectorOf, selectorText } from '../engine/selectors.ts';
 import type { LinkFaults } from '../../cluster/view.ts';
@@ -89,7 +89,7 @@ const anyAct: Schema<VirtualAct> = variants({
   ],
   disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],
   clock: [15, { node, clock: enumeration('normal', 'fast', 'slow', 'gaining', 'losing') }],
-  command: [16, { text: words }],
+  command: [16, { text: truncatedText }],
   request: [17, { node, id: natural(1), forward: flag, repeat: optional(mark), request }],
   cutPower: [18, { node }],
   timeout: [19, { node }],

@@ -3,7 +3,7 @@ import { PortLink } from '../../client/port-link.ts';
 import { StoreClient } from '../../client/store-client.ts';
 import { FROM_CLIENT, FROM_NODE } from '../../net/codec.ts';
 import type { FramePort } from '../../net/frame-port.ts';
-import { refusalOf } from '../../net/limits.ts';
+import { validateRequest } from '../../net/limits.ts';
 import {
   ENDED_WATCH,
   type NodeService,
@@ -13,7 +13,7 @@ import {
   type Watch,
   type WatchEvent,
   type WatchRequest,
-  failed,
+  createErrorReply,
 } from '../../net/protocol.ts';
 import type { Watches } from '../../node/watches.ts';
 import type { Answer } from '../engine/scheduler.ts';
@@ -21,7 +21,7 @@ import type { ClientOptions } from '../../client/api.ts';
 import { ClientTalk } from '../../server/native/handler.ts';
 import type { VirtualRun } from './virtual-run.ts';
 import { type VirtualTime, betweenSlices } from './virtual-time.ts';
-import { operationIn } from '../../net/request-kinds.ts';
+import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** See `Node.createDetachedWatches`. Returns undefined if the node is down. */
 type WatchesAt = (node: number, wake: () => void) => Watches | undefined;
@@ -108,7 +108,7 @@ export class VirtualClients {
 
   /** @param isRemoved whether the node is gone for good */
   nodeIsDown(id: number, isRemoved = false): void {
-    this.#watches.get(id)?.close(failed('unavailable', `Node ${id} is down`));
+    this.#watches.get(id)?.close(createErrorReply('unavailable', `Node ${id} is down`));
     this.#watches.delete(id);
     this.#inform((link) => (isRemoved ? link.remove(id) : link.detach(id)));
   }
@@ -148,7 +148,7 @@ export class VirtualClients {
       link.startOver();
     }
     this.#leader = 0;
-    for (const watches of this.#watches.values()) watches.close(failed('unavailable', why));
+    for (const watches of this.#watches.values()) watches.close(createErrorReply('unavailable', why));
     this.#watches.clear();
     const waiting = [...this.#waiting.values()];
     this.#waiting.clear();
@@ -168,13 +168,13 @@ export class VirtualClients {
     done: (answer: Answer) => void,
   ): () => void {
     // The recording could not be decoded with an oversized request in it.
-    const refusal = refusalOf(request);
+    const refusal = validateRequest(request);
     if (refusal !== undefined) {
       done(refusal);
       return () => undefined;
     }
     // The user does not follow the status requests and session openings that clients send by themselves.
-    const isOpening = request.kind === 'write' && operationIn(request) === undefined;
+    const isOpening = request.kind === 'write' && decodeWriteOperation(request) === undefined;
     const isAwaited = request.kind !== 'status' && !isOpening;
     if (isAwaited) this.#onRequest(false);
     const id = this.#run.nextRequestId;
@@ -200,7 +200,7 @@ export class VirtualClients {
     const watches = this.#watches.get(node);
     if (watches !== undefined)
       return watches.open(request, (event) => this.#time.runClientCode(() => onEvent(event)), submit);
-    onEvent(failed('unavailable', `Node ${node} is down`));
+    onEvent(createErrorReply('unavailable', `Node ${node} is down`));
     return ENDED_WATCH;
   }
 

@@ -8,7 +8,7 @@ import type { Operation } from '../../kv/operation.ts';
 import { defined, unreachable } from '../../lib/assert.ts';
 import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
 import { getSingleKey } from '../../lib/key-range.ts';
-import { operationIn } from '../../net/request-kinds.ts';
+import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { ClientHistory, RecordedRequest } from '../linearizability/client-history.ts';
 
 type Request = Parameters<VisitListener>[0];
@@ -51,11 +51,11 @@ export class RequestRecorder {
   begin(request: Request, id = 0): Attempt | undefined {
     const parsed = stepOf(request);
     if (parsed === undefined) {
-      if (operationIn(request) !== undefined) this.#history.missedWrite();
+      if (decodeWriteOperation(request) !== undefined) this.#history.missedWrite();
       return undefined;
     }
     const step = { ...parsed, request: id };
-    const session = operationIn(request)?.session;
+    const session = decodeWriteOperation(request)?.session;
     const tag = session && `${session.id}/${session.seq}`;
     const operation = this.#tagged.get(tag ?? '') ?? {
       step,
@@ -113,7 +113,7 @@ function stepOf(request: Request): Step | undefined {
     const { query, serializable } = request;
     return query.kind === 'row' && serializable !== true ? { kind: 'get', key: shown(query.key) } : undefined;
   }
-  const operation = operationIn(request)?.operation;
+  const operation = decodeWriteOperation(request)?.operation;
   return operation && writeStepOf(operation);
 }
 

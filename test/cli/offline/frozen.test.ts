@@ -15,7 +15,7 @@ import { openStore } from '../../../src/storage/open-store.ts';
 import { Solo, createHello } from '../../node/solo.ts';
 import { openRows } from '../../../src/cli/offline/rows.ts';
 import { imageOf, reportOn } from './support.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const FOLDER = new URL('../../fixtures/data/', import.meta.url);
 const DIRECTORY = 'data';
@@ -125,7 +125,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       solo.turn();
       const [reply] = replies;
       expect(rowsIn(reply)?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
-      const written = solo.ask(writeOf(createPut('color', 'red')));
+      const written = solo.ask(createWriteRequest(createPut('color', 'red')));
       solo.turn();
       expect(written).toMatchObject([{ kind: 'done' }]);
     }
@@ -167,8 +167,8 @@ test('entries without a budget are replayed without a limit, and the same reques
       [],
     ),
   );
-  solo.ask(writeOf(puts));
-  const rejected = solo.ask(writeOf(compares));
+  solo.ask(createWriteRequest(puts));
+  const rejected = solo.ask(createWriteRequest(compares));
   solo.turn();
   expect(rejected).toMatchObject([{ result: { kind: 'refused', reason: 'tooManyVisits' } }]);
 });

@@ -19,7 +19,7 @@ import { compareRevisions } from '../../../src/storage/history.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
 import type { EngineKind, Version } from '../../../src/storage/version-engine.ts';
 import { Solo } from '../../node/solo.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const FILE = 'backup.snapshot';
 const NOON_MS = Date.UTC(2026, 6, 1, 12);
@@ -128,7 +128,7 @@ function start(fs: CrashFileSystem, engine: EngineKind): Solo {
 }
 
 function write(solo: Solo): void {
-  const replies = solo.ask(writeOf(createPut('a', '')));
+  const replies = solo.ask(createWriteRequest(createPut('a', '')));
   solo.turn();
   expect(replies).toMatchObject([{ kind: 'done' }]);
 }
@@ -165,7 +165,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
       expect(ask(solo, { kind: 'leaseTimeToLive', id: -7n, keys: true })).toMatchObject({ lease });
       expect(ask(solo, { ...EVERYTHING, revision: 8 })).toMatchObject({ reason: 'compacted' });
       expect(watch(solo, 1000)).toMatchObject({ reason: 'compacted' });
-      const replies = solo.ask(writeOf(createPut('\xff', '')));
+      const replies = solo.ask(createWriteRequest(createPut('\xff', '')));
       solo.turn();
       expect(replies).toMatchObject([{ kind: 'done' }]);
       const undone = ROWS.findIndex(({ key }) => key === '\xff');
@@ -180,7 +180,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     const solo = start(fs, engine);
     const replies = ['soon', 'sooner'].flatMap((key) => {
       const operation = createPut(key, '1', encodeKeyLeaseTtl(5000));
-      return [solo.ask(writeOf(operation)), solo.ask({ kind: 'compact' })];
+      return [solo.ask(createWriteRequest(operation)), solo.ask({ kind: 'compact' })];
     });
     for (let i = 0; i < 20; i++) solo.turn();
     expect(replies).toMatchObject([

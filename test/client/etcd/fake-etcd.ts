@@ -4,8 +4,8 @@ import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import type { ProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
 import { CODES, EtcdError } from '../../../src/net/etcd-errors.ts';
 import * as m from '../../../src/net/etcd-messages.ts';
-import { framed } from '../../../src/net/grpc-call.ts';
-import { MessageSplitter, endFields } from '../../../src/net/grpc-frames.ts';
+import { encodeWithPrefix } from '../../../src/net/grpc-call.ts';
+import { MessageSplitter, createTrailers } from '../../../src/net/grpc-frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { at, openRaw } from '../servers.ts';
 
@@ -61,15 +61,15 @@ export class FakeEtcd {
     const valueOf = (wanted: string): string | undefined => fields.find(({ name }) => name === wanted)?.value;
     const method = (valueOf(':path') ?? '').replace('/etcdserverpb.', '');
     const [request, response] = MESSAGES[method] ?? [];
-    stream.head(HEAD);
+    stream.sendHeaders(HEAD);
     if (request === undefined || response === undefined) {
-      stream.end(encodeFields(endFields(CODES.unimplemented.grpc, `unknown service ${method}`)));
+      stream.end(encodeFields(createTrailers(CODES.unimplemented.grpc, `unknown service ${method}`)));
       return { data: () => undefined, end: () => undefined, close: () => undefined };
     }
     const isStream = method === 'Watch/Watch';
     const send = (answer: object): void => {
-      stream.write(framed((room) => response.encode(answer, room)));
-      if (!isStream) stream.end(encodeFields(endFields(0)));
+      stream.write(encodeWithPrefix((room) => response.encode(answer, room)));
+      if (!isStream) stream.end(encodeFields(createTrailers(0)));
     };
     const messages = new MessageSplitter(2 ** 30, (bytes) => {
       const asked = { method, request: request.decode(bytes), token: valueOf('token'), send };
@@ -78,7 +78,7 @@ export class FakeEtcd {
         if (answer !== undefined) send(answer);
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
-        stream.end(encodeFields(endFields(CODES[error.code].grpc, error.message)));
+        stream.end(encodeFields(createTrailers(CODES[error.code].grpc, error.message)));
       }
     });
     return { data: (chunk) => void messages.push(chunk), end: () => undefined, close: () => undefined };

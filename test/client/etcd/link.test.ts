@@ -7,8 +7,8 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { failureOf } from '../../../src/client/etcd/failures.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
-import { EtcdError, REFUSALS } from '../../../src/net/etcd-errors.ts';
-import { failed } from '../../../src/net/protocol.ts';
+import { EtcdError, REJECTIONS } from '../../../src/net/etcd-errors.ts';
+import { createErrorReply } from '../../../src/net/protocol.ts';
 import { runHere } from '../../cli/fake-context.ts';
 import { closeAll, closeLater } from '../servers.ts';
 import { FakeEtcd } from './fake-etcd.ts';
@@ -174,7 +174,7 @@ test('an etcd that issues no token because it has no leader is not mistaken for 
   const client = await open(etcd, { user: 'ann', password: 'secret' });
   expect(await client.status()).toMatchObject({ version: 'etcd 3.5.0' });
   expect(failureOf({ kind: 'failed', code: 14, text: NO_LEADER }, false)).toEqual(
-    failed('unavailable', 'The etcd has no leader: a majority of its members must run'),
+    createErrorReply('unavailable', 'The etcd has no leader: a majority of its members must run'),
   );
 });
 
@@ -184,7 +184,7 @@ test('a scan asks for fewer keys per page when a response would be too large', a
     const steps = getValueAtPath(request, 'success');
     const limit = getValueAtPath(Array.isArray(steps) ? steps[0] : undefined, 'request_range', 'limit');
     limits.push(limit);
-    if (Number(limit) > 100) throw REFUSALS.rangeTooLarge;
+    if (Number(limit) > 100) throw REJECTIONS.rangeTooLarge;
     return found(row('a', '1'), row('b', '2'));
   });
   expect(await (await open(etcd)).scan('')).toHaveLength(2);

@@ -67,7 +67,7 @@ describe('a flood closes the connection:', () => {
     const conversation = greeted();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
     conversation.say(...ids.map((id) => head(id)));
-    for (const stream of conversation.streams.values()) stream.head(ANSWER);
+    for (const stream of conversation.streams.values()) stream.sendHeaders(ANSWER);
     const resets = ids.map((id) => frame(Frame.resetStream, 0, id, uint32(cancelled)));
     expect(endCode(conversation.say(...resets))).toBeUndefined();
     expect(conversation.events.at(-1)).toBe('19999 close');

@@ -36,7 +36,7 @@ function moody(random: Random, stream: Http2Stream | undefined): StreamListener 
   const act = (): void => {
     if (stream === undefined) return;
     const acts = [
-      () => stream.head(ANSWER),
+      () => stream.sendHeaders(ANSWER),
       () => stream.write(Buffer.alloc(random.pick([1, 60, 70_000]))),
       () => stream.end(random.chance(0.5) ? ANSWER : undefined),
       () => stream.reset(Http2Code.cancelled),

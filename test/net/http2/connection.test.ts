@@ -19,7 +19,7 @@ const TRAILERS = encodeFields([{ name: 'grpc-status', value: '0' }]);
 
 /** Responds to a request with its own body, followed by trailers. */
 function echo(stream: Http2Stream): StreamListener {
-  stream.head(HEAD);
+  stream.sendHeaders(HEAD);
   return {
     data: (chunk) => stream.write(chunk),
     end: () => stream.end(TRAILERS),
@@ -133,7 +133,7 @@ describe('node:http2', () => {
     const farewell = new Promise((resolve) => client.on('goaway', resolve));
     connections[0]?.finish();
     expect(await farewell).toBe(constants.NGHTTP2_NO_ERROR);
-    stream.head(HEAD);
+    stream.sendHeaders(HEAD);
     stream.end(TRAILERS);
     expect((await answer).trailers).toMatchObject({ 'grpc-status': '0' });
   });
@@ -213,7 +213,7 @@ describe('command-line clients', () => {
     open = (stream, fields) => {
       authorities.add(fields.find(({ name }) => name === ':authority')?.value);
       return whole(() => {
-        stream.head(HEAD);
+        stream.sendHeaders(HEAD);
         // This is the prefix of an empty gRPC message.
         stream.write(Buffer.alloc(5));
         stream.end(TRAILERS);

@@ -90,7 +90,7 @@ test('all data arrives, even while other streams are paused or cancelled', async
       return !isTired;
     };
     const answer = (stream: Http2Stream): void => {
-      stream.head(HEAD);
+      stream.sendHeaders(HEAD);
       tell(random, stream, ANSWER_BYTES);
     };
     void new Http2Connection(far, {

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { latin1 } from '../../../src/lib/bytes.ts';
 import { FieldReader, encodeFields } from '../../../src/net/http2/hpack.ts';
 import { type HeaderField, Http2Code, Http2Error } from '../../../src/net/http2/frames.ts';
-import { huffmanDecoded } from '../../../src/net/http2/huffman.ts';
+import { decodeHuffman } from '../../../src/net/http2/huffman.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { often } from '../../support/often.ts';
 
@@ -139,14 +139,14 @@ describe('FieldReader', () => {
   });
 });
 
-test('huffmanDecoded() knows the codes of all bytes', () => {
+test('decodeHuffman() knows the codes of all bytes', () => {
   // These are the bytes from 0 to 255, encoded by another implementation.
   const encoded = Buffer.from(
     '/8f//Y///+L///4////k///+X///5v///n///+j//+r////z///6f///q////9///+v///7P///t///+7///7////w////H///8v////v///z////T///9f///2////f///+P///5////r///+1P4/n/r/yr8f6/r+/n/f0suwAImWm3HXn7n3//IP+/8/9Q3b1/BhxY8mXNn0adWvZt3b+HHl+c/3/3//w/+f/kX/9HGSQss05unWimo9faxCbe/jz69//7/n/7/9////z//m//9L//n//6P//T//9T//1f//s//+t//9r//7f//3P//u///e///r//+////Z///b//6///4P//7v//w///i///H//+T//uf/+x//+X//2f//zf//n///v//9r//u//9P//t//+5//+j//9P//e///V//7v//vf//4f/9///3///1///s//8H//h//+D//xf//t//+H//93//7//+r//4v//j//+T//+H//y///N///H///g///4f/+v//j//8///8v//o///2f//8X///H///yf//97///v///8v//+P//+3//l//4///+b///wf//+H///n///8X//+X//k//8v///R///0////7///4////J///5f/+z///P//t//83//0//+f//0f//z//+r//6///93//+////T///X///q///p///1///+b///s///7f///P///6P///T///6v///X////3///s///9v///u///9////w///7vw==',
     'base64',
   );
   const all = Uint8Array.from({ length: 256 }, (_, byte) => byte);
-  expect(huffmanDecoded(encoded, 0, encoded.length)).toBe(latin1(all));
+  expect(decodeHuffman(encoded, 0, encoded.length)).toBe(latin1(all));
 });
 
 test('encodeFields() writes blocks that decode the same in any state of the reader', () => {

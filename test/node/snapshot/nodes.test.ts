@@ -13,7 +13,7 @@ import {
   runUntilParts,
   startWithSnapshot,
 } from '../late-follower.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 /** These options save a snapshot every hundred entries, and keep hardly any log. */
 const MANY_SNAPSHOTS = {
@@ -29,7 +29,7 @@ describe('a follower far behind', () => {
     const { network, watch, totalBytes } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
     const leader = network.elected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
-    expect(network.ask(leader.id, writeOf(createPut('new', '1'))).kind).toBe('done');
+    expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     network.run(network.nowMs + 3000);
     expect(watch.partBytes.get(3)).toBe(totalBytes);
     expect(watch.ends).toEqual(['installed']);
@@ -80,7 +80,7 @@ describe('a follower far behind', () => {
     const why = 'n3 snapshot: refuses the snapshot of n';
     expect(watch.eventsWith(why)[0]).toContain(': Cannot read snapshot 1000: its configuration is invalid');
     // The leader writes its next snapshot from its own memory.
-    expect(network.ask(leader.id, writeOf(createPut('new', '1'))).kind).toBe('done');
+    expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
     expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
     expect(watch.ends.at(-1)).toBe('installed');
@@ -182,7 +182,7 @@ describe('a leader', () => {
     const leader = network.elected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     const { openFiles } = leader.fs;
-    expect(network.ask(leader.id, writeOf(createPut('new', '1'))).kind).toBe('done');
+    expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
     expect(leader.fs.openFiles).toBe(openFiles - 1);
   });
@@ -193,7 +193,7 @@ describe('a leader', () => {
     network.link(leader.id, 3, { jitterMs: 50 });
     network.link(3, leader.id, { jitterMs: 50 });
     for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
-      network.submit(leader.id, writeOf(createPut(`w${i % 7}`, `${i}`)));
+      network.submit(leader.id, createWriteRequest(createPut(`w${i % 7}`, `${i}`)));
       network.run(network.nowMs + 4);
     }
     network.run(network.nowMs + 5000);
@@ -203,7 +203,7 @@ describe('a leader', () => {
     // Once the follower has caught up, the log is compacted again.
     network.link(leader.id, 3, { jitterMs: 1 });
     network.link(3, leader.id, { jitterMs: 1 });
-    for (let i = 0; i < 250; i++) network.ask(leader.id, writeOf(createPut(`z${i % 7}`, `z${i}`)));
+    for (let i = 0; i < 250; i++) network.ask(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
     const { first, last } = leader.running.status().raft;
     expect(last.index - first).toBeLessThan(115);
   });
@@ -220,7 +220,7 @@ describe('a leader', () => {
     const write = (count: number): void => {
       for (const end = written + count; written < end; written++) {
         const key = `w${written % 7}`;
-        network.submit(leader.id, writeOf(createPut(key, `${written}`)));
+        network.submit(leader.id, createWriteRequest(createPut(key, `${written}`)));
         network.run(network.nowMs + 4);
       }
     };

@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
-import { failed } from '../../../src/net/protocol.ts';
+import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { base64 as b } from './marks.ts';
@@ -129,7 +129,7 @@ describe('a client that waits for a lock', () => {
   test('is told to fail over when the node loses contact with its cluster or stops', async () => {
     const watch = service.watch.bind(service);
     service.watch = (request, options, hear) => {
-      setImmediate(() => hear(failed('unavailable', 'It knows no leader')));
+      setImmediate(() => hear(createErrorReply('unavailable', 'It knows no leader')));
       return watch(request, options, hear);
     };
     const lost = await begin(8);

@@ -1,6 +1,6 @@
 /** Tests gRPC's health checks for readiness and liveness. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { failed } from '../../../src/net/protocol.ts';
+import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { STATUS } from '../fake-service.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
@@ -33,7 +33,8 @@ afterEach(async () => {
 
 /** Makes the node live but not ready. */
 function lag(): void {
-  service.intercept = ({ kind }) => (kind === 'ready' ? failed('unavailable', 'It lags') : undefined);
+  service.intercept = ({ kind }) =>
+    kind === 'ready' ? createErrorReply('unavailable', 'It lags') : undefined;
 }
 
 function fail(): void {

@@ -102,7 +102,7 @@ describe('admission control', () => {
     for (let i = 0; i < count; i++) splitter.push(new Uint8Array(1));
     collect();
     const pieceBytes = (process.memoryUsage().heapUsed - before) / count;
-    expect(splitter.restBytes).toBe(count + 5);
+    expect(splitter.pendingBytes).toBe(count + 5);
     expect(openGates().hold(1)).toBeGreaterThan(pieceBytes);
   });
 });

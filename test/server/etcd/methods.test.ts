@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
-import { failed } from '../../../src/net/protocol.ts';
+import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NO_LEADER, TIMED_OUT } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { GATEWAY, METHODS } from '../../../src/server/etcd/methods.ts';
@@ -421,12 +421,12 @@ describe('calls', () => {
   test.each([
     [TIMED_OUT, 14, 'etcdserver: request timed out'],
     [NO_LEADER, 14, 'etcdserver: request timed out'],
-    [failed('unavailable', 'This node waits'), 14, 'etcdserver: This node waits'],
-    [failed('unknown', '…'), 14, 'etcdserver: request timed out, possibly due to connection lost'],
-    [failed('overloaded', '…'), 8, 'etcdserver: too many requests'],
-    [failed('storage_full', '…'), 8, 'etcdserver: mvcc: database space exceeded'],
-    [failed('too_large', '…'), 3, 'etcdserver: request is too large'],
-    [failed('not_leader', '…'), 14, 'etcdserver: not leader'],
+    [createErrorReply('unavailable', 'This node waits'), 14, 'etcdserver: This node waits'],
+    [createErrorReply('unknown', '…'), 14, 'etcdserver: request timed out, possibly due to connection lost'],
+    [createErrorReply('overloaded', '…'), 8, 'etcdserver: too many requests'],
+    [createErrorReply('storage_full', '…'), 8, 'etcdserver: mvcc: database space exceeded'],
+    [createErrorReply('too_large', '…'), 3, 'etcdserver: request is too large'],
+    [createErrorReply('not_leader', '…'), 14, 'etcdserver: not leader'],
   ])('%j is translated to the error of etcd', async (reply, code, message) => {
     service.intercept = () => reply;
     expect(await client.call('/etcdserverpb.KV/Put', { key: b('a') })).toMatchObject({ code, message });

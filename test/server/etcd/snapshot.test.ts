@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { afterEach, expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
-import { type Backup, failed } from '../../../src/net/protocol.ts';
+import { type Backup, createErrorReply } from '../../../src/net/protocol.ts';
 import { STREAM_WINDOW_BYTES } from '../../../src/net/http2/stream.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { GrpcClient } from './grpc-client.ts';
@@ -30,7 +30,7 @@ class FakeBackup implements Backup {
       return undefined;
     }
     this.sent += 1;
-    if (this.#fails && this.sent === this.#count) return failed('unavailable', 'It was replaced');
+    if (this.#fails && this.sent === this.#count) return createErrorReply('unavailable', 'It was replaced');
     return { kind: 'part', bytes: PIECE, remainingBytes: (this.#count - this.sent) * PIECE.length };
   }
 

@@ -13,7 +13,7 @@ import type {
   WatchEvent,
   WatchRequest,
 } from '../../../src/net/protocol.ts';
-import { NO_ROOM } from '../../../src/net/protocol.ts';
+import { NO_MEMORY } from '../../../src/net/protocol.ts';
 import { serveRead, createResultReply } from '../../../src/node/replies.ts';
 import { Watches } from '../../../src/node/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
@@ -45,7 +45,7 @@ export class StoreService implements NodeService {
     this.requests.push(request);
     this.options.push(options);
     const reply =
-      this.intercept(request) ?? (options.hasRoom?.() === false ? NO_ROOM : this.#answer(request));
+      this.intercept(request) ?? (options.hasMemory?.() === false ? NO_MEMORY : this.#answer(request));
     this.deliver(() => done(reply));
   }
 

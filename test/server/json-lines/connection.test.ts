@@ -13,7 +13,7 @@ import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import { TurnScheduler } from '../../../src/server/turns.ts';
 import { FakeService } from '../fake-service.ts';
 import { ask, open, untilClosed } from '../wire.ts';
-import { operationIn } from '../../../src/net/request-kinds.ts';
+import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -168,7 +168,7 @@ describe('json lines: requests and replies', () => {
       '{"status":"ok","index":2,"revision":3}',
     ]);
     const [, second] = service.requests;
-    expect(second && operationIn(second)?.session).toEqual({ id: 1, seq: 3, ackedBelow: 2 });
+    expect(second && decodeWriteOperation(second)?.session).toEqual({ id: 1, seq: 3, ackedBelow: 2 });
     expect(service.writes).toBe(1);
   });
 
@@ -209,7 +209,7 @@ describe('json lines: errors of the node', () => {
     'closed',
   ] as const)('the error %s is reported, and the connection stays open', async (code) => {
     service.intercept = (request) =>
-      operationIn(request)?.operation.kind === 'put'
+      decodeWriteOperation(request)?.operation.kind === 'put'
         ? { kind: 'error', code, message: 'why "so"' }
         : undefined;
     expect(await say({ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } })).toEqual([

@@ -10,7 +10,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } fr
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
-import { operationIn } from '../../../src/net/request-kinds.ts';
+import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import { FakeService } from '../fake-service.ts';
@@ -236,7 +236,7 @@ describe('hostile: lines', () => {
       }),
     );
     for (const request of service.requests)
-      expect(operationIn(request)?.operation).toMatchObject({ onlyIf: {} });
+      expect(decodeWriteOperation(request)?.operation).toMatchObject({ onlyIf: {} });
   });
 });
 

@@ -6,16 +6,16 @@ import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import {
   type RemoteReply,
-  callFields,
+  encodeCallHeaders,
   decodeNodeItems,
   encodeClientItems,
-  refusalIn,
+  parseRejection,
 } from '../../../src/net/client-stream.ts';
 import type { ClientItem, NodeItem } from '../../../src/net/client-messages.ts';
-import { MessageSplitter, endIn } from '../../../src/net/grpc-frames.ts';
+import { MessageSplitter, parseGrpcStatus } from '../../../src/net/grpc-frames.ts';
 import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connection.ts';
-import { type Request, type WatchEvent, failed } from '../../../src/net/protocol.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { type Request, type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { getOf } from '../../support/requests.ts';
@@ -54,7 +54,7 @@ class Talk {
   );
 
   constructor(http2: Http2Connection, cluster: string | undefined) {
-    this.stream = http2.request(callFields(cluster), {
+    this.stream = http2.request(encodeCallHeaders(cluster), {
       head: (fields) => void this.fields.push(...fields),
       data: (chunk) => void this.#messages.push(chunk),
       end: () => undefined,
@@ -89,7 +89,7 @@ class Talk {
   /** Waits for the call to end, and returns its status. */
   async ended(): Promise<{ readonly code: number; readonly message: string } | undefined> {
     await until(() => this.stream.isClosed);
-    return endIn(this.fields);
+    return parseGrpcStatus(this.fields);
   }
 }
 
@@ -97,7 +97,7 @@ class Talk {
 const message = (...bytes: readonly number[]): Uint8Array =>
   Uint8Array.of(0, 0, 0, 0, bytes.length, ...bytes);
 
-const PUT = writeOf(createPut('smuggled', '1'));
+const PUT = createWriteRequest(createPut('smuggled', '1'));
 
 let service: StoreService;
 let server: NodeServer;
@@ -133,7 +133,9 @@ describe('a call is rejected without executing any of its requests', () => {
   test('if it is meant for another cluster', async () => {
     const call = (await open()).call('green').ask(PUT);
     await call.ended();
-    expect(refusalIn(call.fields)).toEqual(failed('other_cluster', 'This node belongs to cluster "test"'));
+    expect(parseRejection(call.fields)).toEqual(
+      createErrorReply('other_cluster', 'This node belongs to cluster "test"'),
+    );
     expect(service.requests).toEqual([]);
   });
 
@@ -142,7 +144,7 @@ describe('a call is rejected without executing any of its requests', () => {
     const first = wire.call('test').ask({ kind: 'ready' });
     const second = wire.call('test').ask(PUT);
     await second.ended();
-    expect(refusalIn(second.fields)?.code).toBe('bad_request');
+    expect(parseRejection(second.fields)?.code).toBe('bad_request');
     expect(service.requests).toEqual([{ kind: 'ready' }]);
     expect(first.stream.isClosed).toBe(false);
   });
@@ -216,7 +218,7 @@ describe('a client costs a bounded amount of memory', () => {
     const held: (() => void)[] = [];
     service.deliver = (send) => held.push(send);
     // These messages exceed the stream's flow-control window.
-    const large = writeOf(createPut('k', 'v'.repeat(1_000_000)));
+    const large = createWriteRequest(createPut('k', 'v'.repeat(1_000_000)));
     for (let i = 0; i < 6; i++) call.ask(large);
     await until(() => held.length === 1);
     await waitForServerClock(400);

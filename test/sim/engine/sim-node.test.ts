@@ -15,7 +15,7 @@ import {
 } from '../../../src/sim/engine/host.ts';
 import { SimDisk } from '../../../src/sim/engine/sim-disk.ts';
 import { SimNode } from '../../../src/sim/engine/sim-node.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const PLAN: NodePlan = {
   id: 1,
@@ -95,7 +95,7 @@ function up(result: HostResult): Up {
 }
 
 function set(key: string, value: string): Request {
-  return writeOf(createPut(key, value));
+  return createWriteRequest(createPut(key, value));
 }
 
 function answerIn({ replies }: Up): string {

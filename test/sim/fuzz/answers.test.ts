@@ -8,13 +8,13 @@ import { utf8 } from '../../../src/lib/bytes.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { Answers } from '../../../src/sim/fuzz/answers.ts';
 import { expectViolation } from './story.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 function set(session?: readonly [id: number, seq: number, ackedBelow?: number]): Request {
   const put = createPut('k', 'v');
-  if (session === undefined) return writeOf(put);
+  if (session === undefined) return createWriteRequest(put);
   const [id, seq, ackedBelow = 0] = session;
-  return writeOf(put, { id, seq, ackedBelow });
+  return createWriteRequest(put, { id, seq, ackedBelow });
 }
 
 /** Creates the response to a compare-and-set at index 5 that found this value instead of the expected one. */
@@ -66,7 +66,7 @@ describe('exactly once', () => {
   });
 
   test('compares responses byte by byte', () => {
-    const cas: Request = writeOf(createCas('k', undefined, 'v'), { id: 1, seq: 1, ackedBelow: 0 });
+    const cas: Request = createWriteRequest(createCas('k', undefined, 'v'), { id: 1, seq: 1, ackedBelow: 0 });
     judgeOf([cas, saw('a')], [cas, saw('a')]);
     expectViolation('exactly once', () => judgeOf([cas, saw('a')], [cas, saw('b')]));
   });

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { decodeKeyLeaseTtl } from '../../../src/kv/operation.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
-import { operationIn } from '../../../src/net/request-kinds.ts';
+import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { ExpiringKeys } from '../../../src/sim/fuzz/expiring-keys.ts';
 import { expectViolation } from './story.ts';
 
@@ -23,7 +23,7 @@ function run(part: number): ReadonlyMap<string, number> {
       const isThere = (endsMs.get(request.query.key) ?? 0) > nowMs;
       return found(isThere ? new Uint8Array(1) : undefined);
     }
-    const operation = operationIn(request)?.operation;
+    const operation = decodeWriteOperation(request)?.operation;
     if (operation?.kind !== 'put') throw new Error('No put');
     const { key, lease, ignoreValue } = operation;
     const revision = 2;

@@ -15,7 +15,7 @@ import { Workload, type WorkloadOptions } from '../../../src/sim/fuzz/workload.t
 import { expectViolation } from './story.ts';
 import type { Command } from '../../../src/kv/command.ts';
 import type { Operation as KvOperation } from '../../../src/kv/operation.ts';
-import { operationIn } from '../../../src/net/request-kinds.ts';
+import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 
 interface Ask {
   readonly node: number;
@@ -122,18 +122,18 @@ class Bench {
 }
 
 function isWrite(request: Request): boolean {
-  return operationIn(request) !== undefined;
+  return decodeWriteOperation(request) !== undefined;
 }
 
 /** Returns the value that a set request writes. */
 function valueIn(request: Request): string | undefined {
-  const operation = operationIn(request)?.operation;
+  const operation = decodeWriteOperation(request)?.operation;
   return operation?.kind === 'put' && operation.onlyIf === undefined ? operation.value : undefined;
 }
 
 /** Returns the kind of the request's operation or query. */
 function kindOf(request: Request): string {
-  const asked = request.kind === 'query' ? request.query : operationIn(request)?.operation;
+  const asked = request.kind === 'query' ? request.query : decodeWriteOperation(request)?.operation;
   return asked?.kind === 'put' && asked.onlyIf !== undefined ? 'cas' : (asked ?? request).kind;
 }
 
@@ -160,7 +160,7 @@ function moody(store: Store, random: Random): (ask: Ask) => Reply | 'lost' | und
         if (isWrite(request)) store.answer(request);
         return isWrite(request) ? { ...refusal, code: 'unknown' } : store.answer(request);
       case 7:
-        return operationIn(request)?.session === undefined
+        return decodeWriteOperation(request)?.session === undefined
           ? store.answer(request)
           : { ...refusal, code: 'session_expired' };
       default:
@@ -241,7 +241,7 @@ describe('Workload', () => {
     const repeated = [...attempts.values()].filter((asks) => asks.length > 1);
     expect(repeated.length).toBeGreaterThan(20);
     for (const asks of repeated) {
-      const tags = new Set(asks.map(({ request }) => JSON.stringify(operationIn(request)?.session)));
+      const tags = new Set(asks.map(({ request }) => JSON.stringify(decodeWriteOperation(request)?.session)));
       expect(tags.size).toBe(1);
     }
   });
@@ -250,7 +250,7 @@ describe('Workload', () => {
     const bench = new Bench();
     bench.run(2000, ({ request }) => (isWrite(request) ? 'lost' : bench.store.answer(request)));
     const loose = bench.all.filter(
-      ({ request }) => isWrite(request) && operationIn(request)?.session === undefined,
+      ({ request }) => isWrite(request) && decodeWriteOperation(request)?.session === undefined,
     );
     const values = loose.map(({ request }) => valueIn(request));
     const sets = values.filter((value) => value !== undefined);
@@ -355,7 +355,7 @@ describe('a faulty store is detected', () => {
     expectViolation(
       'state machine safety',
       broken((bench, { request }) => {
-        const operation = operationIn(request)?.operation;
+        const operation = decodeWriteOperation(request)?.operation;
         if (operation?.kind !== 'put' || operation.onlyIf === undefined) return bench.store.answer(request);
         bench.store.index += 1;
         const { value } = operation.onlyIf;

@@ -15,7 +15,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { correctHistory, MIXED, script } from '../linearizability/history-script.ts';
 import { often } from '../../support/often.ts';
 import { leastWorkMs } from '../../support/work.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
 
@@ -100,7 +100,7 @@ describe('a long history', () => {
 describe('requests of external clients', () => {
   const tag = { id: 7, seq: 1, ackedBelow: 1 };
   const set = (value: string, session = tag): Parameters<VisitListener>[0] =>
-    writeOf(createPut('k', value), session);
+    createWriteRequest(createPut('k', value), session);
 
   test('explain the values that the user reads', () => {
     const history = newHistory();
@@ -133,7 +133,7 @@ describe('requests of external clients', () => {
   test('leave the result unchecked if the history cannot express them', () => {
     const history = newHistory();
     play(history, script('1 set k red 0-1'));
-    visitRecorder(history)(writeOf({ kind: 'leaseRevoke', id: 1n }));
+    visitRecorder(history)(createWriteRequest({ kind: 'leaseRevoke', id: 1n }));
     play(history, script('1 get k blue 0-1'));
     expect(history.verdict).toMatchObject({ contradiction: undefined, unsure: ['k'] });
   });

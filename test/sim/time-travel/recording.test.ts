@@ -3,13 +3,13 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import { Recording, type RecordedAct } from '../../../src/sim/time-travel/recording.ts';
 import type { VirtualAct } from '../../../src/sim/time-travel/api.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 function actOf(i: number): VirtualAct {
   if (i % 100 === 0) return { kind: 'command', text: `command ${i}` };
   if (i % 100 === 1) return { kind: 'partition', groups: [[1, 2], [3]] };
   const session = { id: 7, seq: i, ackedBelow: i - 1 };
-  const request = writeOf(createPut(`key ${i}`, 'ü'.repeat(i % 7)), session);
+  const request = createWriteRequest(createPut(`key ${i}`, 'ü'.repeat(i % 7)), session);
   return { kind: 'request', node: 1 + (i % 3), id: i + 1, request, forward: true };
 }
 

@@ -14,7 +14,7 @@ import { breaker } from '../../../src/sim/mutants/index.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import { decodeUtf8, utf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 /** Executes commands as a user would type them. */
 async function perform(cluster: VirtualCluster, commands: readonly string[]): Promise<Stage> {
@@ -192,7 +192,7 @@ describe('a run as text', () => {
   });
 
   test('preserves every kind of action', async () => {
-    const request = writeOf(createCas('a', undefined, 'b'));
+    const request = createWriteRequest(createCas('a', undefined, 'b'));
     const run = runOf(
       { kind: 'start', node: 1, bootMs: 50 },
       { kind: 'partition', groups: [[1, 2], [3]] },

@@ -8,7 +8,7 @@ import { VirtualRun } from '../../../src/sim/time-travel/virtual-run.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { NodeHost } from '../../../src/sim/engine/host.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
-import { writeOf } from '../../../src/net/request-kinds.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const NODES = [1, 2, 3];
 const SEED = 'again';
@@ -47,7 +47,7 @@ function begin(): VirtualRun {
 }
 
 function write(run: VirtualRun, id: number): void {
-  const request = writeOf(createPut('color', `${id}`));
+  const request = createWriteRequest(createPut('color', `${id}`));
   run.act({ kind: 'request', node: run.scheduler.leader || 1, id, request, forward: true });
 }
 
