@@ -1,7 +1,7 @@
 /** Logs the events and warnings of the commands that run as servers. */
 import type { ClusterHandle } from '../cluster/api.ts';
-import { isWorthALine } from '../cluster/event-stream.ts';
-import { type ClusterEvent, eventText } from '../cluster/view.ts';
+import { shouldPrintEvent } from '../cluster/event-stream.ts';
+import { type ClusterEvent, formatEvent } from '../cluster/view.ts';
 import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import type { CliOutput } from './output.ts';
@@ -22,7 +22,7 @@ export function printWarnings(source: Source, startedMs: number, err: CliOutput)
 /** Formats a line such as `2026-01-31T12:00:00.000Z n2 candidate ⇒ leader in term 1: …`. */
 function lineOf(event: ClusterEvent, startedMs: number): string {
   const who = event.node === 0 ? '' : `n${event.node} `;
-  return `${new Date(startedMs + event.atMs).toISOString()} ${who}${eventText(event)}`;
+  return `${new Date(startedMs + event.atMs).toISOString()} ${who}${formatEvent(event)}`;
 }
 
 export const JSON_OPTIONS: Options = {
@@ -33,7 +33,7 @@ export const JSON_OPTIONS: Options = {
 
 /** Prints one JSON line for each event, for `--events`. */
 export function printJsonEvents(source: Source, out: CliOutput): void {
-  source.onEvent((event) => (isWorthALine(event) ? out.json({ event: 'cluster', ...event }) : undefined));
+  source.onEvent((event) => (shouldPrintEvent(event) ? out.json({ event: 'cluster', ...event }) : undefined));
 }
 
 /**
@@ -45,7 +45,7 @@ export function printJsonEvents(source: Source, out: CliOutput): void {
 export function printEvents(source: Source, startedMs: number, args: Args, context: Context): () => void {
   const out = args.has('json') ? context.err : context.out;
   return source.onEvent((event) => {
-    if (event.level <= 1 && !WARNINGS.has(event.kind) && isWorthALine(event))
+    if (event.level <= 1 && !WARNINGS.has(event.kind) && shouldPrintEvent(event))
       out.line(lineOf(event, startedMs));
   });
 }

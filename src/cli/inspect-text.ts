@@ -2,7 +2,7 @@
 import { decodeUtf8Lossy, fromLatin1 } from '../lib/bytes.ts';
 import { encodeJsonBytes } from '../lib/codec/json-bytes.ts';
 import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from './offline/report.ts';
-import { type Holder, holderText } from '../cluster/directory-lock.ts';
+import { type Holder, formatHolder } from '../cluster/directory-lock.ts';
 import { formatBytes, formatCount } from '../lib/units.ts';
 
 const KEY_CHARACTERS_MAX = 24;
@@ -14,7 +14,7 @@ export function inspectionLines(report: NodeReport, holder: Holder | undefined):
     ['format', `${report.format ?? 'unknown'}, engine ${report.engine ?? 'unknown'}`],
   ];
   if (holder !== undefined)
-    rows.push(['in use', `by ${holderText(holder)}; this shows the data that were durable a moment ago`]);
+    rows.push(['in use', `by ${formatHolder(holder)}; this shows the data that were durable a moment ago`]);
   if (report.initialMembers !== undefined)
     rows.push(['initially', report.initialMembers.map((id) => `n${id}`).join(' ')]);
   if (report.members !== undefined)

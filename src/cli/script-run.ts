@@ -1,7 +1,7 @@
 /** `oxide-kv demo --script FILE`: runs a script without a screen, and prints its lines and events. */
 import { createReadStream } from 'node:fs';
 import type { ShownCluster } from '../sim/time-travel/api.ts';
-import { isWorthALine } from '../cluster/event-stream.ts';
+import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../cluster/view.ts';
 import { getErrorMessage } from '../lib/errors.ts';
 import { readScript, runScript, ScriptFailure, type ScriptLine } from '../sim/script/script.ts';
@@ -72,7 +72,7 @@ function print(what: ScriptLine | ClusterEvent, json: boolean, { out }: Context)
   if ('number' in what) {
     if (!json) out.line(what.text);
     else if (what.act !== undefined) out.json({ line: what.number, command: what.text });
-  } else if (isWorthALine(what)) {
+  } else if (shouldPrintEvent(what)) {
     if (json) out.write(`${jsonLine(what)}\n`);
     else if (what.level <= LEVEL) out.line(`  ${plainLine(what)}`);
   }

@@ -97,11 +97,11 @@ export async function restore(args: Args, context: Context): Promise<number> {
     const found = await run(source.verify(), signal, show);
     const identity = ClusterIdentity.open(new NodeFileSystem(), part, nodes, engine, name);
     const epochMs = Date.now();
-    for (const nodeId of identity.founders) {
+    for (const nodeId of identity.initialMembers) {
       const work = source.restore({
-        directory: identity.directoryOf(nodeId),
+        directory: identity.getNodeDirectory(nodeId),
         nodeId,
-        founders: identity.founders,
+        founders: identity.initialMembers,
         cluster: identity.cluster,
         engine,
         epochMs,

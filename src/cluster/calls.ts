@@ -9,7 +9,7 @@ import type { MemberChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
 import { WAIT_RULES } from './options.ts';
 
 const LEADER_TIMEOUT_MS = 10_000;
-const LEADER_LOOK_MS = 5;
+const LEADER_POLL_MS = 5;
 
 /** Implements `ClusterHandle.leader`. `find` returns the id of the current leader, or 0 if there is none. */
 export async function awaitLeader(
@@ -24,7 +24,7 @@ export async function awaitLeader(
     const leader = find();
     if (leader !== 0) return cluster.node(leader);
     if (clock.nowMs() > untilMs) throw new OxideError('unavailable', `No leader within ${timeoutMs} ms`);
-    await pause(clock, LEADER_LOOK_MS);
+    await pause(clock, LEADER_POLL_MS);
   }
 }
 

@@ -6,11 +6,11 @@ import type { ClusterView, NodeView } from './view.ts';
 const VOTING: ReadonlySet<NodeView['memberRole']> = new Set(['voter', 'joining']);
 
 /** Builds the view of a cluster. Each node gets the member role that it has in the newest configuration. */
-export function viewOf(
+export function buildClusterView(
   nodes: readonly Omit<NodeView, 'memberRole'>[],
   { atMs, leader, links }: Pick<ClusterView, 'atMs' | 'leader' | 'links'>,
 ): ClusterView {
-  const members = newestMembers(nodes)?.members;
+  const members = findNewestConfigStatus(nodes)?.members;
   // Until the first status arrives, every node counts as a voter.
   const getMemberRole = (id: number): NodeView['memberRole'] =>
     members === undefined ? 'voter' : (members.find((member) => member.id === id)?.role ?? 'none');
@@ -28,7 +28,7 @@ export function viewOf(
 }
 
 /** Returns the status with the newest configuration, preferring the leader's if there are several. */
-export function newestMembers(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
+export function findNewestConfigStatus(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
   let best: NodeView['status'];
   for (const { status } of nodes) {
     if (status === undefined || status.members.length === 0) continue;

@@ -30,14 +30,14 @@ import type {
 import type { ClientOptions, LogClient } from '../client/api.ts';
 import { awaitLeader, compactHistory, resetCluster } from './calls.ts';
 import { DirectoryLock } from './directory-lock.ts';
-import { warningOf } from './disk-kind.ts';
+import { checkDirectorySync } from './disk-kind.ts';
 import { EventStream } from './event-stream.ts';
 import { ClusterIdentity, NODES_DEFAULT } from './identity.ts';
 import { Listeners } from './listeners.ts';
 import { Members } from './members.ts';
 import { NetworkFaults } from './network-faults.ts';
-import { removalText } from './node-news.ts';
-import { newestMembers, viewOf } from './cluster-view.ts';
+import { describeRemoval } from './node-news.ts';
+import { findNewestConfigStatus, buildClusterView } from './cluster-view.ts';
 import { ClientPorts } from './ports.ts';
 import { sweepLeftovers } from './leftovers.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
@@ -47,12 +47,12 @@ import {
   REMOVE_RULES,
   WAIT_RULES,
   checkClusterOptions,
-  noNode,
-  settingsOf,
+  createNoNodeError,
+  createNodeSettings,
 } from './options.ts';
 import { SupervisedNode } from './supervised-node.ts';
 import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, LinkFaults } from './view.ts';
-import { asStartError } from './start-error.ts';
+import { toStartError } from './start-error.ts';
 import type { WorkerPlan } from './worker-handle.ts';
 
 const VIEW_EVERY_MS = 100;
@@ -83,7 +83,7 @@ export class Cluster implements ClusterHandle {
   /** The nodes' threads share this table. */
   readonly #links: LinkTable = new LinkTable();
   readonly #network: NetworkFaults = new NetworkFaults(
-    (node, detail, text) => this.#logAct(node, detail, text),
+    (node, detail, text) => this.#logAction(node, detail, text),
     this.#links,
   );
   /** Any local program can connect to a peer port, so the nodes prove to each other that they know this secret. */
@@ -116,11 +116,11 @@ export class Cluster implements ClusterHandle {
     this.#members = new Members({
       startNode: () => this.#startNode(),
       forgetNode: (id, keepData) => this.#forgetNode(id, keepData),
-      client: (timeoutMs) => this.#storeClient({ timeoutMs }),
-      shownIndex: () => newestMembers(this.#nodes)?.raft.configIndex ?? 0,
+      client: (timeoutMs) => this.#createStoreClient({ timeoutMs }),
+      shownIndex: () => findNewestConfigStatus(this.#nodes)?.raft.configIndex ?? 0,
       baseDelayMs: () => this.baseDelayMs,
       clock: WORLD_CLOCK,
-      logAct: (node, detail, text) => this.#logAct(node, detail, text),
+      logAction: (node, detail, text) => this.#logAction(node, detail, text),
     });
   }
 
@@ -147,7 +147,7 @@ export class Cluster implements ClusterHandle {
       await cluster.#start();
     } catch (error) {
       await cluster.stop();
-      throw asStartError(error);
+      throw toStartError(error);
     }
     return cluster;
   }
@@ -158,7 +158,7 @@ export class Cluster implements ClusterHandle {
 
   node(id: number): ClusterNode {
     const node = this.#nodes.find((each) => each.id === id);
-    if (node === undefined) throw noNode(id);
+    if (node === undefined) throw createNoNodeError(id);
     return node;
   }
 
@@ -244,7 +244,7 @@ export class Cluster implements ClusterHandle {
    */
   async compactHistory(revision?: number): Promise<number> {
     if (revision !== undefined) checkArgument('compactHistory()', 'revision', revision, expectNatural(1));
-    this.#cleaner ??= this.#storeClient();
+    this.#cleaner ??= this.#createStoreClient();
     this.#compactedRevision = await compactHistory(this.#cleaner, revision);
     return this.#compactedRevision;
   }
@@ -265,10 +265,10 @@ export class Cluster implements ClusterHandle {
   }
 
   client(options?: ClientOptions): LogClient {
-    return this.#storeClient(options);
+    return this.#createStoreClient(options);
   }
 
-  #storeClient(given: ClientOptions = {}): StoreClient {
+  #createStoreClient(given: ClientOptions = {}): StoreClient {
     this.#checkRunning();
     const options = checkOptions('client()', given, CLIENT_RULES);
     if (options.node !== undefined) this.node(options.node);
@@ -287,7 +287,7 @@ export class Cluster implements ClusterHandle {
 
   async reset(): Promise<void> {
     this.#checkRunning();
-    this.#cleaner ??= this.#storeClient();
+    this.#cleaner ??= this.#createStoreClient();
     if (this.#isHoldingWatches) await this.releaseWatches();
     await resetCluster(this, this.#cleaner);
   }
@@ -296,12 +296,12 @@ export class Cluster implements ClusterHandle {
     const nodes = this.#nodes.map((node) => ({
       ...node.view(performance.now()),
       isIsolated: this.#network.isIsolated(node.id),
-      group: this.#network.groupOf(node.id),
+      group: this.#network.getGroupName(node.id),
     }));
-    const view = viewOf(nodes, {
+    const view = buildClusterView(nodes, {
       atMs: performance.now() - this.#startedMs,
       leader: this.#leader,
-      links: this.#network.harmed,
+      links: this.#network.faultyLinks,
     });
     return { ...view, transport: this.#options.transport ?? 'channel' };
   }
@@ -336,21 +336,21 @@ export class Cluster implements ClusterHandle {
     const { nodes, clientPorts, engine } = this.#options;
     const fs = new NodeFileSystem();
     this.#lock = await DirectoryLock.take(this.dataDir);
-    const warning = warningOf(this.dataDir);
+    const warning = checkDirectorySync(this.dataDir);
     if (warning !== undefined) this.#addEvent(1, 0, 'disk', warning);
     // The ports are reserved first, so that a failed start leaves no `cluster.json` that fixes the number of nodes.
     if (clientPorts !== undefined && clientPorts !== false) {
-      const highest = ClusterIdentity.highestIn(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
+      const highest = ClusterIdentity.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
       this.#clientPorts = await ClientPorts.reserve(clientPorts, highest);
     }
     this.#identity = ClusterIdentity.open(fs, this.dataDir, nodes, engine);
     const note = this.#clientPorts?.note ?? '';
     if (note !== '') this.#addEvent(0, 0, 'ports', note);
-    const { founders, ids } = this.#identity;
-    this.#nodes = ids.map((id) => this.#newNode(this.#planOf(id, founders)));
+    const { initialMembers, ids } = this.#identity;
+    this.#nodes = ids.map((id) => this.#createNode(this.#createPlan(id, initialMembers)));
     // All locks are taken before the first thread starts, so that a start fails as a whole.
-    await allDone(this.#nodes.map((node) => node.lock()));
-    await allDone(this.#nodes.map((node) => node.start()));
+    await awaitAll(this.#nodes.map((node) => node.lock()));
+    await awaitAll(this.#nodes.map((node) => node.start()));
     // Releases the ports of nodes that were removed earlier.
     this.#clientPorts?.close();
     this.#refresher = setInterval(() => {
@@ -362,7 +362,7 @@ export class Cluster implements ClusterHandle {
     assert(this.#nodes.length >= ids.length, 'A node was lost while starting');
   }
 
-  #planOf(id: number, founders: readonly number[]): WorkerPlan {
+  #createPlan(id: number, founders: readonly number[]): WorkerPlan {
     const { cluster, engine } = defined(this.#identity, 'identity of a started cluster');
     const links = this.#links.buffer;
     return {
@@ -372,8 +372,8 @@ export class Cluster implements ClusterHandle {
       engine,
       directory: join(this.dataDir, `node-${id}`),
       seed: `${this.#random.uint32()}/${id}`,
-      ...settingsOf(this.#options),
-      server: this.#clientPorts?.of(id),
+      ...createNodeSettings(this.#options),
+      server: this.#clientPorts?.get(id),
       network:
         this.#options.transport === 'tcp'
           ? { kind: 'loopback', links, secret: this.#secret }
@@ -381,7 +381,7 @@ export class Cluster implements ClusterHandle {
     };
   }
 
-  #newNode(plan: WorkerPlan): SupervisedNode {
+  #createNode(plan: WorkerPlan): SupervisedNode {
     const { id } = plan;
     this.#network.add(id);
     const node: SupervisedNode = new SupervisedNode({
@@ -389,7 +389,7 @@ export class Cluster implements ClusterHandle {
       autoRestart: this.#options.autoRestart ?? false,
       isServer: this.#clientPorts !== undefined,
       onChange: () => this.#refresh(),
-      onEvent: (news) => this.#events.add(id, news),
+      onEvent: (event) => this.#events.add(id, event),
       onReport: () => this.#emitEvents(),
       onOpening: () => this.#clientPorts?.release(id),
       onUp: () => this.#connect(node),
@@ -398,7 +398,7 @@ export class Cluster implements ClusterHandle {
         for (const link of this.#clients.values()) link.detach(id);
       },
       compact: () => {
-        const client = this.#storeClient({ timeoutMs: COMPACT_TIMEOUT_MS, node: id });
+        const client = this.#createStoreClient({ timeoutMs: COMPACT_TIMEOUT_MS, node: id });
         return client.compact().finally(() => void client.close());
       },
     });
@@ -411,7 +411,7 @@ export class Cluster implements ClusterHandle {
     const id = defined(this.#identity, 'identity of a started cluster').takeId(NODES_MAX);
     const note = await this.#clientPorts?.add(id);
     if (note !== undefined) this.#addEvent(0, id, 'ports', note);
-    const node = this.#newNode(this.#planOf(id, []));
+    const node = this.#createNode(this.#createPlan(id, []));
     this.#nodes = [...this.#nodes, node].toSorted((a, b) => a.id - b.id);
     try {
       await node.lock();
@@ -434,7 +434,7 @@ export class Cluster implements ClusterHandle {
     this.#nodes = this.#nodes.filter((each) => each !== node);
     for (const link of this.#clients.values()) link.remove(id);
     this.#network.remove(id);
-    this.#logAct(id, { kind: 'removed' }, removalText(keepData));
+    this.#logAction(id, { kind: 'removed' }, describeRemoval(keepData));
   }
 
   /** Connects a node that has just started to all other nodes and all clients. */
@@ -494,7 +494,7 @@ export class Cluster implements ClusterHandle {
     return best;
   }
 
-  #logAct(node: number, detail: ActionDetail, text: string): void {
+  #logAction(node: number, detail: ActionDetail, text: string): void {
     this.#addEvent(0, node, detail.kind, text, detail);
   }
 
@@ -533,7 +533,7 @@ export class Cluster implements ClusterHandle {
 }
 
 /** Waits until all promises have settled, and then throws the first failure, if any. */
-async function allDone(promises: readonly Promise<void>[]): Promise<void> {
+async function awaitAll(promises: readonly Promise<void>[]): Promise<void> {
   const results = await Promise.allSettled(promises);
   const failure = results.find((result) => result.status === 'rejected');
   if (failure !== undefined) throw failure.reason;

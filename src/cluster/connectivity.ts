@@ -13,13 +13,13 @@ interface Finding {
 }
 
 /** Describes each unreachable peer in one sentence. */
-export function missingIn(peers: readonly PeerReachability[]): readonly string[] {
+export function describeUnreachablePeers(peers: readonly PeerReachability[]): readonly string[] {
   return peers
     .filter(({ why }) => why !== '')
     .map(({ id, address, why }) => `It cannot reach n${id} at ${address}: ${why}`);
 }
 
-export class Reach {
+export class ReachabilityMonitor {
   readonly #self: number;
   /** The time since which each unreachable peer has been unreachable. */
   readonly #unreachableSinceMs: Map<number, number> = new Map();
@@ -33,10 +33,12 @@ export class Reach {
   }
 
   /** Records the current reachability of the peers, and returns the changes to report at `nowMs`. */
-  take(peers: readonly PeerReachability[], hasLeader: boolean, nowMs: number): readonly Finding[] {
+  update(peers: readonly PeerReachability[], hasLeader: boolean, nowMs: number): readonly Finding[] {
     const unreachable = peers.filter(({ why }) => why !== '');
-    const back = this.#follow(unreachable, nowMs).filter(({ node }) => peers.some(({ id }) => id === node));
-    if (!hasLeader) return [...back, ...this.#withoutLeader(unreachable, nowMs)];
+    const back = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
+      peers.some(({ id }) => id === node),
+    );
+    if (!hasLeader) return [...back, ...this.#reportNoMajority(unreachable, nowMs)];
     this.#leaderlessSinceMs = undefined;
     this.#reportedMs = -Infinity;
     const lost = unreachable.filter(
@@ -51,7 +53,7 @@ export class Reach {
   }
 
   /** Updates the set of unreachable peers, and returns the reported peers that are reachable again. */
-  #follow(unreachable: readonly PeerReachability[], nowMs: number): readonly Finding[] {
+  #trackUnreachable(unreachable: readonly PeerReachability[], nowMs: number): readonly Finding[] {
     const ids = new Set(unreachable.map(({ id }) => id));
     for (const id of ids) if (!this.#unreachableSinceMs.has(id)) this.#unreachableSinceMs.set(id, nowMs);
     for (const id of this.#unreachableSinceMs.keys()) if (!ids.has(id)) this.#unreachableSinceMs.delete(id);
@@ -60,7 +62,7 @@ export class Reach {
     return back.map((node) => ({ node, text: 'is back' }));
   }
 
-  #withoutLeader(unreachable: readonly PeerReachability[], nowMs: number): readonly Finding[] {
+  #reportNoMajority(unreachable: readonly PeerReachability[], nowMs: number): readonly Finding[] {
     this.#leaderlessSinceMs ??= nowMs;
     const isEarly = nowMs - this.#leaderlessSinceMs < ELECTION_MS || nowMs - this.#reportedMs < REPEAT_MS;
     if (isEarly || unreachable.length === 0) return [];

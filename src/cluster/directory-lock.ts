@@ -24,11 +24,11 @@ import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { LOCK_PREFIX, checkContents } from '../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX, removeQuietly } from '../storage/files.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
-import { mountIdOf } from './disk-kind.ts';
-import { type HolderAnswer, listenAt, probe, withShortPath } from './lock-socket.ts';
+import { readMountId } from './disk-kind.ts';
+import { type ProbeResult, listenAt, probe, withShortPath } from './lock-socket.ts';
 
 /** How long to retry while a process listens without confirming the lock. It may be exiting, or about to withdraw. */
-const PATIENCE_MS = 3000;
+const RETRY_TIMEOUT_MS = 3000;
 /** The interval at which the holder checks that its lock file still exists. */
 const CHECK_MS = 100;
 const PAUSE_MS_MIN = 10;
@@ -52,7 +52,7 @@ interface LockFile extends Holder {
 }
 
 interface Rival extends LockFile {
-  readonly answer: HolderAnswer;
+  readonly probeResult: ProbeResult;
 }
 
 /** The lock file of this process. */
@@ -75,14 +75,14 @@ export class DirectoryLock {
   readonly #directory: string;
   /** Identifies the directory, in case another one replaces it. */
   readonly #inode: number;
-  readonly #onReturn: () => void;
+  readonly #onRestored: () => void;
   #claim: Claim;
   #isReleased = false;
 
-  private constructor(directory: string, claim: Claim, onReturn: () => void) {
+  private constructor(directory: string, claim: Claim, onRestored: () => void) {
     this.#directory = directory;
     this.#inode = statSync(directory).ino;
-    this.#onReturn = onReturn;
+    this.#onRestored = onRestored;
     this.#claim = claim;
     this.#checkLater();
   }
@@ -90,18 +90,18 @@ export class DirectoryLock {
   /**
    * Locks a directory, and creates it if needed.
    *
-   * @param onReturn called when the lock file was deleted and restored
+   * @param onRestored called when the lock file was deleted and restored
    * @throws StorageError that names the holder and the remedy
    */
-  static async take(directory: string, onReturn: () => void = () => undefined): Promise<DirectoryLock> {
+  static async take(directory: string, onRestored: () => void = () => undefined): Promise<DirectoryLock> {
     fs.makeDirectory(directory);
-    return new DirectoryLock(directory, await contend(directory), onReturn);
+    return new DirectoryLock(directory, await contend(directory), onRestored);
   }
 
   /** Locks the directory of a node, like {@link take}. It also throws if the directory contains unrelated files. */
-  static async takeOfNode(directory: string, onReturn?: () => void): Promise<DirectoryLock> {
+  static async takeNodeDirectory(directory: string, onRestored?: () => void): Promise<DirectoryLock> {
     if (fs.exists(directory)) checkContents(fs, directory);
-    return DirectoryLock.take(directory, onReturn);
+    return DirectoryLock.take(directory, onRestored);
   }
 
   /** Whether the lock file still exists. Users sometimes delete the directory of a running process. */
@@ -133,46 +133,47 @@ export class DirectoryLock {
     if (this.#isReleased) return withdraw(this.#directory, claim);
     this.#claim.server?.close();
     this.#claim = claim;
-    this.#onReturn();
+    this.#onRestored();
   }
 }
 
 /** Locks an existing directory. @throws StorageError */
 async function contend(directory: string): Promise<Claim> {
   const contendHere = process.platform === 'win32' ? contendForPipe : contendInDirectory;
-  const claim = await contendHere(directory, performance.now() + PATIENCE_MS);
+  const claim = await contendHere(directory, performance.now() + RETRY_TIMEOUT_MS);
   claim.state.isHeld = true;
   return claim;
 }
 
 /** Finds the process that uses a directory, as far as this machine can detect it. The directory is not modified. */
-export async function holderOf(directory: string): Promise<Holder | undefined> {
-  const rivals = await probeAll(directory, lockFilesIn(directory));
-  return rivals.find(({ answer }) => answer === 'held' || answer === 'silent');
+export async function findLockHolder(directory: string): Promise<Holder | undefined> {
+  const rivals = await probeAll(directory, listLockFiles(directory));
+  return rivals.find(({ probeResult }) => probeResult === 'held' || probeResult === 'silent');
 }
 
 /** Returns whether the directory has lock files whose owners are all certainly dead. The directory is not modified. */
 export async function isAbandoned(directory: string): Promise<boolean> {
-  const mount = mountIdOf(directory);
-  const owners = await probeAll(directory, lockFilesIn(directory));
-  return owners.length > 0 && owners.every((owner) => owner.answer === 'dead' && owner.mount === mount);
+  const mount = readMountId(directory);
+  const owners = await probeAll(directory, listLockFiles(directory));
+  return owners.length > 0 && owners.every((owner) => owner.probeResult === 'dead' && owner.mount === mount);
 }
 
 async function contendInDirectory(directory: string, untilMs: number): Promise<Claim> {
-  const mount = mountIdOf(directory);
+  const mount = readMountId(directory);
   let claim: Claim | undefined;
   try {
     for (;;) {
       claim ??= await makeClaim(directory, mount);
       const own = claim?.name ?? '';
-      const rivals = await rivalsIn(directory, mount, own);
+      const rivals = await findRivals(directory, mount, own);
       const [first] = rivals;
       if (claim !== undefined && first === undefined) {
         removeUnnamed(directory);
         return claim;
       }
-      const holder = rivals.find(({ answer }) => answer !== 'silent');
-      if (holder !== undefined || performance.now() > untilMs) throw refusal(directory, holder ?? first);
+      const holder = rivals.find(({ probeResult }) => probeResult !== 'silent');
+      if (holder !== undefined || performance.now() > untilMs)
+        throw createInUseError(directory, holder ?? first);
       if (claim !== undefined && first !== undefined && first.name < own) {
         withdraw(directory, claim);
         claim = undefined;
@@ -188,7 +189,8 @@ async function contendInDirectory(directory: string, untilMs: number): Promise<C
 /** Creates the lock file of this process. Returns undefined if the winning contender has deleted it meanwhile. */
 async function makeClaim(directory: string, mount: string): Promise<Claim | undefined> {
   const token = crypto.randomUUID().slice(0, 8);
-  const nameFrom = (from: string): string => `${LOCK_PREFIX}${process.pid}.${from}.${token}.${ownHost()}`;
+  const formatLockName = (from: string): string =>
+    `${LOCK_PREFIX}${process.pid}.${from}.${token}.${getOwnHost()}`;
   const unnamed = `${LOCK_PREFIX}${token}${TEMPORARY_SUFFIX}`;
   const state = { isHeld: false };
   let server: Server;
@@ -202,12 +204,12 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
       const why = getErrorMessage(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
       throw new StorageError(`Cannot lock data directory "${directory}": ${why}`, { cause: error });
     }
-    const name = nameFrom(NO_MOUNT);
+    const name = formatLockName(NO_MOUNT);
     fs.open(`${directory}/${name}`, 'create').close();
     return { name, server: undefined, state };
   }
   try {
-    const name = nameFrom(mount);
+    const name = formatLockName(mount);
     fs.rename(`${directory}/${unnamed}`, `${directory}/${name}`);
     return { name, server, state };
   } catch (error) {
@@ -224,13 +226,13 @@ function withdraw(directory: string, { name, server }: Claim): void {
 }
 
 /** Returns the other contenders and holders, sorted by name, and removes the lock files of dead ones. */
-async function rivalsIn(directory: string, mount: string, own: string): Promise<readonly Rival[]> {
-  const others = lockFilesIn(directory).filter(({ name }) => name !== own);
+async function findRivals(directory: string, mount: string, own: string): Promise<readonly Rival[]> {
+  const others = listLockFiles(directory).filter(({ name }) => name !== own);
   const rivals = await probeAll(directory, others);
   return rivals.filter((rival) => {
-    const isDead = rival.answer === 'dead' && rival.mount === mount;
+    const isDead = rival.probeResult === 'dead' && rival.mount === mount;
     if (isDead) removeQuietly(fs, `${directory}/${rival.name}`);
-    return !isDead && rival.answer !== 'gone';
+    return !isDead && rival.probeResult !== 'gone';
   });
 }
 
@@ -243,7 +245,7 @@ async function probeAll(directory: string, lockFiles: readonly LockFile[]): Prom
   );
 }
 
-function lockFilesIn(directory: string): readonly LockFile[] {
+function listLockFiles(directory: string): readonly LockFile[] {
   return fs.list(directory).flatMap((name) => {
     const [, pid, mount, host] = NAME.exec(name) ?? [];
     return pid === undefined || mount === undefined || host === undefined
@@ -274,20 +276,20 @@ async function contendForPipe(directory: string, untilMs: number): Promise<Claim
       return { name: undefined, server: await listenAt(pipe, () => state.isHeld), state };
     } catch (error) {
       if (getErrorCode(error) !== 'EADDRINUSE') throw error;
-      if (performance.now() > untilMs) throw refusal(directory, undefined);
+      if (performance.now() > untilMs) throw createInUseError(directory, undefined);
       await pause();
     }
   }
 }
 
 /** Creates the error for a directory that is in use. `rival` is undefined if the other process is unknown. */
-function refusal(directory: string, rival: Rival | undefined): StorageError {
+function createInUseError(directory: string, rival: Rival | undefined): StorageError {
   const start = `Cannot open data directory "${directory}": `;
   if (rival === undefined)
     return new StorageError(`${start}it is in use by another process; stop that first`);
-  const { answer } = rival;
-  const who = holderText(rival);
-  if (answer === 'held' || answer === 'silent')
+  const { probeResult } = rival;
+  const who = formatHolder(rival);
+  if (probeResult === 'held' || probeResult === 'silent')
     return new StorageError(`${start}it is in use by ${who}; stop that first, or choose another directory`);
   return new StorageError(
     `${start}it was in use by ${who}, and this machine cannot see whether that still runs; if it certainly does not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
@@ -295,12 +297,12 @@ function refusal(directory: string, rival: Rival | undefined): StorageError {
 }
 
 /** Describes a process for messages. The host is named only if it is another machine. */
-export function holderText({ pid, host }: Holder): string {
-  return `process ${pid}${host === ownHost() ? '' : ` on "${host}"`}`;
+export function formatHolder({ pid, host }: Holder): string {
+  return `process ${pid}${host === getOwnHost() ? '' : ` on "${host}"`}`;
 }
 
 /** Returns the host name, reduced to characters that are valid in every file system. */
-function ownHost(): string {
+function getOwnHost(): string {
   return (
     hostname()
       .replaceAll(/[^\w.-]/g, '-')

@@ -32,14 +32,14 @@ const LOCAL_TYPES: ReadonlySet<number> = new Set([
  * shared. A lock holder that does not respond on its socket is dead only if it has the same mount id, because holders on other
  * machines never respond.
  */
-export function mountIdOf(path: string): string {
+export function readMountId(path: string): string {
   const { dev } = statSync(path);
   if (isLocal(path, dev)) return LOCAL;
-  return `${kernelId().replaceAll('-', '').toLowerCase()}-${dev.toString(36)}`;
+  return `${readKernelId().replaceAll('-', '').toLowerCase()}-${dev.toString(36)}`;
 }
 
 /** Returns a warning if the disk of the existing `path` cannot sync directories. */
-export function warningOf(path: string): string | undefined {
+export function checkDirectorySync(path: string): string | undefined {
   if (syncDirectory(path)) return undefined;
   return `The disk of "${path}" cannot sync directories, as network drives and shared folders often cannot: a power cut may lose new files, and acknowledged writes with them`;
 }
@@ -51,7 +51,7 @@ function isLocal(path: string, device: number): boolean {
 }
 
 /** Returns an id of this boot of this machine, which is the same in all its containers. */
-function kernelId(): string {
+function readKernelId(): string {
   try {
     return process.platform === 'linux'
       ? readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()

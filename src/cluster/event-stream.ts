@@ -16,7 +16,7 @@ const REPEATED: ReadonlySet<string> = new Set(['vote', 'noQuorum']);
 const COUNTED_MAX = 1000;
 
 /** An event as it is added to the stream. `epochMs` is the time at which it happened. */
-export interface News extends Pick<ClusterEvent, 'level' | 'kind' | 'text'> {
+export interface PendingEvent extends Pick<ClusterEvent, 'level' | 'kind' | 'text'> {
   readonly epochMs: number;
   /** By default the event is a notice. */
   readonly detail?: EventDetail;
@@ -45,7 +45,7 @@ export class EventStream {
   }
 
   /** Adds an event of a node. Node 0 stands for the user or the whole cluster. */
-  add(node: number, { epochMs, level, kind, text, detail = NOTICE }: News): void {
+  add(node: number, { epochMs, level, kind, text, detail = NOTICE }: PendingEvent): void {
     this.#waiting.push({ atMs: epochMs - this.#startedMs, node, level, kind, text, detail });
   }
 
@@ -92,7 +92,7 @@ export class EventStream {
     const events = this.#waiting.filter(({ atMs }) => atMs <= untilMs).toSorted((a, b) => a.atMs - b.atMs);
     if (events.length === 0) return;
     this.#waiting = this.#waiting.filter(({ atMs }) => atMs > untilMs);
-    for (const event of events.map((each) => this.#counted(each))) {
+    for (const event of events.map((each) => this.#countRepetition(each))) {
       this.#history.push(event);
       this.#listeners.notify(event);
     }
@@ -100,7 +100,7 @@ export class EventStream {
   }
 
   /** Adds the repetition count to an event that repeats an earlier one, unless the role of its node has changed since. */
-  #counted(event: ClusterEvent): ClusterEvent {
+  #countRepetition(event: ClusterEvent): ClusterEvent {
     const { node, kind, text } = event;
     if (kind === 'role') {
       for (const [key, { nodes }] of this.#repeated) if (nodes.has(node)) this.#repeated.delete(key);
@@ -122,6 +122,6 @@ export class EventStream {
 }
 
 /** Returns whether to print an event. A repeated event is printed only the 1st, 10th, 100th time, and so on. */
-export function isWorthALine({ times = 1 }: Pick<ClusterEvent, 'times'>): boolean {
+export function shouldPrintEvent({ times = 1 }: Pick<ClusterEvent, 'times'>): boolean {
   return /^10*$/.test(String(times));
 }

@@ -73,11 +73,11 @@ export class ClusterIdentity {
     fs.makeDirectory(dataDir);
     const path = `${dataDir}/${NAME}`;
     if (!fs.exists(path)) {
-      if (readIdentityQuietly(fs, dataDir))
+      if (isNodeDirectory(fs, dataDir))
         throw new StorageError(
           `Cannot open "${dataDir}": it is the directory of a single node, not of a cluster; start it with "oxide-kv node"`,
         );
-      const leftover = fs.list(dataDir).find((entry) => readIdentityQuietly(fs, `${dataDir}/${entry}`));
+      const leftover = fs.list(dataDir).find((entry) => isNodeDirectory(fs, `${dataDir}/${entry}`));
       if (leftover !== undefined)
         throw new CorruptionError(`Cannot open "${dataDir}": it contains ${leftover} but no ${NAME}`);
       const nodes = nodeCount ?? NODES_DEFAULT;
@@ -93,7 +93,7 @@ export class ClusterIdentity {
       created.#write(record);
       return created;
     }
-    const record = read(readTextFile(fs, path), dataDir);
+    const record = parseRecord(readTextFile(fs, path), dataDir);
     const found = new ClusterIdentity(fs, dataDir, record, false);
     const present = found.ids.length;
     if (nodeCount !== undefined && nodeCount !== record.nodes && nodeCount !== present) {
@@ -111,11 +111,11 @@ export class ClusterIdentity {
   }
 
   /** Reads the highest node id in `dataDir`. Returns undefined if there is no cluster, and leaves errors to {@link open}. */
-  static highestIn(fs: FileSystem, dataDir: string): number | undefined {
+  static readHighestId(fs: FileSystem, dataDir: string): number | undefined {
     try {
       const path = `${dataDir}/${NAME}`;
       if (fs.exists(path)) {
-        const found = new ClusterIdentity(fs, dataDir, read(readTextFile(fs, path), dataDir), false);
+        const found = new ClusterIdentity(fs, dataDir, parseRecord(readTextFile(fs, path), dataDir), false);
         return Math.max(0, ...found.ids);
       }
     } catch {
@@ -134,14 +134,14 @@ export class ClusterIdentity {
   }
 
   /** The ids of the initial members. */
-  get founders(): readonly number[] {
+  get initialMembers(): readonly number[] {
     return Array.from({ length: this.#record.nodes }, (_, i) => i + 1);
   }
 
   /** The nodes to start are the initial members and later nodes with a directory here, unless they were removed. */
   get ids(): readonly number[] {
     const { removed } = this.#record;
-    const ids = new Set(this.founders);
+    const ids = new Set(this.initialMembers);
     for (const entry of this.#fs.list(this.#dataDir)) {
       const id = NODE_DIRECTORY.exec(entry)?.[1];
       if (id !== undefined) ids.add(Number(id));
@@ -149,7 +149,7 @@ export class ClusterIdentity {
     return [...ids].filter((id) => !removed.includes(id)).toSorted((a, b) => a - b);
   }
 
-  directoryOf(id: number): string {
+  getNodeDirectory(id: number): string {
     return `${this.#dataDir}/node-${id}`;
   }
 
@@ -160,7 +160,7 @@ export class ClusterIdentity {
       this.#write({ ...this.#record, nextId: nextId + 1 });
       return nextId;
     }
-    const id = removed.find((each) => !this.#fs.exists(this.directoryOf(each)));
+    const id = removed.find((each) => !this.#fs.exists(this.getNodeDirectory(each)));
     if (id === undefined)
       throw new OxideError(
         'too_many_members',
@@ -171,7 +171,7 @@ export class ClusterIdentity {
   }
 
   /** Marks an id as used although it did not come from {@link takeId}. */
-  useUp(id: number): void {
+  markUsed(id: number): void {
     this.#write({ ...this.#record, nextId: Math.max(this.#record.nextId, id + 1) });
   }
 
@@ -179,7 +179,7 @@ export class ClusterIdentity {
   releaseRemovedIds(): void {
     const { removed } = this.#record;
     let { nextId } = this.#record;
-    while (removed.includes(nextId - 1) && !this.#fs.exists(this.directoryOf(nextId - 1))) nextId -= 1;
+    while (removed.includes(nextId - 1) && !this.#fs.exists(this.getNodeDirectory(nextId - 1))) nextId -= 1;
     this.#write({ ...this.#record, nextId, removed: removed.filter((id) => id < nextId) });
   }
 
@@ -209,7 +209,7 @@ export class ClusterIdentity {
   }
 }
 
-function readIdentityQuietly(fs: FileSystem, path: string): boolean {
+function isNodeDirectory(fs: FileSystem, path: string): boolean {
   try {
     return readIdentity(fs, path) !== undefined;
   } catch {
@@ -217,7 +217,7 @@ function readIdentityQuietly(fs: FileSystem, path: string): boolean {
   }
 }
 
-function read(json: string, dataDir: string): Contents {
+function parseRecord(json: string, dataDir: string): Contents {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format > FORMAT)
     throw new StorageError(`Cannot read "${dataDir}/${NAME}": ${describeNewerFormat(format, FORMAT)}`);

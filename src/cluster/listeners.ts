@@ -4,7 +4,7 @@ import { checkFunction } from '../lib/options.ts';
 
 /** An error that a listener throws becomes an uncaught exception, and does not interrupt the code that notifies it. */
 export class Listeners<T> {
-  readonly #all: Set<(news: T) => void> = new Set();
+  readonly #all: Set<(event: T) => void> = new Set();
 
   get size(): number {
     return this.#all.size;
@@ -14,21 +14,21 @@ export class Listeners<T> {
    * Adds a listener, passes it the `past` events at once, and returns a function that removes it. `call` names the public method,
    * such as `onView()`, for error messages.
    */
-  add(call: string, listener: (news: T) => void, past: readonly T[] = []): () => void {
+  add(call: string, listener: (event: T) => void, past: readonly T[] = []): () => void {
     checkFunction(call, listener);
-    for (const news of past) notify(listener, news);
+    for (const event of past) notify(listener, event);
     this.#all.add(listener);
     return () => void this.#all.delete(listener);
   }
 
-  notify(news: T): void {
-    for (const listener of this.#all) notify(listener, news);
+  notify(event: T): void {
+    for (const listener of this.#all) notify(listener, event);
   }
 }
 
-function notify<T>(listener: (news: T) => void, news: T): void {
+function notify<T>(listener: (event: T) => void, event: T): void {
   try {
-    listener(news);
+    listener(event);
   } catch (error) {
     setImmediate(() => {
       throw error;

@@ -11,7 +11,7 @@ const PATH_BYTES_MAX = 103;
  * How long a live process may take to respond. Retrying instead would fill the backlog of a stopped process, and macOS then
  * refuses connections.
  */
-const ANSWER_MS_MAX = 3000;
+const PROBE_MS_MAX = 3000;
 
 /**
  * The result of connecting to a holder:
@@ -21,9 +21,9 @@ const ANSWER_MS_MAX = 3000;
  * - `gone`: the file no longer exists.
  * - `unknown`: the system refused the attempt.
  */
-export type HolderAnswer = 'held' | 'silent' | 'dead' | 'gone' | 'unknown';
+export type ProbeResult = 'held' | 'silent' | 'dead' | 'gone' | 'unknown';
 
-const ANSWER_OF: Readonly<Record<string, HolderAnswer>> = {
+const RESULT_BY_ERROR_CODE: Readonly<Record<string, ProbeResult>> = {
   ECONNREFUSED: 'dead',
   // macOS reports this for a file that is not a socket, as in some copies of a directory.
   ENOTSOCK: 'dead',
@@ -50,22 +50,22 @@ export async function listenAt(path: string, isHeld: () => boolean): Promise<Ser
 }
 
 /** Connects to the socket at `path` to see whether a process listens. */
-export async function probe(path: string): Promise<HolderAnswer> {
-  const attempt = (address: string): Promise<HolderAnswer> =>
+export async function probe(path: string): Promise<ProbeResult> {
+  const attempt = (address: string): Promise<ProbeResult> =>
     new Promise((done) => {
-      let answer: HolderAnswer = 'silent';
+      let result: ProbeResult = 'silent';
       const socket = connect(address);
-      const timer = setTimeout(() => socket.destroy(), ANSWER_MS_MAX);
+      const timer = setTimeout(() => socket.destroy(), PROBE_MS_MAX);
       socket.on('data', () => {
-        answer = 'held';
+        result = 'held';
         socket.destroy();
       });
       socket.on('error', (error) => {
-        answer = ('code' in error ? ANSWER_OF[String(error.code)] : undefined) ?? 'unknown';
+        result = ('code' in error ? RESULT_BY_ERROR_CODE[String(error.code)] : undefined) ?? 'unknown';
       });
       socket.on('close', () => {
         clearTimeout(timer);
-        done(answer);
+        done(result);
       });
     });
   return await withShortPath(path, 0, attempt);
@@ -81,11 +81,11 @@ export async function withShortPath<T>(
   use: (path: string) => Promise<T>,
 ): Promise<T> {
   if (Buffer.byteLength(target) + spareBytes <= PATH_BYTES_MAX) return await use(target);
-  const detour = makeTemporaryDirectory();
+  const linkDirectory = makeTemporaryDirectory();
   try {
-    symlinkSync(resolve(target), `${detour}/to`);
-    return await use(`${detour}/to`);
+    symlinkSync(resolve(target), `${linkDirectory}/to`);
+    return await use(`${linkDirectory}/to`);
   } finally {
-    removeTemporaryDirectory(detour);
+    removeTemporaryDirectory(linkDirectory);
   }
 }

@@ -5,7 +5,7 @@ import { type ErrorCode, OxideError } from '../lib/errors.ts';
 import type { MemberRole, NodeStatus } from '../net/protocol.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import type { AddNodeOptions, MemberChangeOptions, ClusterNode, RemoveNodeOptions } from './api.ts';
-import type { LogAct } from './network-faults.ts';
+import type { LogAction } from './network-faults.ts';
 
 const TIMEOUT_MS = 30_000;
 const POLL_MS = 20;
@@ -29,7 +29,7 @@ export interface MembersHost {
   /** Returns the delay of a healthy link, which is 0 by default. */
   baseDelayMs?(): number;
   readonly clock: Clock;
-  readonly logAct: LogAct;
+  readonly logAction: LogAction;
 }
 
 export class Members {
@@ -41,7 +41,7 @@ export class Members {
   }
 
   add({ learner = false, timeoutMs }: AddNodeOptions = {}): Promise<number> {
-    return this.#inTurn(timeoutMs, async (change) => {
+    return this.#enqueue(timeoutMs, async (change) => {
       const id = await this.#start();
       const kind = learner ? 'addLearner' : 'add';
       try {
@@ -50,7 +50,7 @@ export class Members {
           (status) => findMemberRole(status, id) !== undefined,
         );
         if (!learner)
-          await change.until(`node ${id} could vote`, (status) => findMemberRole(status, id) === 'voter');
+          await change.waitUntil(`node ${id} could vote`, (status) => findMemberRole(status, id) === 'voter');
       } catch (error) {
         await this.#undo(id);
         throw error;
@@ -60,8 +60,8 @@ export class Members {
   }
 
   remove(id: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<void> {
-    return this.#inTurn(timeoutMs, async (change) => {
-      this.#host.logAct(id, { kind: 'remove' }, 'is being removed from the cluster');
+    return this.#enqueue(timeoutMs, async (change) => {
+      this.#host.logAction(id, { kind: 'remove' }, 'is being removed from the cluster');
       await change.handOverFrom(id);
       await change.make([{ kind: 'remove', node: id }], (status) => findMemberRole(status, id) === undefined);
       await this.#host.forgetNode(id, keepData);
@@ -70,17 +70,17 @@ export class Members {
 
   /** Implements `ClusterHandle.replaceNode`, and returns the id of the new node. */
   replace(old: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
-    return this.#inTurn(timeoutMs, async (change) => {
+    return this.#enqueue(timeoutMs, async (change) => {
       const id = await this.#start();
-      this.#host.logAct(id, { kind: 'replace', old }, `will replace n${old}`);
+      this.#host.logAction(id, { kind: 'replace', old }, `will replace n${old}`);
       try {
         await change.make(
           [{ kind: 'addLearner', node: id, address: '' }],
           (status) => findMemberRole(status, id) !== undefined,
         );
-        await change.caughtUp(id);
+        await change.awaitCatchUp(id);
         await change.handOverFrom(old);
-        const isMember = findMemberRole(await change.status(), old) !== undefined;
+        const isMember = findMemberRole(await change.fetchStatus(), old) !== undefined;
         await change.make(
           [{ kind: 'promote', node: id }, ...(isMember ? [{ kind: 'remove', node: old } as const] : [])],
           (status) => findMemberRole(status, id) === 'voter' && findMemberRole(status, old) === undefined,
@@ -95,19 +95,19 @@ export class Members {
   }
 
   promote(id: number, { timeoutMs }: MemberChangeOptions = {}): Promise<void> {
-    return this.#inTurn(timeoutMs, (change) =>
+    return this.#enqueue(timeoutMs, (change) =>
       change.make([{ kind: 'promote', node: id }], (status) => findMemberRole(status, id) === 'voter'),
     );
   }
 
   /** Implements `ClusterHandle.transferLeader`, and returns the id of the new leader. */
   transfer(to: number, { timeoutMs }: MemberChangeOptions = {}): Promise<number> {
-    return this.#inTurn(timeoutMs, (change) => change.transfer(to));
+    return this.#enqueue(timeoutMs, (change) => change.transfer(to));
   }
 
   async #start(): Promise<number> {
     const { id } = await this.#host.startNode();
-    this.#host.logAct(id, { kind: 'add' }, 'starts, and waits to be added');
+    this.#host.logAction(id, { kind: 'add' }, 'starts, and waits to be added');
     return id;
   }
 
@@ -117,9 +117,12 @@ export class Members {
     const client = this.#host.client(timeoutMs);
     try {
       const isGone = (status: NodeStatus): boolean => findMemberRole(status, id) === undefined;
-      await new Change(client, timeoutMs, this.#host.clock).make([{ kind: 'remove', node: id }], isGone);
+      await new MembershipChange(client, timeoutMs, this.#host.clock).make(
+        [{ kind: 'remove', node: id }],
+        isGone,
+      );
     } catch {
-      return this.#host.logAct(
+      return this.#host.logAction(
         id,
         { kind: 'removeFailed' },
         'could not be removed again: the cluster does not answer',
@@ -131,16 +134,19 @@ export class Members {
   }
 
   /** Runs changes one after another, because the leader accepts only one at a time. */
-  async #inTurn<T>(timeoutMs: number | undefined, run: (change: Change) => Promise<T>): Promise<T> {
+  async #enqueue<T>(
+    timeoutMs: number | undefined,
+    run: (change: MembershipChange) => Promise<T>,
+  ): Promise<T> {
     const before = this.#last;
     const mine = (async () => {
       await before.catch(() => undefined);
       const client = this.#host.client(timeoutMs ?? TIMEOUT_MS);
       try {
-        const change = new Change(client, timeoutMs ?? TIMEOUT_MS, this.#host.clock);
+        const change = new MembershipChange(client, timeoutMs ?? TIMEOUT_MS, this.#host.clock);
         const result = await run(change);
         // The view that the caller reads next must show the change.
-        const { configIndex } = (await change.status()).raft;
+        const { configIndex } = (await change.fetchStatus()).raft;
         for (let waited = 0; this.#host.shownIndex() < configIndex && waited < SHOWN_MS; waited += POLL_MS)
           await pause(this.#host.clock, POLL_MS);
         return result;
@@ -154,7 +160,7 @@ export class Members {
 }
 
 /** One membership change and its deadline. */
-class Change {
+class MembershipChange {
   readonly #client: StoreClient;
   readonly #clock: Clock;
   readonly #timeoutMs: number;
@@ -168,7 +174,7 @@ class Change {
   }
 
   /** Makes a change. After an error with an unknown outcome, `isDone` tells whether the change was made. */
-  async make(changes: readonly MemberChange[], isDone: (status: NodeStatus) => boolean): Promise<void> {
+  async make(changes: readonly MemberChange[], isDone: (fetchStatus: NodeStatus) => boolean): Promise<void> {
     const isRemoval = changes.some(({ kind }) => kind === 'remove');
     for (;;) {
       try {
@@ -185,26 +191,26 @@ class Change {
     }
   }
 
-  status(): Promise<NodeStatus> {
-    return this.until('a leader answered', () => true);
+  fetchStatus(): Promise<NodeStatus> {
+    return this.waitUntil('a leader answered', () => true);
   }
 
   /** Waits until the leader's status meets a condition, and returns that status. */
-  async until(what: string, isTrue: (status: NodeStatus) => boolean): Promise<NodeStatus> {
+  async waitUntil(what: string, isTrue: (fetchStatus: NodeStatus) => boolean): Promise<NodeStatus> {
     for (;;) {
-      const answer = await this.#client.askStatus();
-      if (answer.kind === 'status' && answer.status.raft.role === 'leader' && isTrue(answer.status))
-        return answer.status;
+      const reply = await this.#client.askStatus();
+      if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isTrue(reply.status))
+        return reply.status;
       this.#checkTime(what);
       await pause(this.#clock, POLL_MS);
     }
   }
 
   /** Waits for two rounds, in each of which the learner must reach the leader's last index at its start (thesis §4.2.1). */
-  async caughtUp(id: number): Promise<void> {
+  async awaitCatchUp(id: number): Promise<void> {
     for (let round = 0; round < 2; round++) {
-      const { last } = (await this.status()).raft;
-      await this.until(`node ${id} had caught up`, ({ raft }) => {
+      const { last } = (await this.fetchStatus()).raft;
+      await this.waitUntil(`node ${id} had caught up`, ({ raft }) => {
         const peer = raft.peers.find((each) => each.id === id);
         return peer !== undefined && peer.match >= last.index;
       });
@@ -213,7 +219,7 @@ class Change {
 
   /** Transfers leadership away from the node, if it is the leader, to avoid an election. */
   async handOverFrom(id: number): Promise<void> {
-    const { raft } = await this.status();
+    const { raft } = await this.fetchStatus();
     if (raft.id !== id || raft.config.voters.length < 2) return;
     try {
       await this.transfer(0);
@@ -223,7 +229,7 @@ class Change {
   }
 
   async transfer(to: number): Promise<number> {
-    const { raft: before } = await this.status();
+    const { raft: before } = await this.fetchStatus();
     let isDoubtful = false;
     for (;;) {
       try {
@@ -233,7 +239,7 @@ class Change {
           throw error;
         isDoubtful ||= error.code === 'unknown';
       }
-      const { raft } = await this.status();
+      const { raft } = await this.fetchStatus();
       // A transfer that timed out may have succeeded late.
       if (to === 0 ? isDoubtful && raft.id !== before.id : raft.id === to) return raft.id;
       if (isDoubtful) this.#checkTime('leadership was transferred, which may still happen', 'unknown');
@@ -243,10 +249,13 @@ class Change {
   }
 
   /** Returns whether the change is in effect and committed. An uncommitted change may still be rolled back. */
-  async #isMade(isDone: (status: NodeStatus) => boolean): Promise<boolean> {
-    if (!isDone(await this.status())) return false;
-    await this.until('the change of members was committed', ({ raft }) => raft.commit >= raft.configIndex);
-    return isDone(await this.status());
+  async #isMade(isDone: (fetchStatus: NodeStatus) => boolean): Promise<boolean> {
+    if (!isDone(await this.fetchStatus())) return false;
+    await this.waitUntil(
+      'the change of members was committed',
+      ({ raft }) => raft.commit >= raft.configIndex,
+    );
+    return isDone(await this.fetchStatus());
   }
 
   #checkTime(what: string, code: ErrorCode = 'unavailable'): void {

@@ -2,14 +2,14 @@
 import { checkOptions } from '../lib/options.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { LinkTable } from '../net/faults.ts';
-import { LINK_RULES, noNode } from './options.ts';
+import { LINK_RULES, createNoNodeError } from './options.ts';
 import type { ActionDetail, LinkView, LinkFaults } from './view.ts';
 
 /** Records a user's action as an event. Node 0 stands for the whole cluster. */
-export type LogAct = (node: number, detail: ActionDetail, text: string) => void;
+export type LogAction = (node: number, detail: ActionDetail, text: string) => void;
 
 export class NetworkFaults {
-  readonly #logAct: LogAct;
+  readonly #logAction: LogAction;
   readonly #table: LinkTable | undefined;
   readonly #nodes: Set<number> = new Set();
   /** The group of each node in a partition. The other nodes form one more group. */
@@ -17,18 +17,18 @@ export class NetworkFaults {
   #groupCount = 0;
   readonly #isolated: Set<number> = new Set();
   readonly #links: Map<string, LinkFaults> = new Map();
-  #harmed: readonly LinkView[] = [];
+  #faultyLinks: readonly LinkView[] = [];
   #baseDelayMs = 0;
 
   /** @param table the shared table, if any, from which the nodes' threads read the faults */
-  constructor(logAct: LogAct, table?: LinkTable) {
-    this.#logAct = logAct;
+  constructor(logAction: LogAction, table?: LinkTable) {
+    this.#logAction = logAction;
     this.#table = table;
   }
 
   /** All links with a fault. The list object changes only when a fault does. */
-  get harmed(): readonly LinkView[] {
-    return this.#harmed;
+  get faultyLinks(): readonly LinkView[] {
+    return this.#faultyLinks;
   }
 
   /** The delay of a healthy link. It is not a fault, so the delay of a fault is added to it, and healing leaves it in place. */
@@ -65,7 +65,7 @@ export class NetworkFaults {
     const byNode = new Map<number, number>();
     for (const [group, ids] of groups.entries()) {
       for (const id of ids) {
-        if (!this.#nodes.has(id)) throw noNode(id);
+        if (!this.#nodes.has(id)) throw createNoNodeError(id);
         if (byNode.has(id)) throw new OxideError('bad_request', `Node ${id} is in two groups`);
         byNode.set(id, group);
       }
@@ -74,7 +74,7 @@ export class NetworkFaults {
     this.#groupCount = groups.length;
     this.#write();
     const names = groups.map((group) => group.map((id) => `n${id}`).join(' '));
-    this.#logAct(
+    this.#logAction(
       0,
       { kind: 'partition', groups: groups.map((group) => [...group]) },
       `partition ${names.join(' | ')}`,
@@ -84,13 +84,13 @@ export class NetworkFaults {
   isolate(id: number): void {
     this.#isolated.add(id);
     this.#write();
-    this.#logAct(id, { kind: 'isolate' }, 'is cut off from every other node');
+    this.#logAction(id, { kind: 'isolate' }, 'is cut off from every other node');
   }
 
   rejoin(id: number): void {
     this.#isolated.delete(id);
     this.#write();
-    this.#logAct(id, { kind: 'rejoin' }, 'is connected again');
+    this.#logAction(id, { kind: 'rejoin' }, 'is connected again');
   }
 
   link(from: number, to: number, faults: LinkFaults): void {
@@ -98,7 +98,7 @@ export class NetworkFaults {
     if (from === to) throw new OxideError('bad_request', `Node ${from} has no link to itself`);
     this.#links.set(`${from}>${to}`, given);
     this.#write();
-    this.#logAct(from, { kind: 'link', to, faults: given }, linkText(to, given));
+    this.#logAction(from, { kind: 'link', to, faults: given }, describeLinkFaults(to, given));
   }
 
   heal(): void {
@@ -107,7 +107,7 @@ export class NetworkFaults {
     this.#isolated.clear();
     this.#links.clear();
     this.#write();
-    this.#logAct(0, { kind: 'heal' }, 'every link is healthy again');
+    this.#logAction(0, { kind: 'heal' }, 'every link is healthy again');
   }
 
   isIsolated(id: number): boolean {
@@ -115,34 +115,36 @@ export class NetworkFaults {
   }
 
   /** Returns the letter of a node's partition group. Groups are named `A`, `B`, … in the order of their lowest node ids. */
-  groupOf(id: number): string {
+  getGroupName(id: number): string {
     const ids = [...this.#nodes].toSorted((a, b) => a - b);
-    const seen = [...new Set(ids.map((each) => this.#group(each)))];
-    return String.fromCharCode(65 + seen.indexOf(this.#group(id)));
+    const seen = [...new Set(ids.map((each) => this.#getGroupIndex(each)))];
+    return String.fromCharCode(65 + seen.indexOf(this.#getGroupIndex(id)));
   }
 
-  #group(id: number): number {
+  #getGroupIndex(id: number): number {
     return this.#groups.get(id) ?? this.#groupCount;
   }
 
   #write(): void {
-    const harmed: LinkView[] = [];
+    const faultyLinks: LinkView[] = [];
     for (const from of this.#nodes) {
       for (const to of this.#nodes) {
         if (from === to) continue;
         const { blocked = false, loss = 0, delayMs = 0 } = this.#links.get(`${from}>${to}`) ?? {};
         const isApart =
-          this.#group(from) !== this.#group(to) || this.#isolated.has(from) || this.#isolated.has(to);
+          this.#getGroupIndex(from) !== this.#getGroupIndex(to) ||
+          this.#isolated.has(from) ||
+          this.#isolated.has(to);
         const faults = { blocked: isApart || blocked, loss, delayMs };
         this.#table?.set(from, to, { ...faults, sampleDelayMs: this.#baseDelayMs + delayMs });
-        if (faults.blocked || loss > 0 || delayMs > 0) harmed.push({ from, to, ...faults });
+        if (faults.blocked || loss > 0 || delayMs > 0) faultyLinks.push({ from, to, ...faults });
       }
     }
-    this.#harmed = harmed;
+    this.#faultyLinks = faultyLinks;
   }
 }
 
-function linkText(to: number, { blocked = false, loss = 0, delayMs = 0 }: LinkFaults): string {
+function describeLinkFaults(to: number, { blocked = false, loss = 0, delayMs = 0 }: LinkFaults): string {
   if (blocked) return `does not reach n${to} any more`;
   const lossy = loss > 0 ? [`loses ${Math.round(100 * loss)} % of its messages`] : [];
   const slow = delayMs > 0 ? [`is ${delayMs} ms slower`] : [];

@@ -1,6 +1,6 @@
 /** The texts of the events that report a user's actions on a node, such as a crash, a restart or a freeze. */
 
-export const NODE_NEWS = {
+export const NODE_ACTION_TEXTS = {
   crash: 'crashes: it loses its memory, and keeps its disk',
   restart: 'restarts from its disk',
   freeze: 'freezes, as in a long garbage collection',
@@ -9,13 +9,13 @@ export const NODE_NEWS = {
 } as const;
 
 /** The actions that a user can apply to a node. */
-export type NodeNewsKind = keyof typeof NODE_NEWS;
+export type NodeActionKind = keyof typeof NODE_ACTION_TEXTS;
 
-export function removalText(keepData: boolean): string {
+export function describeRemoval(keepData: boolean): string {
   return keepData ? 'is removed; its data are kept' : 'is removed, and its data are deleted';
 }
 
-export const HARDWARE_NEWS = {
+export const HARDWARE_ACTION_TEXTS = {
   disk: {
     healthy: 'has a healthy disk again',
     slow: 'has a slow disk: it delays each write',

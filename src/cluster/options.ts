@@ -33,21 +33,21 @@ const ELECTION_MS = 250;
 const HEARTBEAT_MS_MAX = 50;
 /** The longest delay of a timer. A timer with a longer delay fires at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
-const filled = expectText(/[^]/);
+const nonEmptyText = expectText(/[^]/);
 const TIMEOUT = expectNumber(1, TIMER_MS_MAX);
 
-const portsShape = (value: unknown, name: string): boolean | ClientPortOptions =>
+const validatePorts = (value: unknown, name: string): boolean | ClientPortOptions =>
   typeof value === 'boolean' || (typeof value === 'object' && value !== null)
     ? value
     : throwValidationError(value, name, 'true, false or { basePort }');
 
 const CLUSTER: OptionValidators<ClusterOptions> = {
   nodes: expectNatural(1, 9),
-  dataDir: filled,
+  dataDir: nonEmptyText,
   seed: expectNatural(0),
   engine: expectEnum('memory', 'lsm'),
   transport: expectEnum('channel', 'tcp'),
-  clientPorts: portsShape,
+  clientPorts: validatePorts,
   electionMs: expectNumber(1, TIMER_MS_MAX),
   heartbeatMs: expectNumber(1, TIMER_MS_MAX),
   leaseReads: expectBoolean,
@@ -64,7 +64,7 @@ const CERTIFICATES: OptionValidators<Certificates> = {
 
 const CLIENT_PORTS: OptionValidators<ClientPortOptions> = {
   basePort: expectNatural(0, 65_535),
-  host: filled,
+  host: nonEmptyText,
   strict: expectBoolean,
   forward: expectBoolean,
   connectionsPerAddress: expectNatural(1, 1024),
@@ -98,7 +98,7 @@ export const LINK_RULES: OptionValidators<LinkFaults> = {
 };
 
 /** Creates the error for an id that belongs to no node. */
-export function noNode(id: unknown): OxideError {
+export function createNoNodeError(id: unknown): OxideError {
   const isId = typeof id === 'number';
   return new OxideError(
     'bad_request',
@@ -119,28 +119,28 @@ export function checkClusterOptions(passed: ClusterOptions): ClusterOptions {
           : clientPorts,
     }),
   };
-  const { electionMs, heartbeatMs } = timesOf(options);
+  const { electionMs, heartbeatMs } = resolveTimeouts(options);
   if (heartbeatMs * 2 <= electionMs) return copy;
   const message = `Heartbeats every ${heartbeatMs} ms are too rare for election timeouts of ${electionMs} ms`;
   throw new OxideError('bad_request', message);
 }
 
 /** Builds the part of a thread's configuration that follows from the options of its cluster. */
-export function settingsOf({
+export function createNodeSettings({
   leaseReads = false,
   snapshotEntries = 100_000,
   historyRevisions,
   ...times
 }: NodeSettings): Pick<WorkerStart, 'raft' | 'requestTimeoutMs' | 'snapshotEntries' | 'historyRevisions'> {
   return {
-    raft: { ...timesOf(times), leaseReads },
+    raft: { ...resolveTimeouts(times), leaseReads },
     requestTimeoutMs: 10_000,
     snapshotEntries,
     ...omitUndefined({ historyRevisions }),
   };
 }
 
-function timesOf({
+function resolveTimeouts({
   electionMs = ELECTION_MS,
   heartbeatMs = Math.min(HEARTBEAT_MS_MAX, electionMs / 5),
 }: Pick<ClusterOptions, 'electionMs' | 'heartbeatMs'>): {

@@ -8,11 +8,11 @@ const meta: Partial<ImportMeta> = import.meta;
 const here = meta.url ?? __filename;
 
 /** Resolves an import. `import.meta.resolve` does not work in Vitest for a linked package. */
-export function packageFile(name: string): URL {
-  return pathToFileURL(pathOf(name));
+export function resolvePackageFile(name: string): URL {
+  return pathToFileURL(resolvePath(name));
 }
 
-function pathOf(name: string): string {
+function resolvePath(name: string): string {
   const own = createRequire(here);
   try {
     return own.resolve(name);

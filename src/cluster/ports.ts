@@ -14,18 +14,18 @@ const BLOCKS_TRIED_MAX = 100;
 const HANDOVER_MS_MAX = 10_000;
 
 /** The options with the defaults of this file applied. The server supplies the remaining defaults. */
-type Chosen = ClientPortOptions &
+type ResolvedOptions = ClientPortOptions &
   Required<Omit<ClientPortOptions, 'connectionsPerAddress' | 'tls' | 'probes'>>;
 
 /** The client ports of one cluster. Each is reserved until its server starts, so that no other cluster takes it. */
 export class ClientPorts {
   /** Explains why the ports differ from those requested. It is empty if they do not. */
   readonly note: string;
-  readonly #options: Chosen;
+  readonly #options: ResolvedOptions;
   readonly #ports: Map<number, ClientPort> = new Map();
   readonly #held: Map<number, Reservation> = new Map();
 
-  private constructor(options: Chosen, note: string) {
+  private constructor(options: ResolvedOptions, note: string) {
     this.#options = options;
     this.note = note;
   }
@@ -40,28 +40,28 @@ export class ClientPorts {
       if (last > PORT_MAX) break;
       const note = block === 0 ? '' : `port ${basePort} or one after it is taken: using ${first}–${last}`;
       const ports = new ClientPorts({ ...options, basePort: first, host, strict, forward }, note);
-      let refusal: ListenError | undefined;
+      let failure: ListenError | undefined;
       // The ports are reserved in order, so that of two competing clusters the one that gets the first port gets the others too.
-      for (let id = 1; id <= nodeCount && refusal === undefined; id++)
-        refusal = await ports.#hold(id, ports.#portOf(id));
-      if (refusal === undefined) return ports;
+      for (let id = 1; id <= nodeCount && failure === undefined; id++)
+        failure = await ports.#hold(id, ports.#getPreferredPort(id));
+      if (failure === undefined) return ports;
       ports.close();
-      if (strict || refusal.code !== 'EADDRINUSE') throw new OxideError('unavailable', refusal.message);
+      if (strict || failure.code !== 'EADDRINUSE') throw new OxideError('unavailable', failure.message);
     }
     throw new OxideError('unavailable', `Cannot find ${nodeCount} free ports from ${basePort} on`);
   }
 
-  of(id: number): ClientPort | undefined {
+  get(id: number): ClientPort | undefined {
     return this.#ports.get(id);
   }
 
   /** Reserves the port of an added node. If that port is taken, it reserves any port and returns a note. */
   async add(id: number): Promise<string | undefined> {
-    const refusal = await this.#hold(id, this.#portOf(id));
-    if (refusal === undefined) return undefined;
-    if (this.#options.strict) throw new OxideError('unavailable', refusal.message);
+    const failure = await this.#hold(id, this.#getPreferredPort(id));
+    if (failure === undefined) return undefined;
+    if (this.#options.strict) throw new OxideError('unavailable', failure.message);
     await this.#hold(id, 0);
-    return `${refusal.message}; its clients connect to another port`;
+    return `${failure.message}; its clients connect to another port`;
   }
 
   /** Frees a port, so that its server can listen on it. */
@@ -75,7 +75,7 @@ export class ClientPorts {
     for (const id of this.#held.keys()) this.release(id);
   }
 
-  #portOf(id: number): number {
+  #getPreferredPort(id: number): number {
     const { basePort } = this.#options;
     return basePort === 0 ? 0 : basePort + id - 1;
   }

@@ -6,14 +6,14 @@ import { VERSION } from '../lib/version.ts';
 import { type Address, tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { ClusterOptions } from './api.ts';
-import { warningOf } from './disk-kind.ts';
+import { checkDirectorySync } from './disk-kind.ts';
 import type { Report } from './driver.ts';
 import { EventStream } from './event-stream.ts';
-import { type NodeSettings, settingsOf } from './options.ts';
-import { Reach } from './connectivity.ts';
+import { type NodeSettings, createNodeSettings } from './options.ts';
+import { ReachabilityMonitor } from './connectivity.ts';
 import { SupervisedNode } from './supervised-node.ts';
 import type { ClusterEvent } from './view.ts';
-import { asStartError } from './start-error.ts';
+import { toStartError } from './start-error.ts';
 import type { WorkerPlan } from './worker-handle.ts';
 
 /** `leaseReads` must be the same on all nodes. */
@@ -69,9 +69,9 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
   const exited = new Promise<string>((settle) => {
     exit.report = settle;
   });
-  const followPeers = peerNews(options.id, events);
+  const followPeers = createPeerReporter(options.id, events);
   const node = new SupervisedNode({
-    plan: planOf(options),
+    plan: createPlan(options),
     autoRestart: false,
     isServer: true,
     onChange: emit,
@@ -82,7 +82,7 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
       if (failure !== undefined && !report.mustRestart) exit.report?.(failure);
     },
     // Membership changes get a higher level here, since this process does not see the leader's events.
-    onEvent: (news) => events.add(options.id, news.kind === 'config' ? { ...news, level: 1 } : news),
+    onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
     onDown: (isBack) => (isBack ? undefined : exit.report?.(node.view(performance.now()).reason)),
     compact: () => Promise.reject(new OxideError('unavailable', 'Send this to the client port of the node')),
   });
@@ -94,12 +94,12 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
   });
   try {
     await node.lock();
-    const warning = warningOf(options.dataDir);
+    const warning = checkDirectorySync(options.dataDir);
     if (warning !== undefined) events.add(0, { epochMs: startedMs, level: 1, kind: 'disk', text: warning });
     await node.start();
   } catch (error) {
     await node.stop(STOP_TIMEOUT_MS);
-    throw asStartError(error);
+    throw toStartError(error);
   }
   return {
     async stop() {
@@ -111,16 +111,18 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
   };
 }
 
-function planOf(options: SingleNodeOptions): WorkerPlan {
+function createPlan(options: SingleNodeOptions): WorkerPlan {
   const { id, addr, clientAddr, peers } = options;
-  const settings = settingsOf(options);
-  const isFounder = options.join !== true || options.wasFounder === true;
-  const founders = [...(isFounder ? [{ id, addr }] : []), ...peers].toSorted((a, b) => a.id - b.id);
+  const settings = createNodeSettings(options);
+  const isInitialMember = options.join !== true || options.wasFounder === true;
+  const initialMembers = [...(isInitialMember ? [{ id, addr }] : []), ...peers].toSorted(
+    (a, b) => a.id - b.id,
+  );
   return {
     id,
-    voters: options.join === true ? [] : founders.map((founder) => founder.id),
+    voters: options.join === true ? [] : initialMembers.map((member) => member.id),
     // Nodes compare this name and store it. One that a user has chosen contains no "=".
-    cluster: options.clusterName ?? founders.map((founder) => `${founder.id}=${founder.addr}`).join(','),
+    cluster: options.clusterName ?? initialMembers.map((member) => `${member.id}=${member.addr}`).join(','),
     engine: options.engine,
     directory: options.dataDir,
     seed: crypto.randomUUID(),
@@ -146,11 +148,11 @@ function planOf(options: SingleNodeOptions): WorkerPlan {
 }
 
 /** Returns a function that turns the reachability of peers in each report into events. */
-function peerNews(self: number, events: EventStream): (report: Report) => void {
-  const reach = new Reach(self);
+function createPeerReporter(self: number, events: EventStream): (report: Report) => void {
+  const reach = new ReachabilityMonitor(self);
   return ({ reach: peers, status }) => {
     const nowMs = performance.now();
-    for (const { node, text } of reach.take(peers, status.raft.leader !== 0, nowMs))
+    for (const { node, text } of reach.update(peers, status.raft.leader !== 0, nowMs))
       events.add(node, { epochMs: performance.timeOrigin + nowMs, level: 1, kind: 'reach', text });
   };
 }

@@ -14,7 +14,7 @@ export class StartError extends Error {
 }
 
 /** Converts a storage error into a {@link StartError}, so that a failed start looks the same from every thread. */
-export function asStartError(error: unknown): unknown {
+export function toStartError(error: unknown): unknown {
   if (!(error instanceof StorageError || error instanceof CorruptionError)) return error;
   return new StartError(error.name, error.message);
 }

@@ -11,9 +11,9 @@ import type { ClusterNode } from './api.ts';
 import type { NodeAddresses } from './control.ts';
 import { DirectoryLock, emptyDirectory } from './directory-lock.ts';
 import type { Report } from './driver.ts';
-import type { EventReporter, News } from './event-stream.ts';
+import type { EventReporter, PendingEvent } from './event-stream.ts';
 import { SharedHardware, checkClockState, checkDiskState } from './hardware.ts';
-import { HARDWARE_NEWS, NODE_NEWS, type NodeNewsKind } from './node-news.ts';
+import { HARDWARE_ACTION_TEXTS, NODE_ACTION_TEXTS, type NodeActionKind } from './node-news.ts';
 import type { EventDetail, EventLevel, Hardware, NodeState, NodeView } from './view.ts';
 import { WorkerHandle, type WorkerPlan } from './worker-handle.ts';
 
@@ -38,15 +38,15 @@ export interface SupervisedNodeOptions {
   readonly isServer: boolean;
   /** Called when the state has changed, so that the view can be refreshed at once. */
   readonly onChange: () => void;
-  readonly onEvent: (news: News) => void;
+  readonly onEvent: (event: PendingEvent) => void;
   /** Called with each report, after all events up to `reportedUntilMs`. */
   readonly onReport: (report: Report) => void;
   /** Called when the server is about to listen, so that the reservation of the client port can be released. */
   readonly onOpening?: () => void;
   /** Called when the thread is running and can be connected. */
   readonly onUp?: () => void;
-  /** Called when the thread has ended. `isBack` tells whether it restarts at once, without its damaged data. */
-  readonly onDown: (isBack: boolean) => void;
+  /** Called when the thread has ended. `willRestart` tells whether it restarts at once, without its damaged data. */
+  readonly onDown: (willRestart: boolean) => void;
   /** See `ClusterNode.compact`. */
   readonly compact: () => Promise<number>;
 }
@@ -70,7 +70,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   /** The times of the last repairs. */
   #repairsMs: readonly number[] = [];
   /** Whether the node should run. It is false after the node was stopped on purpose. */
-  #isWanted = false;
+  #shouldRun = false;
   #isWiped = false;
 
   constructor(options: SupervisedNodeOptions) {
@@ -118,8 +118,12 @@ export class SupervisedNode implements ClusterNode, EventReporter {
 
   /** Locks the data directory, before the first start. @throws StorageError when it is in use, or contains other files */
   async lock(): Promise<void> {
-    this.#lock = await DirectoryLock.takeOfNode(this.directory, () =>
-      this.#news(1, 'lock', `restores the lock of "${this.directory}": another program deletes files there`),
+    this.#lock = await DirectoryLock.takeNodeDirectory(this.directory, () =>
+      this.#emitEvent(
+        1,
+        'lock',
+        `restores the lock of "${this.directory}": another program deletes files there`,
+      ),
     );
   }
 
@@ -129,11 +133,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
    */
   async start(): Promise<void> {
     if (this.#worker !== undefined) return void (await this.#worker.started);
-    if (!this.#checkOurs().isInPlace)
+    if (!this.#requireLock().isInPlace)
       throw new StorageError(
         `Cannot open data directory "${this.directory}": its lock was removed while it was in use, so another process may be using it; restart this process`,
       );
-    this.#isWanted = true;
+    this.#shouldRun = true;
     clearTimeout(this.#restartTimer);
     this.#enter('starting', '');
     const startedMs = performance.now();
@@ -141,10 +145,10 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     const plan = { ...this.#options.plan, hardware: this.#hardware.buffer };
     const worker = new WorkerHandle(plan, {
       opening: () => this.#options.onOpening?.(),
-      reported: (report) => this.#take(worker, report),
+      reported: (report) => this.#handleReport(worker, report),
     });
     this.#worker = worker;
-    void worker.exited.then((reason) => this.#exited(worker, reason, performance.now() - startedMs));
+    void worker.exited.then((reason) => this.#handleExit(worker, reason, performance.now() - startedMs));
     this.#addresses = await worker.started;
     if (this.#worker !== worker) return;
     if (!this.#options.isServer) worker.unref();
@@ -155,14 +159,14 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   async crash(): Promise<void> {
     const worker = this.#worker;
     if (worker === undefined) return;
-    this.#isWanted = this.#options.autoRestart;
-    this.#logAct('crash');
+    this.#shouldRun = this.#options.autoRestart;
+    this.#logAction('crash');
     await worker.terminate('crashed on purpose');
   }
 
   async restart(): Promise<void> {
     if (this.#state === 'starting') return void (await this.#worker?.started);
-    this.#checkOurs();
+    this.#requireLock();
     if (this.isUp) {
       await this.#worker?.stop(2000);
       // Another call has waited for the same thread to end, and has started the next one.
@@ -173,7 +177,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     const started = this.start();
     const worker = this.#worker;
     const detail = { kind: 'restart', threadId: worker?.threadId } as const;
-    this.#options.onEvent({ epochMs, level: 0, kind: detail.kind, text: NODE_NEWS.restart, detail });
+    this.#options.onEvent({ epochMs, level: 0, kind: detail.kind, text: NODE_ACTION_TEXTS.restart, detail });
     this.#options.onChange();
     try {
       await started;
@@ -188,7 +192,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (this.#state !== 'running')
       throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not running`);
     this.#worker?.freeze();
-    this.#logAct('freeze');
+    this.#logAction('freeze');
     this.#enter('frozen', 'frozen on purpose');
   }
 
@@ -197,38 +201,38 @@ export class SupervisedNode implements ClusterNode, EventReporter {
       throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not frozen`);
     this.#worker?.thaw();
     this.#reportedUntilMs = performance.timeOrigin + performance.now();
-    this.#logAct('thaw');
+    this.#logAction('thaw');
     this.#enter('running', '');
   }
 
   async wipe(): Promise<void> {
-    this.#checkOurs();
-    this.#isWanted = false;
+    this.#requireLock();
+    this.#shouldRun = false;
     clearTimeout(this.#restartTimer);
     await this.#repairing;
     // Another call may start a new thread just as this one ends.
     while (this.#worker !== undefined) await this.#worker.terminate('wiped on purpose');
-    this.#checkOurs();
+    this.#requireLock();
     // The lock file stays in place.
     emptyDirectory(this.directory);
     this.#isWiped = true;
     this.#hardware.disk = 'healthy';
     this.#status = undefined;
-    this.#logAct('wipe');
+    this.#logAction('wipe');
     this.#enter('crashed', 'its data directory was wiped');
   }
 
   setDisk(state: Hardware['disk']): void {
-    this.#checkOurs();
+    this.#requireLock();
     this.#hardware.disk = checkDiskState(state);
-    this.#news(0, 'disk', HARDWARE_NEWS.disk[state], { kind: 'disk', disk: state });
+    this.#emitEvent(0, 'disk', HARDWARE_ACTION_TEXTS.disk[state], { kind: 'disk', disk: state });
   }
 
   setClock(state: Hardware['clock']): void {
-    this.#checkOurs();
+    this.#requireLock();
     this.#hardware.clock = checkClockState(state);
     this.#worker?.poke();
-    this.#news(0, 'clock', HARDWARE_NEWS.clock[state], { kind: 'clock', clock: state });
+    this.#emitEvent(0, 'clock', HARDWARE_ACTION_TEXTS.clock[state], { kind: 'clock', clock: state });
   }
 
   async compact(): Promise<number> {
@@ -238,7 +242,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   /** Rejects calls after the cluster has stopped, since another process may be using the data by then. */
-  #checkOurs(): DirectoryLock {
+  #requireLock(): DirectoryLock {
     if (this.#lock !== undefined) return this.#lock;
     throw new OxideError('closed', `Node ${this.id} was stopped permanently, or removed`);
   }
@@ -248,7 +252,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     // Without the lock nothing can start the node again.
     const lock = this.#lock;
     this.#lock = undefined;
-    this.#isWanted = false;
+    this.#shouldRun = false;
     clearTimeout(this.#restartTimer);
     await this.#repairing;
     await this.#worker?.stop(timeoutMs);
@@ -297,7 +301,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     };
   }
 
-  #take(worker: WorkerHandle, report: Report): void {
+  #handleReport(worker: WorkerHandle, report: Report): void {
     if (worker !== this.#worker) return;
     for (const { atMs, level, kind, text, detail } of report.events) {
       this.#options.onEvent({ epochMs: report.clockOriginMs + atMs, level, kind, text, detail });
@@ -329,32 +333,36 @@ export class SupervisedNode implements ClusterNode, EventReporter {
           `It had to restart ${this.#repairsMs.length} times in a row: see its events for the reason`,
         );
       // The node may have been stopped, wiped or restarted meanwhile.
-      if (this.#isWanted && this.#worker === undefined) await this.start();
+      if (this.#shouldRun && this.#worker === undefined) await this.start();
     } catch (error) {
       this.#enter('crashed', getErrorMessage(error));
-      this.#news(1, 'down', `cannot start again: ${getErrorMessage(error)}`);
+      this.#emitEvent(1, 'down', `cannot start again: ${getErrorMessage(error)}`);
       this.#options.onDown(false);
     }
   }
 
-  #exited(worker: WorkerHandle, reason: string, livedMs: number): void {
+  #handleExit(worker: WorkerHandle, reason: string, livedMs: number): void {
     if (worker !== this.#worker) return;
     this.#worker = undefined;
     this.#hardware.endFailure();
     if (this.#state === 'stopped') return;
     const wasUp = this.isUp;
     this.#enter('crashed', reason);
-    this.#news(1, 'down', `is down: ${reason}`, { kind: 'down', reason, isRequested: worker.isTerminated });
+    this.#emitEvent(1, 'down', `is down: ${reason}`, {
+      kind: 'down',
+      reason,
+      isRequested: worker.isTerminated,
+    });
     if (wasUp) this.#options.onDown(false);
     this.#options.onChange();
-    if (!this.#isWanted || !this.#options.autoRestart || !wasUp) return;
+    if (!this.#shouldRun || !this.#options.autoRestart || !wasUp) return;
     this.#earlyCrashes = livedMs < EARLY_CRASH_MS ? this.#earlyCrashes + 1 : 1;
     if (this.#earlyCrashes > EARLY_CRASHES_MAX)
-      return this.#news(1, 'down', `stays down: it crashed ${this.#earlyCrashes} times in a row`);
+      return this.#emitEvent(1, 'down', `stays down: it crashed ${this.#earlyCrashes} times in a row`);
     const delayMs = Math.min(RESTART_MS_MIN * 2 ** (this.#earlyCrashes - 1), RESTART_MS_MAX);
     this.#restartTimer = setTimeout(() => {
       this.start().catch((error: unknown) =>
-        this.#news(1, 'down', `cannot start again: ${getErrorMessage(error)}`),
+        this.#emitEvent(1, 'down', `cannot start again: ${getErrorMessage(error)}`),
       );
     }, delayMs);
     if (!this.#options.isServer) this.#restartTimer.unref();
@@ -366,11 +374,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#stateSinceMs = performance.now();
   }
 
-  #logAct(kind: Exclude<NodeNewsKind, 'restart'>): void {
-    this.#news(0, kind, NODE_NEWS[kind], { kind });
+  #logAction(kind: Exclude<NodeActionKind, 'restart'>): void {
+    this.#emitEvent(0, kind, NODE_ACTION_TEXTS[kind], { kind });
   }
 
-  #news(level: EventLevel, kind: string, text: string, detail: EventDetail = NOTICE): void {
+  #emitEvent(level: EventLevel, kind: string, text: string, detail: EventDetail = NOTICE): void {
     this.#options.onEvent({ epochMs: performance.timeOrigin + performance.now(), level, kind, text, detail });
     this.#options.onChange();
   }

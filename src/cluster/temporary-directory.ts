@@ -25,7 +25,7 @@ export function makeTemporaryDirectory(): string {
   }
   if (directories.size === 0) {
     process.on('exit', removeAll);
-    for (const signal of SIGNALS) process.on(signal, endedBy);
+    for (const signal of SIGNALS) process.on(signal, handleSignal);
   }
   directories.add(path);
   return path;
@@ -37,14 +37,14 @@ export function removeTemporaryDirectory(path: string): void {
   directories.delete(path);
   if (directories.size > 0) return;
   process.off('exit', removeAll);
-  for (const signal of SIGNALS) process.off(signal, endedBy);
+  for (const signal of SIGNALS) process.off(signal, handleSignal);
 }
 
 /** A signal ends Node.js without an `exit` event. If the program has its own handler, that handler decides whether to exit. */
-function endedBy(signal: NodeJS.Signals): void {
+function handleSignal(signal: NodeJS.Signals): void {
   if (process.listenerCount(signal) > 1) return;
   removeAll();
-  process.off(signal, endedBy);
+  process.off(signal, handleSignal);
   process.kill(process.pid, signal);
   // The first process of a container survives the signal. Its data has been deleted, so it must exit anyway.
   process.exit(128 + constants.signals[signal]);

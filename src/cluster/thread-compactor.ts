@@ -17,20 +17,20 @@ export interface CompactionTask {
 }
 
 export class ThreadCompactor implements Compactor {
-  readonly #answered: () => void;
+  readonly #onResult: () => void;
   readonly #hardware: SharedArrayBuffer | undefined;
   #pool: Promise<Piscina<CompactionTask, CompactionResult>> | undefined;
 
-  /** @param answered called after each result, to wake the node */
-  constructor(answered: () => void, hardware?: SharedArrayBuffer) {
+  /** @param onResult called after each result, to wake the node */
+  constructor(onResult: () => void, hardware?: SharedArrayBuffer) {
     this.#hardware = hardware;
-    this.#answered = answered;
+    this.#onResult = onResult;
   }
 
   run(job: CompactionJob, done: (result: CompactionResult) => void): void {
     const merge = async (): Promise<void> => {
       done(await this.#merge(job));
-      this.#answered();
+      this.#onResult();
     };
     void merge();
   }

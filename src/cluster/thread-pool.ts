@@ -1,6 +1,6 @@
 /** A pool of threads for jobs that take and return plain data. */
 import type { Piscina } from 'piscina';
-import { packageFile } from './package-files.ts';
+import { resolvePackageFile } from './package-files.ts';
 
 /** Starts a pool. Piscina is loaded on demand, because it would slow down every node's start, and most need no pool. */
 export async function openPool<Job, Answer>(
@@ -8,5 +8,5 @@ export async function openPool<Job, Answer>(
   options: { readonly minThreads: number; readonly maxThreads: number; readonly idleTimeout?: number },
 ): Promise<Piscina<Job, Answer>> {
   const { Piscina: Pool } = await import('piscina');
-  return new Pool({ filename: packageFile(`#workers/${worker}`).href, ...options });
+  return new Pool({ filename: resolvePackageFile(`#workers/${worker}`).href, ...options });
 }

@@ -5,7 +5,7 @@ import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from '
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import type { Control, NodeAddresses, Started, WorkerStart } from './control.ts';
 import type { Report } from './driver.ts';
-import { packageFile } from './package-files.ts';
+import { resolvePackageFile } from './package-files.ts';
 import { StartError } from './start-error.ts';
 
 /** The timeout of control calls, after which the thread counts as stuck. */
@@ -48,7 +48,7 @@ export class WorkerHandle {
     const freeze = this.#freeze.buffer;
     const start: WorkerStart = { ...plan, control: control.port2, reports: reports.port2, freeze };
     const isDebug = process.env['OXIDE_KV_DEBUG'] === '1';
-    this.#worker = new Worker(packageFile('#workers/node'), {
+    this.#worker = new Worker(resolvePackageFile('#workers/node'), {
       workerData: start,
       transferList: [control.port2, reports.port2],
       name: `node ${plan.id}`,
@@ -72,8 +72,9 @@ export class WorkerHandle {
         while ((last = receiveMessageOnPort(reports.port1)) !== undefined) this.#onMessage(last.message);
         control.port1.close();
         reports.port1.close();
-        const said = String(this.#worker.stderr.read() ?? '').slice(-STDERR_CHARACTERS_MAX);
-        const reason = this.#reason !== '' ? this.#reason : `thread ended with code ${code} ${said}`.trim();
+        const stderrTail = String(this.#worker.stderr.read() ?? '').slice(-STDERR_CHARACTERS_MAX);
+        const reason =
+          this.#reason !== '' ? this.#reason : `thread ended with code ${code} ${stderrTail}`.trim();
         resolve(reason);
         for (const fail of this.#pendingCalls) fail(new OxideError('closed', `Node has stopped: ${reason}`));
       });
@@ -120,7 +121,7 @@ export class WorkerHandle {
   ): Promise<T> {
     if (this.#hasExited) throw new OxideError('closed', 'Node has stopped');
     return await new Promise<T>((resolve, reject) => {
-      const answer = run(this.#control);
+      const result = run(this.#control);
       const forget = (): void => {
         clearTimeout(timer);
         this.#pendingCalls.delete(fail);
@@ -134,7 +135,7 @@ export class WorkerHandle {
         timeoutMs,
       );
       this.#pendingCalls.add(fail);
-      answer.finally(forget).then(resolve, reject);
+      result.finally(forget).then(resolve, reject);
     });
   }
 

@@ -1,6 +1,6 @@
 /** Tests the reports about peers that a node cannot reach. */
 import { expect, test } from 'vitest';
-import { Reach } from '../../src/cluster/connectivity.ts';
+import { ReachabilityMonitor } from '../../src/cluster/connectivity.ts';
 import type { PeerReachability } from '../../src/net/socket.ts';
 
 function peer(id: number, why = ''): PeerReachability {
@@ -11,9 +11,9 @@ function peer(id: number, why = ''): PeerReachability {
 function story(
   seconds: readonly (readonly [peers: readonly PeerReachability[], hasLeader: boolean])[],
 ): readonly string[] {
-  const reach = new Reach(1);
+  const reach = new ReachabilityMonitor(1);
   return seconds.flatMap(([peers, hasLeader], second) =>
-    reach.take(peers, hasLeader, second * 1000).map(({ node, text }) => `${second} n${node} ${text}`),
+    reach.update(peers, hasLeader, second * 1000).map(({ node, text }) => `${second} n${node} ${text}`),
   );
 }
 

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync, existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { holderOf, DirectoryLock } from '../../src/cluster/directory-lock.ts';
+import { findLockHolder, DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Contender, locksIn, refusalOf } from './contender.ts';
 import { temporaryDirectory, eventsOf, started, until } from './support.ts';
@@ -37,7 +37,7 @@ describe('DirectoryLock.take()', () => {
     const { contender, pid } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
     process.kill(pid, 'SIGSTOP');
-    const [refusal, holder] = await Promise.all([refusalOf(directory), holderOf(directory)]);
+    const [refusal, holder] = await Promise.all([refusalOf(directory), findLockHolder(directory)]);
     expect(refusal).toContain(`in use by process ${pid}`);
     expect(holder).toMatchObject({ pid });
     contender.kill();
@@ -56,7 +56,7 @@ describe('DirectoryLock.take()', () => {
     expect(await refusalOf(directory)).toContain('it is in use by process 1 on "first"; stop');
     first.contender.kill();
     // The holder exits a moment after the wrapper that runs its container.
-    await expect.poll(() => holderOf(directory)).toBeUndefined();
+    await expect.poll(() => findLockHolder(directory)).toBeUndefined();
     expect(await second.contender.take(directory)).toBe('taken');
     expect(await refusalOf(directory)).toContain('it is in use by process 1 on "second"; stop');
   });

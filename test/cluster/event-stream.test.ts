@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { EventStream, isWorthALine } from '../../src/cluster/event-stream.ts';
-import { eventText, type ClusterEvent } from '../../src/cluster/view.ts';
+import { EventStream, shouldPrintEvent } from '../../src/cluster/event-stream.ts';
+import { formatEvent, type ClusterEvent } from '../../src/cluster/view.ts';
 
 /** Creates a stream whose clock reads 0 at epoch time 1000, and collects the events that it emits. */
 function listened(): { readonly stream: EventStream; readonly told: ClusterEvent[] } {
@@ -14,7 +14,7 @@ function add(stream: EventStream, node: number, atMs: number, text: string, kind
   stream.add(node, { epochMs: 1000 + atMs, level: 1, kind, text });
 }
 
-const texts = (events: readonly ClusterEvent[]): readonly string[] => events.map(eventText);
+const texts = (events: readonly ClusterEvent[]): readonly string[] => events.map(formatEvent);
 
 describe('EventStream', () => {
   it('emits events in time order, whatever the order in which threads report them', () => {
@@ -57,7 +57,7 @@ describe('EventStream', () => {
       'pre-vote ⇒ follower',
       text,
     ]);
-    expect(told.filter(isWorthALine).map(({ times }) => times)).toEqual([
+    expect(told.filter(shouldPrintEvent).map(({ times }) => times)).toEqual([
       undefined,
       10,
       undefined,

@@ -295,9 +295,9 @@ test('the base delay is added to faults, survives healing, applies to new nodes,
   network.baseDelayMs = 500;
   network.link(1, 2, { delayMs: 40 });
   expect([readDelay(1, 2), readDelay(2, 1)]).toEqual([540, 500]);
-  expect(network.harmed).toMatchObject([{ from: 1, to: 2, delayMs: 40 }]);
+  expect(network.faultyLinks).toMatchObject([{ from: 1, to: 2, delayMs: 40 }]);
   network.heal();
   network.add(3);
   expect([readDelay(1, 2), readDelay(3, 1), readDelay(2, 3)]).toEqual([500, 500, 500]);
-  expect(network.harmed).toEqual([]);
+  expect(network.faultyLinks).toEqual([]);
 });

@@ -14,7 +14,7 @@ async function reserve(...request: Parameters<typeof ClientPorts.reserve>): Prom
 test('ClientPorts.reserve() gives each of many clusters a block of its own', async () => {
   const basePort = await freePorts(12);
   const all = await Promise.all([1, 2, 3, 4].map(() => reserve({ basePort }, 3)));
-  const blocks = all.map((ports) => [1, 2, 3].map((id) => (ports.of(id)?.port ?? 0) - basePort));
+  const blocks = all.map((ports) => [1, 2, 3].map((id) => (ports.get(id)?.port ?? 0) - basePort));
   expect(blocks.toSorted(([a = 0], [b = 0]) => a - b)).toEqual([
     [0, 1, 2],
     [3, 4, 5],
@@ -26,14 +26,14 @@ test('ClientPorts.reserve() gives each of many clusters a block of its own', asy
 
 test('ClientPorts.reserve() without a base port reserves distinct free ports', async () => {
   const all = await Promise.all([1, 2, 3].map(() => reserve(true, 3)));
-  const ports = all.flatMap((each) => [1, 2, 3].map((id) => each.of(id)?.port));
+  const ports = all.flatMap((each) => [1, 2, 3].map((id) => each.get(id)?.port));
   expect(new Set(ports).size).toBe(9);
 });
 
 test('a port stays reserved until its server opens', async () => {
   const ports = await reserve({ connectionsPerAddress: 200 }, 1);
-  expect(ports.of(1)).toMatchObject({ connectionsPerAddress: 200 });
-  const place = ports.of(1) ?? { host: '', port: 0 };
+  expect(ports.get(1)).toMatchObject({ connectionsPerAddress: 200 });
+  const place = ports.get(1) ?? { host: '', port: 0 };
   await expect(ClientPorts.reserve({ basePort: place.port, strict: true }, 1)).rejects.toThrow(/is taken/);
   ports.release(1);
   const refused = new Promise((resolve) => connect(place).on('error', resolve));
@@ -45,16 +45,16 @@ test('ClientPorts.add() gives a later node the port of its id, or any if that is
   const ports = await reserve({ basePort }, 1);
   const other = await reserve({ basePort: basePort + 2 }, 1);
   expect(await ports.add(2)).toBeUndefined();
-  expect(ports.of(2)?.port).toBe(basePort + 1);
+  expect(ports.get(2)?.port).toBe(basePort + 1);
   expect(await ports.add(3)).toMatch(/the port is taken; its clients connect to another port/);
-  expect(ports.of(3)?.port).not.toBe(other.of(1)?.port);
+  expect(ports.get(3)?.port).not.toBe(other.get(1)?.port);
 });
 
 test.each(['127.0.0.1', '0.0.0.0', 'localhost'])(
   'a reserved port on %s accepts no connection before its server does, and a port in use cannot be reserved',
   async (host) => {
     const any = await reserve({ host }, 1);
-    const port = any.of(1)?.port ?? 0;
+    const port = any.get(1)?.port ?? 0;
     any.close();
     const ports = await reserve({ host, basePort: port, strict: true }, 1);
     await expect(once(connect(port, host), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });

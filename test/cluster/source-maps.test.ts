@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 import { expect, test } from 'vitest';
-import { packageFile } from '../../src/cluster/package-files.ts';
+import { resolvePackageFile } from '../../src/cluster/package-files.ts';
 
 test('a stack trace of a node’s thread names the line of the source', async () => {
   // Without its ports, the thread throws at the line where it would report a failed start.
-  const thread = new Worker(packageFile('#workers/node'), {
+  const thread = new Worker(resolvePackageFile('#workers/node'), {
     workerData: {},
     execArgv: ['--enable-source-maps'],
   });

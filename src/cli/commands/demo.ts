@@ -90,7 +90,7 @@ async function countExistingNodes(data: string | undefined): Promise<number | un
   if (data === undefined) return undefined;
   const { ClusterIdentity } = await import('../../cluster/identity.ts');
   const { NodeFileSystem } = await import('../../storage/fs.ts');
-  return ClusterIdentity.highestIn(new NodeFileSystem(), resolve(data));
+  return ClusterIdentity.readHighestId(new NodeFileSystem(), resolve(data));
 }
 
 function readOptions(args: Args, nodes: number | undefined): ClusterOptions {

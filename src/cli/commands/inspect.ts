@@ -1,6 +1,6 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
-import { type Holder, holderOf } from '../../cluster/directory-lock.ts';
+import { type Holder, findLockHolder } from '../../cluster/directory-lock.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
 import { bytesToRead, inspect, nodeDirectories } from '../offline/inspect.ts';
 import type { NodeReport } from '../offline/report.ts';
@@ -99,11 +99,11 @@ interface Inspected {
 async function inspectOne(path: string, args: Args, context: Context): Promise<Inspected> {
   const progress = new ProgressLine(context, args);
   let report = read(path, args, progress);
-  let holder = await holderOf(path);
+  let holder = await findLockHolder(path);
   for (let attempt = 1; attempt < ATTEMPTS_MAX && holder !== undefined; attempt++) {
     if (report.findings.length === 0) break;
     report = read(path, args, progress);
-    holder = await holderOf(path);
+    holder = await findLockHolder(path);
   }
   progress.clear();
   if (!args.has('json')) {

@@ -2,7 +2,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join, parse } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { packageFile } from '../../cluster/package-files.ts';
+import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { createFailureAddress } from './failure-link.ts';
 import type { Failure } from './protocol.ts';
 
@@ -20,7 +20,7 @@ import type { Failure } from './protocol.ts';
 export async function writeFailurePage(failure: Failure, sourcePath: string): Promise<string> {
   const { dir, name } = parse(sourcePath);
   const path = join(dir, `${name}.failure.html`);
-  const page = await readFile(packageFile('#page'), 'utf8');
+  const page = await readFile(resolvePackageFile('#page'), 'utf8');
   // An address has only letters, digits, `=`, `-` and `_`, so it cannot end the attribute.
   const address = await createFailureAddress(failure);
   await writeFile(path, page.replace('<div id="root"', `$& data-address="${address}"`));

@@ -7,7 +7,7 @@ import { resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
-import { packageFile } from '../../cluster/package-files.ts';
+import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { clip } from './code-error.ts';
 import type { CodeError, LabResult } from './protocol.ts';
@@ -122,7 +122,7 @@ export async function runLab(
 }
 
 function startWorker(path: string, seed: number): ChildProcessByStdio<null, Readable, Readable> {
-  const program = fileURLToPath(packageFile('#workers/lab'));
+  const program = fileURLToPath(resolvePackageFile('#workers/lab'));
   return spawn(
     process.execPath,
     [

@@ -1,5 +1,5 @@
 /** Describes the events of a cluster in the words of the Raft paper, briefly enough for a narrow panel. */
-import { isWorthALine } from '../../cluster/event-stream.ts';
+import { shouldPrintEvent } from '../../cluster/event-stream.ts';
 import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { VoteRejection } from '../../raft/messages.ts';
@@ -32,7 +32,7 @@ const REFUSALS: Readonly<Record<VoteRejection, string>> = {
  */
 export function describeEvent(event: ClusterEvent): EventText | undefined {
   const { detail, level, text } = event;
-  if (!isWorthALine(event)) return undefined;
+  if (!shouldPrintEvent(event)) return undefined;
   switch (detail.kind) {
     case 'role':
       return describeRoleChange(detail);

@@ -1,7 +1,7 @@
 /** Prints events as lines, for pipes, scripts and terminals that cannot position the cursor. */
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
-import { isWorthALine } from '../../cluster/event-stream.ts';
-import { eventText, type ClusterEvent, type EventLevel } from '../../cluster/view.ts';
+import { shouldPrintEvent } from '../../cluster/event-stream.ts';
+import { formatEvent, type ClusterEvent, type EventLevel } from '../../cluster/view.ts';
 import { sanitize } from '../../lib/text.ts';
 
 /** At most this many lines are queued for a slow reader; more are dropped and counted. */
@@ -47,7 +47,7 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
     send(json ? JSON.stringify({ dropped: count }) : `${count} events dropped: the reader was too slow`);
   };
   return cluster.onEvent((event) => {
-    if (event.level > level || !isWorthALine(event)) return;
+    if (event.level > level || !shouldPrintEvent(event)) return;
     const line = json ? jsonLine(event) : plainLine(event);
     if (!isBlocked) send(line);
     else if (waiting.length < WAITING_MAX) waiting.push(line);
@@ -57,7 +57,7 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
 
 /** Formats an event as a line without control characters, such as `12.480 n3 commit 8: acknowledged by n3 n4 n5`. */
 export function plainLine(event: ClusterEvent): string {
-  return `${(event.atMs / 1000).toFixed(3)} ${formatSubject(event)} ${sanitize(eventText(event))}`;
+  return `${(event.atMs / 1000).toFixed(3)} ${formatSubject(event)} ${sanitize(formatEvent(event))}`;
 }
 
 /** Names the subject of an event: a node, the user, or `-` for neither. */

@@ -9,7 +9,7 @@ import { DiskDirectory } from './disk-directory.ts';
 import type { ClusterData, DataOptions } from './cluster-data.ts';
 import { sweepLeftovers } from '../../cluster/leftovers.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/temporary-directory.ts';
-import { refuseWitnesses } from '../../cluster/witness-check.ts';
+import { rejectWitnesses } from '../../cluster/witness-check.ts';
 
 export class ClusterDirectory implements ClusterData {
   readonly identity: ClusterIdentity;
@@ -25,10 +25,10 @@ export class ClusterDirectory implements ClusterData {
     this.run = identity.countRun();
     this.#lock = lock;
     this.#firstIds = identity.ids;
-    const kept = this.#firstIds.filter((id) => existsSync(identity.directoryOf(id)));
+    const kept = this.#firstIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
     if (kept.length === 0) return;
     this.#beginning = makeTemporaryDirectory();
-    for (const id of kept) copyData(identity.directoryOf(id), join(this.#beginning, String(id)));
+    for (const id of kept) copyData(identity.getNodeDirectory(id), join(this.#beginning, String(id)));
   }
 
   /**
@@ -44,7 +44,7 @@ export class ClusterDirectory implements ClusterData {
     try {
       const fs = new NodeFileSystem();
       const identity = ClusterIdentity.open(fs, path, nodes, engine, name);
-      for (const id of identity.ids) refuseWitnesses(fs, identity.directoryOf(id));
+      for (const id of identity.ids) rejectWitnesses(fs, identity.getNodeDirectory(id));
       data = new ClusterDirectory(lock, identity);
       for (const id of data.identity.ids) await data.lockNode(id);
       // The copy is locked, too, or another process would remove it as a leftover. No node has the id 0.
@@ -58,24 +58,24 @@ export class ClusterDirectory implements ClusterData {
   }
 
   diskOf(id: number): DiskDirectory {
-    return new DiskDirectory(this.identity.directoryOf(id));
+    return new DiskDirectory(this.identity.getNodeDirectory(id));
   }
 
   async lockNode(id: number): Promise<void> {
-    this.#nodeLocks.set(id, await DirectoryLock.takeOfNode(this.identity.directoryOf(id)));
+    this.#nodeLocks.set(id, await DirectoryLock.takeNodeDirectory(this.identity.getNodeDirectory(id)));
   }
 
   forget(id: number, keepData: boolean): void {
     this.identity.markRemoved(id);
     this.#nodeLocks.get(id)?.release();
     this.#nodeLocks.delete(id);
-    if (!keepData) rmSync(this.identity.directoryOf(id), { recursive: true, force: true });
+    if (!keepData) rmSync(this.identity.getNodeDirectory(id), { recursive: true, force: true });
   }
 
   restore(): void {
-    for (const id of this.identity.ids) emptyDirectory(this.identity.directoryOf(id));
+    for (const id of this.identity.ids) emptyDirectory(this.identity.getNodeDirectory(id));
     for (const id of this.#firstIds) {
-      const directory = this.identity.directoryOf(id);
+      const directory = this.identity.getNodeDirectory(id);
       emptyDirectory(directory);
       const copy = this.#beginning === undefined ? undefined : join(this.#beginning, String(id));
       if (copy !== undefined && existsSync(copy)) copyData(copy, directory);

@@ -159,7 +159,7 @@ export class TimeTravel implements TimeControl {
       );
     breaker?.(beginning.broken);
     const ids = Array.from({ length: beginning.nodes }, (_, i) => i + 1);
-    identity.useUp(ids.length);
+    identity.markUsed(ids.length);
     const settings = {
       ...run.settings,
       ...pickChoices(beginning),
@@ -196,7 +196,7 @@ export class TimeTravel implements TimeControl {
   /** Replays a shared run to its end. The present run must be empty. */
   async play({ acts, position }: SharedRun, host: NodeHost): Promise<void> {
     const { run, clock, identity, changed } = this.#parts;
-    for (const { act } of acts) if (act.kind === 'add') identity.useUp(act.node);
+    for (const { act } of acts) if (act.kind === 'add') identity.markUsed(act.node);
     this.#isPlaying = true;
     try {
       await this.#keep(run.replay(host, position, acts));

@@ -23,12 +23,12 @@ import type {
 import type { ClientOptions } from '../../client/api.ts';
 import type { Beginning, MessageAct, ShownCluster, TimeControl, VisitListener, VirtualAct } from './api.ts';
 import { resetCluster } from '../../cluster/calls.ts';
-import { EventStream, type News } from '../../cluster/event-stream.ts';
+import { EventStream, type PendingEvent } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
 import { type ClusterData, createMemoryData } from './cluster-data.ts';
 import { ClusterProxy } from './cluster-proxy.ts';
 import { PastViews } from './past-views.ts';
-import { newestMembers, viewOf } from '../../cluster/cluster-view.ts';
+import { findNewestConfigStatus, buildClusterView } from '../../cluster/cluster-view.ts';
 import type { SharedRun } from './run-text.ts';
 import { describeEnvelope } from './trace-messages.ts';
 import { TimeTravel } from './time-travel.ts';
@@ -40,7 +40,7 @@ import { VirtualRun } from './virtual-run.ts';
 import { pickChoices, runSeed } from './run-settings.ts';
 import { type TurnKind, TurnNews } from './turn-news.ts';
 import { VirtualTime } from './virtual-time.ts';
-import { asStartError } from '../../cluster/start-error.ts';
+import { toStartError } from '../../cluster/start-error.ts';
 
 const VIEW_EVERY_MS = 100;
 const COMPACT_TIMEOUT_MS = 30_000;
@@ -123,7 +123,7 @@ export class VirtualCluster implements ShownCluster {
     // A shared run may name a rule that this version does not know.
     breaker?.(broken);
     const data = await openData(options).catch((error: unknown) => {
-      throw asStartError(error);
+      throw toStartError(error);
     });
     const cluster = new VirtualCluster(options, data);
     try {
@@ -131,7 +131,7 @@ export class VirtualCluster implements ShownCluster {
       await cluster.#openServers(options.clientPorts ?? false);
     } catch (error) {
       await cluster.stop();
-      throw asStartError(error);
+      throw toStartError(error);
     }
     const same = data.identity.isNew ? 'the same keys' : 'the same keys and data';
     const text = `--seed ${options.seed} and ${same} give the same run`;
@@ -140,13 +140,13 @@ export class VirtualCluster implements ShownCluster {
   }
 
   private constructor(options: VirtualClusterOptions, data: ClusterData) {
-    const { ids, founders, cluster, engine } = data.identity;
+    const { ids, initialMembers, cluster, engine } = data.identity;
     const { seed, quiesceAfterMs, isTraced, isInstant } = options;
     const chosen = { ...pickChoices(options), quiesceAfterMs, isTraced, isInstant };
     [this.#options, this.#data] = [options, data];
     this.#host = this.#newHost(seed);
     const run = new VirtualRun({
-      settings: { ...chosen, nodes: ids, founders, cluster, engine, run: data.run },
+      settings: { ...chosen, nodes: ids, founders: initialMembers, cluster, engine, run: data.run },
       host: this.#host,
       observer: this.#createObserver(),
       answered: (id, answer) => this.#clients.answered(id, answer),
@@ -350,10 +350,14 @@ export class VirtualCluster implements ShownCluster {
     const nodes = this.#nodes.all.map((node) => ({
       ...node.view(),
       isIsolated: network.isIsolated(node.id),
-      group: network.groupOf(node.id),
+      group: network.getGroupName(node.id),
     }));
     return {
-      ...viewOf(nodes, { atMs: this.time.nowMs(), leader: scheduler.leader, links: network.harmed }),
+      ...buildClusterView(nodes, {
+        atMs: this.time.nowMs(),
+        leader: scheduler.leader,
+        links: network.faultyLinks,
+      }),
       time: {
         isRunning: this.#clock.isRunning,
         isPast: false,
@@ -396,7 +400,7 @@ export class VirtualCluster implements ShownCluster {
       data: this.#data,
       statusOf: (id) => this.#statusOf(id),
       clientPortOf: (id) => this.#nodes.servers?.of(id) ?? '',
-      shownIndex: () => newestMembers(this.#present().nodes)?.raft.configIndex ?? 0,
+      shownIndex: () => findNewestConfigStatus(this.#present().nodes)?.raft.configIndex ?? 0,
       logAct: (id, detail, text) => this.#logAct(id, detail, text),
       logPorts: (node, text) => {
         this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
@@ -511,7 +515,7 @@ export class VirtualCluster implements ShownCluster {
     this.#show();
   }
 
-  #log(event: Omit<News, 'epochMs'> & Pick<ClusterEvent, 'atMs' | 'node'>): void {
+  #log(event: Omit<PendingEvent, 'epochMs'> & Pick<ClusterEvent, 'atMs' | 'node'>): void {
     if (this.#travel.isAlreadyShown) return;
     this.#events.add(event.node, { ...event, epochMs: event.atMs });
     // Simulated events are already in order, so the stream can be flushed at once.

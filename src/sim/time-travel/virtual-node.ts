@@ -1,9 +1,9 @@
 /** The user's handle on a node in virtual time. */
 import { OxideError } from '../../lib/errors.ts';
 import type { ClusterNode } from '../../cluster/api.ts';
-import type { LogAct } from '../../cluster/network-faults.ts';
+import type { LogAction } from '../../cluster/network-faults.ts';
 import { checkClockState, checkDiskState } from '../../cluster/hardware.ts';
-import { NODE_NEWS, type NodeNewsKind } from '../../cluster/node-news.ts';
+import { NODE_ACTION_TEXTS, type NodeActionKind } from '../../cluster/node-news.ts';
 import type { Hardware, NodeState, NodeStatus, NodeView } from '../../cluster/view.ts';
 import type { VirtualRun } from './virtual-run.ts';
 import type { VirtualAct } from './api.ts';
@@ -18,7 +18,7 @@ export interface NodeContext {
   /** Returns the node's client address, or an empty string if it has no client port. */
   clientPortOf(node: number): string;
   /** Logs an event, and refreshes the view. */
-  readonly logAct: LogAct;
+  readonly logAct: LogAction;
   changed(): void;
   compact(node: number): Promise<number>;
 }
@@ -195,11 +195,11 @@ export class VirtualNode implements ClusterNode {
     this.#readAt = undefined;
   }
 
-  #log(kind: NodeNewsKind): void {
+  #log(kind: NodeActionKind): void {
     this.#context.logAct(
       this.id,
       kind === 'restart' ? { kind, threadId: undefined } : { kind },
-      NODE_NEWS[kind],
+      NODE_ACTION_TEXTS[kind],
     );
   }
 }

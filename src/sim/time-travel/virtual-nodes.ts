@@ -1,7 +1,7 @@
 /** The set of nodes of a simulated cluster. It adds and removes them, with their directories and client ports. */
 import { Members } from '../../cluster/members.ts';
-import { removalText } from '../../cluster/node-news.ts';
-import { noNode } from '../../cluster/options.ts';
+import { describeRemoval } from '../../cluster/node-news.ts';
+import { createNoNodeError } from '../../cluster/options.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { NODES_MAX } from '../../net/faults.ts';
 import type { VirtualAct } from './api.ts';
@@ -53,7 +53,7 @@ export class VirtualNodes {
   /** @throws OxideError if there is no such node */
   get(id: number): VirtualNode {
     const node = this.find(id);
-    if (node === undefined) throw noNode(id);
+    if (node === undefined) throw createNoNodeError(id);
     return node;
   }
 
@@ -85,7 +85,7 @@ export class VirtualNodes {
   }
 
   #createMembers(): Members {
-    const { clock, clients, shownIndex, logAct } = this.#parts;
+    const { clock, clients, shownIndex, logAct: logAction } = this.#parts;
     // A change that was under way must not reach into the next run.
     const inThisRun = <T>(run: () => T): T => {
       if (this.#members !== members)
@@ -98,7 +98,7 @@ export class VirtualNodes {
       client: (timeoutMs) => inThisRun(() => clients.open({ timeoutMs }, true)),
       shownIndex,
       clock,
-      logAct,
+      logAction,
     });
     return members;
   }
@@ -152,6 +152,6 @@ export class VirtualNodes {
     clients.nodeIsDown(id, true);
     void this.servers?.remove(id);
     data.forget(id, keepData);
-    logAct(id, { kind: 'removed' }, removalText(keepData));
+    logAct(id, { kind: 'removed' }, describeRemoval(keepData));
   }
 }

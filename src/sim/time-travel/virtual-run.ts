@@ -10,9 +10,9 @@ import type { InFlightMessage } from '../engine/in-flight-message.ts';
 import { type Answer, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
 import { choiceOf, type Selector } from '../engine/selectors.ts';
 import type { MessageAct, VirtualAct } from './api.ts';
-import { NetworkFaults, type LogAct } from '../../cluster/network-faults.ts';
+import { NetworkFaults, type LogAction } from '../../cluster/network-faults.ts';
 import { CLOCK_RATES } from '../../cluster/hardware.ts';
-import { HARDWARE_NEWS } from '../../cluster/node-news.ts';
+import { HARDWARE_ACTION_TEXTS } from '../../cluster/node-news.ts';
 import { type RecordedCommand, type Position, type RecordedAct, Recording } from './recording.ts';
 import type { LinkView } from '../../cluster/view.ts';
 import { TraceRecorder } from './trace-recorder.ts';
@@ -32,7 +32,7 @@ interface RunOptions {
   /** Receives the response to a `request`, at most once. */
   readonly answered: (id: number, answer: Answer) => void;
   /** Logs an event about the network, or the hardware of a node. */
-  readonly logAct: LogAct;
+  readonly logAct: LogAction;
   /** Called before each action, including those of a replay. */
   readonly beforeAct: (act: VirtualAct) => void;
   /** Called after an action of a traced run has been added to the trace, except in a replay. */
@@ -72,7 +72,7 @@ export class VirtualRun {
     return this.#scheduler;
   }
 
-  get network(): Pick<NetworkFaults, 'isIsolated' | 'groupOf' | 'harmed'> {
+  get network(): Pick<NetworkFaults, 'isIsolated' | 'getGroupName' | 'faultyLinks'> {
     return this.#network;
   }
 
@@ -110,7 +110,7 @@ export class VirtualRun {
   }
 
   #isCut(a: number, b: number): boolean {
-    return this.#network.harmed.some(
+    return this.#network.faultyLinks.some(
       ({ from, to, blocked }) => blocked && ((from === a && to === b) || (from === b && to === a)),
     );
   }
@@ -250,7 +250,7 @@ export class VirtualRun {
       stepped: () => this.#recorder?.finishStep(),
     };
     const scheduler = new Scheduler({ ...options, observer: recording });
-    this.#recorder = new TraceRecorder(scheduler, host, () => this.#network.harmed);
+    this.#recorder = new TraceRecorder(scheduler, host, () => this.#network.faultyLinks);
     return scheduler;
   }
 
@@ -306,7 +306,11 @@ export class VirtualRun {
       case 'disk':
         if (act.disk === 'healthy') scheduler.mendDisk(act.node);
         else scheduler.setDisk(act.node, DISKS[act.disk]);
-        return this.#options.logAct(act.node, { kind: 'disk', disk: act.disk }, HARDWARE_NEWS.disk[act.disk]);
+        return this.#options.logAct(
+          act.node,
+          { kind: 'disk', disk: act.disk },
+          HARDWARE_ACTION_TEXTS.disk[act.disk],
+        );
       case 'clock':
         return this.#setClock(act);
       case 'command':
@@ -332,17 +336,17 @@ export class VirtualRun {
     node.setClockRate(CLOCK_RATES[clock], scheduler.nowMs);
     // With a faster clock, the node's next turn is due earlier.
     if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(id);
-    this.#options.logAct(id, { kind: 'clock', clock }, HARDWARE_NEWS.clock[clock]);
+    this.#options.logAct(id, { kind: 'clock', clock }, HARDWARE_ACTION_TEXTS.clock[clock]);
   }
 
   /** Applies the user's faults to the scheduler's network. */
   #applyFaults(): void {
-    const { harmed } = this.#network;
+    const { faultyLinks } = this.#network;
     for (const { from, to } of this.#harmed)
-      if (!harmed.some((link) => link.from === from && link.to === to))
+      if (!faultyLinks.some((link) => link.from === from && link.to === to))
         this.#setLink({ from, to, blocked: false, loss: 0, delayMs: 0 });
-    for (const link of harmed) this.#setLink(link);
-    this.#harmed = harmed;
+    for (const link of faultyLinks) this.#setLink(link);
+    this.#harmed = faultyLinks;
   }
 
   #setLink({ from, to, blocked, ...faults }: LinkView): void {

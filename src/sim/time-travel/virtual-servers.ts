@@ -93,7 +93,7 @@ export class VirtualServers {
   }
 
   async #listen(id: number): Promise<void> {
-    const address = defined(this.#ports.of(id), 'port of a server');
+    const address = defined(this.#ports.get(id), 'port of a server');
     const service = serviceOf(id, this.#options, this.#addresses);
     this.#ports.release(id);
     const server = await NodeServer.listen({ ...address, service, limits: LIMITS });

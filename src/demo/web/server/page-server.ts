@@ -13,7 +13,7 @@ import { type IncomingMessage, type Server, type ServerResponse, createServer } 
 import { isIPv4 } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { gzipSync } from 'node:zlib';
-import { packageFile } from '../../../cluster/package-files.ts';
+import { resolvePackageFile } from '../../../cluster/package-files.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
 import { Classroom, parseReport } from '../../lessons/classroom.ts';
 
@@ -76,7 +76,7 @@ export class PageServer {
       headersTimeout: headersMs,
       connectionsCheckingInterval: headersMs / 2,
     };
-    const html = readFileSync(packageFile('#page'), 'utf8');
+    const html = readFileSync(resolvePackageFile('#page'), 'utf8');
     let failure: unknown;
     for (const port of options.port === undefined ? DEFAULT_PORTS : [options.port]) {
       const server = createServer(http).setTimeout(idleMs);
