@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { started, until } from './cluster/support.ts';
+import { startCluster, until } from './cluster/support.ts';
 import { nodeOf, packageOf } from './support/npm-packages.ts';
 import { ROOT, anyNumbers, blocks, makeProject, pageAt, patient, run, serve } from './support/readme.ts';
 
@@ -91,7 +91,7 @@ test('Node.js 24 starts one store for all test files', async () => {
 
 test('node-cron runs a job on one of several servers, each time', async () => {
   symlinkSync(packageOf('node-cron', '4'), join(folder, 'node_modules', 'node-cron'), 'junction');
-  const cluster = await started({ clientPorts: true });
+  const cluster = await startCluster({ clientPorts: true });
   const code = blocks('cron')
     .join('')
     .replace("'0 3 * * *', () => console.log('Backup')", "'* * * * * *', ({ date }) => console.log(+date)");

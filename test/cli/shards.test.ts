@@ -6,7 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
-import { codeOf, say } from '../cluster/support.ts';
+import { catchErrorCode, sendLine } from '../cluster/support.ts';
 import { type Ended, runHere } from './fake-context.ts';
 
 let clusters: readonly Cluster[] = [];
@@ -71,7 +71,7 @@ describe('commands on two clusters', () => {
   test('import skips the internal keys of a cluster', async () => {
     for (const key of KEYS) await cli(['set', key, key]);
     const begin = { tx_id: 't1', ops: [{ Put: { key: 'extra', value: '1' } }] };
-    expect(await say(a, { BeginTx: begin })).toMatchObject({ status: 'ok' });
+    expect(await sendLine(a, { BeginTx: begin })).toMatchObject({ status: 'ok' });
     const file = join(folder, 'one.jsonl');
     expect((await cli(['export', file], a)).code).toBe(0);
     const { deleted }: { deleted?: number } = Object(
@@ -147,8 +147,8 @@ describe('while a cluster is down', () => {
     const [here = '', there = ''] = [KEYS.find((key) => !away.includes(key)), away[0]];
     await client.transaction((tx) => tx.set(here, 'new'));
     expect(await client.getText(here)).toBe('new');
-    expect(await codeOf(client.set(there, 'new'))).toBe('unavailable');
-    expect(await codeOf(client.scan(''))).toBe('unavailable');
+    expect(await catchErrorCode(client.set(there, 'new'))).toBe('unavailable');
+    expect(await catchErrorCode(client.scan(''))).toBe('unavailable');
     await node.restart();
     await expect.poll(() => client.getText(there).catch(() => '')).toBe(there);
     expect(await client.scan('')).toHaveLength(KEYS.length);
@@ -162,7 +162,7 @@ describe('while a cluster is down', () => {
     await node.crash();
     const client = await connect(`${a}+${c}`, { wait: false });
     await node.restart();
-    await expect.poll(() => codeOf(client.scan(''))).toBe('bad_request');
+    await expect.poll(() => catchErrorCode(client.scan(''))).toBe('bad_request');
     await client.close();
   });
 

@@ -5,10 +5,10 @@
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { type Wire, open } from '../server/wire.ts';
-import { followersOf, started, until } from './support.ts';
+import { listFollowers, startCluster, until } from './support.ts';
 
 /** Sends JSON lines one after another on a persistent connection. */
-class Speaker {
+class LineClient {
   readonly #wire: Wire;
   #count = 0;
 
@@ -25,16 +25,16 @@ class Speaker {
 }
 
 /** Returns the revision in the response to a successful write. */
-function revisionIn(answer: unknown): number {
+function getRevision(answer: unknown): number {
   const [, revision] = /^{"status":"ok","index":\d+,"revision":(\d+)}$/.exec(JSON.stringify(answer)) ?? [];
   if (revision === undefined) throw new Error(`A write failed: ${JSON.stringify(answer)}`);
   return Number(revision);
 }
 
 test('the leader is killed while 16 clients write at the other nodes: no write fails, and each finds what it wrote', async () => {
-  const cluster = await started({ clientPorts: true });
+  const cluster = await startCluster({ clientPorts: true });
   const leader = await cluster.leader();
-  const others = followersOf(cluster);
+  const others = listFollowers(cluster);
   const heard = others.map(({ id }) => {
     const changes: string[] = [];
     void (async () => {
@@ -47,11 +47,11 @@ test('the leader is killed while 16 clients write at the other nodes: no write f
   const stopping = new AbortController();
   const write = async (_: unknown, i: number): Promise<void> => {
     const port = Number(at(others, i % 2).client.split(':')[1]);
-    const speaker = new Speaker(await open(port));
+    const speaker = new LineClient(await open(port));
     let last = 0;
     for (let count = 1; !stopping.signal.aborted; count++) {
       const [key, value] = [`w${i}`, String(count)];
-      const answer = revisionIn(await speaker.ask({ Set: { key, value } }));
+      const answer = getRevision(await speaker.ask({ Set: { key, value } }));
       expect(answer).toBeGreaterThan(last);
       last = answer;
       expect(await speaker.ask({ Get: { key, serializable: true } })).toEqual({ status: 'ok', data: value });

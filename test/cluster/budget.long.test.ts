@@ -10,7 +10,7 @@ import { BUDGET, BUDGET_MESSAGES } from '../../src/kv/budget.ts';
 import { createPut, createTxn } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
-import { followersOf, started, storeClient } from './support.ts';
+import { listFollowers, startCluster, createStoreClient } from './support.ts';
 
 /**
  * Long keys reach the limit in bytes with far fewer writes than short keys reach the limit in number. V8 hashes strings of more
@@ -30,11 +30,11 @@ async function fill(client: StoreClient): Promise<void> {
 }
 
 test('a forwarded deletion over the budget is rejected, and clear() deletes in batches', async () => {
-  const cluster = await started({ nodes: 2, clientPorts: true });
-  const store = storeClient(cluster);
+  const cluster = await startCluster({ nodes: 2, clientPorts: true });
+  const store = createStoreClient(cluster);
   await fill(store);
   await store.set('other', '1');
-  const { client: address } = at(followersOf(cluster), 0);
+  const { client: address } = at(listFollowers(cluster), 0);
   const body = JSON.stringify({ key: btoa('k/'), range_end: btoa('k0') });
   const response = await fetch(`http://${address}/v3/kv/deleterange`, { method: 'POST', body });
   expect(await response.json()).toMatchObject({
@@ -50,14 +50,16 @@ test('a forwarded deletion over the budget is rejected, and clear() deletes in b
 });
 
 test('reset() deletes in batches', async () => {
-  const cluster = await started({ nodes: 1 });
-  await fill(storeClient(cluster));
+  const cluster = await startCluster({ nodes: 1 });
+  await fill(createStoreClient(cluster));
   await cluster.reset();
   expect(await cluster.client().clear('')).toBe(0);
 });
 
 test('a shard is cleared in batches, by a sharded client and by its own, and keeps its mark', async () => {
-  const stores = (await Promise.all([started({ nodes: 1 }), started({ nodes: 1 })])).map(storeClient);
+  const stores = (await Promise.all([startCluster({ nodes: 1 }), startCluster({ nodes: 1 })])).map(
+    createStoreClient,
+  );
   const client = sharded(stores);
   await client.get('a');
   for (const cleaner of [client, at(stores, 0)]) {

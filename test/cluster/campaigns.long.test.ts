@@ -6,22 +6,22 @@ import { members } from '../live/members-campaign.ts';
 import { quiet } from '../live/quiet-campaign.ts';
 import type { Mode } from '../live/targets.ts';
 import { type TortureResult, torture } from '../live/torture-campaign.ts';
-import { crashAgainAndAgain } from './crash-loop.ts';
-import { started } from './support.ts';
+import { crashRepeatedly } from './crash-loop.ts';
+import { startCluster } from './support.ts';
 
-const say = (line: string): void => void process.stdout.write(`${line}\n`);
+const print = (line: string): void => void process.stdout.write(`${line}\n`);
 const seed = new Random(`${process.pid}/${Date.now()}`).uint32();
 
 /** Runs a short torture test, and expects it to find no problem. */
-async function tortured(
+async function runTorture(
   mode: Mode,
   length: { readonly seconds: number; readonly cycles: number },
 ): Promise<TortureResult> {
-  say(`torture ${mode}, seed ${seed}`);
+  print(`torture ${mode}, seed ${seed}`);
   const shape = { nodes: 3, clients: 8, snapshotEntries: 500, dataDir: '', history: '' };
-  const listener = { tell: say, status: () => undefined };
+  const listener = { tell: print, status: () => undefined };
   const result = await torture({ mode, seed, ...shape, ...length }, listener);
-  say(JSON.stringify(result));
+  print(JSON.stringify(result));
   expect(result.violations).toEqual([]);
   expect(result.ledgerWrites).toBeGreaterThan(0);
   const { ok, failed, unknown } = result.operations;
@@ -31,24 +31,24 @@ async function tortured(
 
 describe('short runs of the live tests', () => {
   test('twenty crashes under load: the ledger of acknowledged writes agrees with every node', async () => {
-    await crashAgainAndAgain(await started(), 20);
+    await crashRepeatedly(await startCluster(), 20);
   }, 120_000);
 
   test('torture: kill -9 of a cluster loses nothing', async () => {
-    const result = await tortured('process', { cycles: 1, seconds: 60 });
+    const result = await runTorture('process', { cycles: 1, seconds: 60 });
     expect(result.cycles).toBe(1);
     expect(result.damage.kills).toBe(1);
   }, 60_000);
 
   test('torture: killed, stopped and partitioned processes lose nothing, and the history is linearizable', async () => {
-    const result = await tortured('processes', { cycles: 0, seconds: 18 });
+    const result = await runTorture('processes', { cycles: 0, seconds: 18 });
     expect(result.cycles).toBeGreaterThan(0);
     expect(result.undecided).toBe(0);
   }, 120_000);
 
   test('failover: a client writes again soon after its leader has died', async () => {
-    const result = await failover({ rounds: 3, nodes: 3, inflight: 16, seed }, say);
-    say(`failover, seed ${seed}: ${JSON.stringify(result.failoverMs)}`);
+    const result = await failover({ rounds: 3, nodes: 3, inflight: 16, seed }, print);
+    print(`failover, seed ${seed}: ${JSON.stringify(result.failoverMs)}`);
     expect(result.violations).toEqual([]);
     // The target is 600 ms on an idle machine, but other tests run at the same time.
     expect(result.failoverMs.p50).toBeLessThan(3000);
@@ -56,8 +56,8 @@ describe('short runs of the live tests', () => {
 
   test('members: nodes are added, removed and replaced under load, and nothing is lost', async () => {
     const shape = { rounds: 1, nodes: 3, inflight: 16, snapshotEntries: 500 };
-    const result = await members({ ...shape, seed }, say);
-    say(`members, seed ${seed}: longest gaps ${JSON.stringify(result.gapMs)}`);
+    const result = await members({ ...shape, seed }, print);
+    print(`members, seed ${seed}: longest gaps ${JSON.stringify(result.gapMs)}`);
     expect(result.violations).toEqual([]);
     expect(result.nodes).toHaveLength(3);
     expect(result.nodes.every((id) => id > 3)).toBe(true);
@@ -67,7 +67,7 @@ describe('short runs of the live tests', () => {
   }, 120_000);
 
   test('quiet: runs its three phases without needless elections', async () => {
-    const result = await quiet({ seconds: 6, nodes: 3, inflight: 64, seed }, say);
+    const result = await quiet({ seconds: 6, nodes: 3, inflight: 64, seed }, print);
     expect(result.phases.map((phase) => phase.name)).toEqual(['idle', 'full load', 'freezing followers']);
     expect(result.violations).toEqual([]);
     expect(result.phases.map((phase) => phase.acknowledged > 0)).toEqual([false, true, true]);

@@ -1,10 +1,10 @@
 /** Tests the client ports of a cluster whose members change. */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
-import { sleep, started } from './support.ts';
+import { sleep, startCluster } from './support.ts';
 
 test('a client finds the other client ports after its own node was replaced', async () => {
-  const cluster = await started({ clientPorts: true });
+  const cluster = await startCluster({ clientPorts: true });
   const client = await connect(cluster.node(1).client);
   onTestFinished(() => client.close());
   await client.set('a', '1');

@@ -4,7 +4,14 @@ import { connect } from '../../src/client/connect.ts';
 import { type SingleNode, startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { freePorts } from '../support/ports.ts';
-import { followersOf, say, sharedCluster, started, temporaryDirectory, until } from './support.ts';
+import {
+  listFollowers,
+  sendLine,
+  sharedCluster,
+  startCluster,
+  temporaryDirectory,
+  until,
+} from './support.ts';
 
 describe('Cluster servers', () => {
   const healthy = sharedCluster({ clientPorts: true });
@@ -13,13 +20,13 @@ describe('Cluster servers', () => {
     const cluster = await healthy();
     for (const writer of cluster.nodes) {
       const value = `by ${writer.id}`;
-      expect(await say(writer.client, { Set: { key: 'a', value } })).toMatchObject({ status: 'ok' });
+      expect(await sendLine(writer.client, { Set: { key: 'a', value } })).toMatchObject({ status: 'ok' });
       for (const reader of cluster.nodes) {
-        expect(await say(reader.client, { Get: { key: 'a' } })).toEqual({ status: 'ok', data: value });
+        expect(await sendLine(reader.client, { Get: { key: 'a' } })).toEqual({ status: 'ok', data: value });
       }
     }
-    const [follower] = followersOf(cluster);
-    expect(await say(follower?.client ?? '', { Get: { key: 'b' } })).toEqual({ status: 'not_found' });
+    const [follower] = listFollowers(cluster);
+    expect(await sendLine(follower?.client ?? '', { Get: { key: 'b' } })).toEqual({ status: 'not_found' });
     const client = await connect(cluster.nodes.map((node) => node.client));
     onTestFinished(() => client.close());
     expect(await client.getText('a')).toBe('by 3');
@@ -27,23 +34,23 @@ describe('Cluster servers', () => {
   });
 
   test('without forwarding, a follower responds that it is not the leader, and names the leader', async () => {
-    const cluster = await started({
+    const cluster = await startCluster({
       nodes: 2,
       clientPorts: { basePort: await freePorts(2), forward: false },
     });
     const leader = await cluster.leader();
-    const [follower] = followersOf(cluster);
+    const [follower] = listFollowers(cluster);
     const address = follower?.client ?? '';
     await until('the follower knows where the leader listens', async () => {
-      const answer = await say(address, { Set: { key: 'a', value: '1' } });
+      const answer = await sendLine(address, { Set: { key: 'a', value: '1' } });
       return JSON.stringify(answer).includes(leader.client);
     });
-    expect(await say(address, { Get: { key: 'a' } })).toEqual({
+    expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
       error: 'Not a leader. Please connect to the leader node.',
       code: 'not_leader',
       leader: { id: leader.id, client: leader.client },
     });
-    expect(await say(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({ status: 'ok' });
+    expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({ status: 'ok' });
     // A client that knows only a follower finds the leader from that response.
     const client = await connect([address]);
     onTestFinished(() => client.close());
@@ -52,7 +59,7 @@ describe('Cluster servers', () => {
 
   test('serve probes at a separate address, with one port per node', async () => {
     const port = await freePorts(2);
-    const cluster = await started({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
+    const cluster = await startCluster({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
     const asked = async (i: number): Promise<string> =>
       fetch(`http://127.0.0.1:${port + i}/readyz`).then((answer) => answer.text());
     await until('both are ready', async () => (await asked(0)) === 'ok\n' && (await asked(1)) === 'ok\n');
@@ -64,14 +71,14 @@ describe('Cluster servers', () => {
 
   test('close with a crash and open again at the same address', async () => {
     const cluster = await healthy();
-    const [follower] = followersOf(cluster);
+    const [follower] = listFollowers(cluster);
     if (follower === undefined) throw new Error('There is no follower');
     const address = follower.client;
     await follower.crash();
-    await expect(say(address, { Get: { key: 'a' } })).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+    await expect(sendLine(address, { Get: { key: 'a' } })).rejects.toMatchObject({ code: 'ECONNREFUSED' });
     await follower.restart();
     expect(follower.client).toBe(address);
-    expect(await say(address, { Get: { key: 'a' } })).toEqual({ status: 'not_found' });
+    expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({ status: 'not_found' });
   });
 });
 
@@ -99,9 +106,11 @@ describe('startSingleNode()', () => {
     const client = await connect(clientAddresses, { timeoutMs: 20_000 });
     onTestFinished(() => client.close());
     for (const [i, server] of clientAddresses.entries()) {
-      expect(await say(server, { Set: { key: `k${i}`, value: String(i) } })).toMatchObject({ status: 'ok' });
+      expect(await sendLine(server, { Set: { key: `k${i}`, value: String(i) } })).toMatchObject({
+        status: 'ok',
+      });
     }
-    const { data } = Object(await say(at(clientAddresses, 0), 'Status'));
+    const { data } = Object(await sendLine(at(clientAddresses, 0), 'Status'));
     const leader = Number(data.raft.leader);
     await at(nodes, leader - 1).stop();
     // The leader handed over before it stopped, so no other node had to detect its absence.
@@ -110,7 +119,7 @@ describe('startSingleNode()', () => {
     );
     await client.set('without', 'one');
     await start(leader);
-    const found = await say(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
+    const found = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
     expect(found).toEqual({ status: 'ok', data: 'one' });
     expect(await client.scan('k')).toHaveLength(3);
   });

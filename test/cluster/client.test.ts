@@ -11,7 +11,7 @@ import { utf8 } from '../../src/lib/bytes.ts';
 import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import { linksTo } from '../support/links.ts';
-import { codeOf, sharedCluster, started, storeClient } from './support.ts';
+import { catchErrorCode, sharedCluster, startCluster, createStoreClient } from './support.ts';
 
 const shared = sharedCluster({ clientPorts: true });
 let running: Cluster;
@@ -44,7 +44,7 @@ describe('watch faults', () => {
 describe('Cluster.reset()', () => {
   test('deletes all keys and leases, using only a few log entries for 1,000 keys', async () => {
     const cluster = await healthy();
-    const client = storeClient(cluster);
+    const client = createStoreClient(cluster);
     const keys = ['', '\u{10ffff}', ...Array.from({ length: 1000 }, (_, i) => `k${i}`)];
     await Promise.all(keys.map((key) => client.set(key, 'v')));
     await client.operate({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
@@ -67,7 +67,7 @@ describe('Cluster.reset()', () => {
   });
 
   test.each([
-    ['on threads', () => started()],
+    ['on threads', () => startCluster()],
     ['in virtual time', () => SimulatedCluster.start()],
   ])('replaces a wiped node, so that any other node may fail: %s', async (_where, start) => {
     const cluster = await start();
@@ -83,7 +83,7 @@ describe('Cluster.reset()', () => {
 });
 
 /** Opens a client over one transport, with an empty store. */
-async function opened(open: () => Promise<ClusterClient>): Promise<ClusterClient> {
+async function openEmpty(open: () => Promise<ClusterClient>): Promise<ClusterClient> {
   await healthy();
   const client = await open();
   await client.clear('');
@@ -92,7 +92,7 @@ async function opened(open: () => Promise<ClusterClient>): Promise<ClusterClient
 
 describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
   test('sets, gets, deletes, scans and compares text and bytes', async () => {
-    await using client = await opened(open);
+    await using client = await openEmpty(open);
     const first = await client.set('a', '1');
     expect(await client.set('a', '2')).toBe(first + 1);
     expect(await client.getText('a')).toBe('2');
@@ -113,13 +113,13 @@ describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
     const bytes = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
     await client.set(bytes, bytes);
     expect(await client.get(bytes)).toEqual(bytes);
-    expect(await codeOf(client.getText(bytes))).toBe('bad_request');
+    expect(await catchErrorCode(client.getText(bytes))).toBe('bad_request');
     await client.set('empty', '');
     expect(await client.get('empty')).toEqual(Buffer.alloc(0));
   });
 
   test('scans a prefix in byte order, up to the limit', async () => {
-    await using client = await opened(open);
+    await using client = await openEmpty(open);
     const names = ['p/ä', 'p/a', 'p/b', 'p/é', 'p/\u{1f600}', 'p/\uffff', 'p', 'q'];
     await Promise.all(names.map((name) => client.set(name, name)));
     const inOrder = names
@@ -133,7 +133,7 @@ describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
   });
 
   test('clears a prefix, and no neighbouring key', async () => {
-    await using client = await opened(open);
+    await using client = await openEmpty(open);
     const names = ['p', 'p.', 'p/', 'p/a', 'p/\u{10ffff}', 'p0'];
     await Promise.all(names.map((name) => client.set(name, '')));
     expect(await client.clear('p/')).toBe(3);
@@ -147,7 +147,7 @@ describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
   });
 
   test('treats the names of built-in JavaScript properties as ordinary keys', async () => {
-    await using client = await opened(open);
+    await using client = await openEmpty(open);
     const hostile = [
       '__proto__',
       'constructor',
@@ -240,17 +240,17 @@ describe('Cluster.client()', () => {
   });
 
   test('rejects requests that exceed a limit, are malformed, or come after close()', async () => {
-    const cluster = await started({ nodes: 1 });
+    const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();
-    expect(await codeOf(client.set('k'.repeat(LIMITS.keyBytesMax + 1), ''))).toBe('too_large');
-    expect(await codeOf(client.set('k', 'v'.repeat(LIMITS.requestBytesMax)))).toBe('too_large');
-    expect(await codeOf(client.scan('', { limit: 0 }))).toBe('bad_request');
-    expect(await codeOf(client.set('\ud800', ''))).toBe('bad_request');
+    expect(await catchErrorCode(client.set('k'.repeat(LIMITS.keyBytesMax + 1), ''))).toBe('too_large');
+    expect(await catchErrorCode(client.set('k', 'v'.repeat(LIMITS.requestBytesMax)))).toBe('too_large');
+    expect(await catchErrorCode(client.scan('', { limit: 0 }))).toBe('bad_request');
+    expect(await catchErrorCode(client.set('\ud800', ''))).toBe('bad_request');
     await client.set('k', 'v'.repeat(LIMITS.requestBytesMax - 1));
     expect((await client.get('k'))?.length).toBe(LIMITS.requestBytesMax - 1);
     await client.close();
     await client.close();
-    expect(await codeOf(client.get('k'))).toBe('closed');
-    expect(await codeOf(client.set('k', 'v'))).toBe('closed');
+    expect(await catchErrorCode(client.get('k'))).toBe('closed');
+    expect(await catchErrorCode(client.set('k', 'v'))).toBe('closed');
   });
 });

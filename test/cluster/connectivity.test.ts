@@ -8,7 +8,7 @@ function peer(id: number, why = ''): PeerReachability {
 }
 
 /** Returns the texts that are reported at each second, starting at 0. */
-function story(
+function collectReports(
   seconds: readonly (readonly [peers: readonly PeerReachability[], hasLeader: boolean])[],
 ): readonly string[] {
   const reach = new ReachabilityMonitor(1);
@@ -21,7 +21,7 @@ test('Reach reports that a node is gone and back, but ignores a quick restart an
   const well = [peer(2), peer(3)];
   const gone = [peer(2), peer(3, 'connection refused')];
   expect(
-    story([
+    collectReports([
       [well, true],
       [gone, true],
       [well, true],
@@ -42,7 +42,7 @@ test('Reach reports that a node is gone and back, but ignores a quick restart an
 
 test('Reach reports why there is no majority, once and then every minute', () => {
   const alone = [peer(2, 'no such host'), peer(3, 'no answer')];
-  const told = story([
+  const told = collectReports([
     ...Array.from({ length: 70 }, () => [alone, false] as const),
     [[peer(2), peer(3)], false],
     [[peer(2), peer(3)], true],
@@ -54,7 +54,7 @@ test('Reach reports why there is no majority, once and then every minute', () =>
 test('Reach does not mistake an election for a lost majority', () => {
   const peers = [peer(2, 'connection refused'), peer(3)];
   expect(
-    story([
+    collectReports([
       [[peer(2), peer(3)], true],
       [peers, false],
       [peers, false],

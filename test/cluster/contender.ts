@@ -67,12 +67,12 @@ export class Contender {
   }
 }
 
-export function locksIn(directory: string): readonly string[] {
+export function listLocks(directory: string): readonly string[] {
   return readdirSync(directory).filter((name) => name.startsWith('LOCK'));
 }
 
 /** Tries to lock a directory, and releases it again. Returns `taken` or the error message. */
-export async function refusalOf(directory: string): Promise<string> {
+export async function tryLock(directory: string): Promise<string> {
   return await DirectoryLock.take(directory).then(
     (lock) => {
       lock.release();

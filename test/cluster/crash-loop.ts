@@ -4,13 +4,13 @@ import type { Cluster } from '../../src/cluster/cluster.ts';
 import { Random } from '../../src/lib/random.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, audit } from '../live/writers.ts';
-import { converged, sleep } from './support.ts';
+import { awaitConvergence, sleep } from './support.ts';
 
 /**
  * Crashes one, two or all three nodes at a time, at least `crashesMin` in total, and checks every node against the acknowledged
  * writes.
  */
-export async function crashAgainAndAgain(cluster: Cluster, crashesMin: number): Promise<void> {
+export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Promise<void> {
   const random = new Random('crashes');
   const ledger = new Ledger();
   const clients = Array.from({ length: 8 }, () => cluster.client());
@@ -32,7 +32,7 @@ export async function crashAgainAndAgain(cluster: Cluster, crashesMin: number): 
   for (const { id } of cluster.nodes) {
     expect(await audit(cluster.client({ node: id }), ledger)).toEqual([]);
   }
-  await converged(cluster);
+  await awaitConvergence(cluster);
   const { acknowledged, unknown } = ledger.totals;
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
   process.stdout.write(

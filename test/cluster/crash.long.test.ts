@@ -1,14 +1,14 @@
 /** Tests crashes with a long downtime. Repeated crashes are tested in campaigns.long.test.ts. */
 import { describe, expect, test } from 'vitest';
-import { statusOf, converged, eventsOf, followersOf, started, until } from './support.ts';
+import { getStatus, awaitConvergence, collectEvents, listFollowers, startCluster, until } from './support.ts';
 
 describe('ClusterNode.crash()', () => {
   test('of a follower for a long time makes it catch up from a snapshot, and sessions survive', async () => {
-    const cluster = await started({ snapshotEntries: 200 });
+    const cluster = await startCluster({ snapshotEntries: 200 });
     const client = cluster.client();
-    const events = eventsOf(cluster);
+    const events = collectEvents(cluster);
     await client.set('key/0', 'old');
-    const [follower] = followersOf(cluster);
+    const [follower] = listFollowers(cluster);
     if (follower === undefined) throw new Error('There is no follower');
     await follower.crash();
     for (let i = 0; i < 1000; i += 50)
@@ -16,14 +16,14 @@ describe('ClusterNode.crash()', () => {
     // A snapshot transfer may have begun before the crash was noticed. It delays log compaction by a few snapshots at most.
     await until('the leader forgets the beginning of its log', async () => {
       await Promise.all(Array.from({ length: 50 }, () => client.set('key/0', 'again')));
-      return (statusOf(cluster, cluster.view().leader)?.raft.first ?? 0) > 400;
+      return (getStatus(cluster, cluster.view().leader)?.raft.first ?? 0) > 400;
     });
     await follower.restart();
-    await converged(cluster);
+    await awaitConvergence(cluster);
     await until('the snapshot is told', () =>
       events.some(({ kind, text }) => kind === 'snapshot' && text.startsWith(`sends n${follower.id}`)),
     );
-    const status = statusOf(cluster, follower.id);
+    const status = getStatus(cluster, follower.id);
     expect(status?.keys).toBe(100);
     expect(status?.snapshotIndex).toBeGreaterThan(400);
 

@@ -5,13 +5,13 @@ import { describe, expect, test } from 'vitest';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, audit } from '../live/writers.ts';
 import {
-  statusOf,
-  converged,
-  eventsOf,
-  followersOf,
+  getStatus,
+  awaitConvergence,
+  collectEvents,
+  listFollowers,
   sharedCluster,
   sleep,
-  started,
+  startCluster,
   until,
 } from './support.ts';
 
@@ -29,8 +29,8 @@ describe('ClusterNode.crash()', () => {
     for (let i = 0; i < 20; i++) await client.set(`after/${i}`, String(i));
     expect((await cluster.leader()).id).not.toBe(old.id);
     await old.restart();
-    await converged(cluster);
-    expect(statusOf(cluster, old.id)?.keys).toBe(21);
+    await awaitConvergence(cluster);
+    expect(getStatus(cluster, old.id)?.keys).toBe(21);
     const reader = cluster.client({ node: old.id });
     expect(await reader.getText('before')).toBe('1');
     expect(await reader.scan('after/')).toHaveLength(20);
@@ -80,25 +80,25 @@ describe('ClusterNode.crash()', () => {
   });
 
   test('with autoRestart is followed by an automatic restart', async () => {
-    const cluster = await started({ nodes: 1, autoRestart: true });
+    const cluster = await startCluster({ nodes: 1, autoRestart: true });
     const victim = await cluster.leader();
     await victim.crash();
     await until('it runs again', () => victim.state === 'running');
     await cluster.client().set('a', 'b');
-    await converged(cluster);
+    await awaitConvergence(cluster);
   });
 });
 
 describe('ClusterNode.wipe()', () => {
   test('makes the others reject the node with a reason, and the cluster continues without it', async () => {
-    const cluster = await started();
+    const cluster = await startCluster();
     const client = cluster.client();
-    const events = eventsOf(cluster);
+    const events = collectEvents(cluster);
     await client.set('a', '1');
-    const [victim] = followersOf(cluster);
+    const [victim] = listFollowers(cluster);
     if (victim === undefined) throw new Error('There is no follower');
     // The others detect the wipe only if they have met the node, and so far a majority may have worked without it.
-    await converged(cluster);
+    await awaitConvergence(cluster);
     await victim.wipe();
     expect(victim.state).toBe('crashed');
     await client.set('a', '2');
@@ -118,6 +118,6 @@ describe('ClusterNode.wipe()', () => {
     // The wiped node has no data, and must not respond as if the keys did not exist.
     const alone = cluster.client({ node: victim.id, timeoutMs: 500 });
     await expect(alone.get('a')).rejects.toMatchObject({ code: 'unavailable' });
-    expect(statusOf(cluster, victim.id)?.keys).toBe(0);
+    expect(getStatus(cluster, victim.id)?.keys).toBe(0);
   });
 });

@@ -4,8 +4,8 @@ import { mkdirSync, writeFileSync, existsSync, readFileSync, readdirSync, rename
 import { describe, expect, test } from 'vitest';
 import { findLockHolder, DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { Contender, locksIn, refusalOf } from './contender.ts';
-import { temporaryDirectory, eventsOf, started, until } from './support.ts';
+import { Contender, listLocks, tryLock } from './contender.ts';
+import { temporaryDirectory, collectEvents, startCluster, until } from './support.ts';
 import { requireKernel } from '../support/requirements.ts';
 
 /** Runs a command in separate process and network namespaces, like a container. It needs root or user namespaces. */
@@ -28,7 +28,7 @@ describe('DirectoryLock.take()', () => {
       expect(refusals, answers.join('\n')).toHaveLength(all.length - 1);
       for (const refusal of refusals)
         expect(refusal).toMatch(/: it is in use by process \d+; stop that first/);
-      expect(locksIn(directory)).toHaveLength(1);
+      expect(listLocks(directory)).toHaveLength(1);
     }
   });
 
@@ -37,11 +37,11 @@ describe('DirectoryLock.take()', () => {
     const { contender, pid } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
     process.kill(pid, 'SIGSTOP');
-    const [refusal, holder] = await Promise.all([refusalOf(directory), findLockHolder(directory)]);
+    const [refusal, holder] = await Promise.all([tryLock(directory), findLockHolder(directory)]);
     expect(refusal).toContain(`in use by process ${pid}`);
     expect(holder).toMatchObject({ pid });
     contender.kill();
-    expect(await refusalOf(directory)).toBe('taken');
+    expect(await tryLock(directory)).toBe('taken');
   });
 
   test('distinguishes live from dead holders across containers', needsContainers, async () => {
@@ -53,12 +53,12 @@ describe('DirectoryLock.take()', () => {
     expect([first.pid, second.pid]).toEqual([1, 1]);
     expect(await first.contender.take(directory)).toBe('taken');
     expect(await second.contender.take(directory)).toContain('it is in use by process 1 on "first"; stop');
-    expect(await refusalOf(directory)).toContain('it is in use by process 1 on "first"; stop');
+    expect(await tryLock(directory)).toContain('it is in use by process 1 on "first"; stop');
     first.contender.kill();
     // The holder exits a moment after the wrapper that runs its container.
     await expect.poll(() => findLockHolder(directory)).toBeUndefined();
     expect(await second.contender.take(directory)).toBe('taken');
-    expect(await refusalOf(directory)).toContain('it is in use by process 1 on "second"; stop');
+    expect(await tryLock(directory)).toContain('it is in use by process 1 on "second"; stop');
   });
 });
 
@@ -69,7 +69,7 @@ function isLacking(cluster: Cluster, id: number): boolean {
 describe('a cluster in one process', () => {
   test('fails to start as a whole when another process uses one of its nodes’ directories', async () => {
     const dataDir = temporaryDirectory();
-    await (await started({ nodes: 2, dataDir })).stop();
+    await (await startCluster({ nodes: 2, dataDir })).stop();
     const contents = (): readonly string[] =>
       readdirSync(dataDir, { recursive: true, encoding: 'utf8' }).toSorted();
     const { contender, pid } = await Contender.start();
@@ -80,16 +80,16 @@ describe('a cluster in one process', () => {
     expect(contents()).toEqual(before);
     expect(readFileSync(`${dataDir}/node-1/peers.json`)).toEqual(peers);
     contender.kill();
-    await started({ dataDir });
+    await startCluster({ dataDir });
   });
 
   test('keeps each node’s directory locked, even while the node is down or wiped', async () => {
     const dataDir = temporaryDirectory();
-    const cluster = await started({ dataDir });
+    const cluster = await startCluster({ dataDir });
     await cluster.node(1).crash();
     await cluster.node(2).wipe();
     for (const id of [1, 2, 3])
-      expect(await refusalOf(`${dataDir}/node-${id}`)).toContain(`in use by process ${process.pid}`);
+      expect(await tryLock(`${dataDir}/node-${id}`)).toContain(`in use by process ${process.pid}`);
     await Promise.all([cluster.node(1).restart(), cluster.node(2).restart()]);
   });
 
@@ -97,8 +97,8 @@ describe('a cluster in one process', () => {
     'survives the deletion of its locks, and serves reads when its data is deleted too (%s)',
     async (engine) => {
       const dataDir = temporaryDirectory();
-      const cluster = await started({ dataDir, engine });
-      const events = eventsOf(cluster);
+      const cluster = await startCluster({ dataDir, engine });
+      const events = collectEvents(cluster);
       const client = cluster.client();
       await client.set('a', '1');
       execFileSync('find', [dataDir, '-type', 's', '-delete']);
@@ -120,7 +120,7 @@ describe('a cluster in one process', () => {
 
   test('does not continue in a directory that was replaced while it ran', async () => {
     const dataDir = temporaryDirectory();
-    const cluster = await started({ nodes: 1, dataDir });
+    const cluster = await startCluster({ nodes: 1, dataDir });
     const node = cluster.node(1);
     await node.crash();
     renameSync(`${dataDir}/node-1`, `${dataDir}/aside`);

@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { Cli } from '../cli/processes.ts';
 import { freePorts } from '../support/ports.ts';
-import { Contender, locksIn, refusalOf } from './contender.ts';
+import { Contender, listLocks, tryLock } from './contender.ts';
 import { temporaryDirectory, until } from './support.ts';
 
 describe('DirectoryLock.take()', () => {
@@ -16,18 +16,18 @@ describe('DirectoryLock.take()', () => {
     const { contender, pid } = await Contender.start(careless);
     expect(await contender.take(directory)).toBe('taken');
     process.kill(pid, 'SIGKILL');
-    expect(await refusalOf(directory)).toBe('taken');
+    expect(await tryLock(directory)).toBe('taken');
     expect(execFileSync('ps', ['-o', 'stat=', '-p', String(pid)], { encoding: 'utf8' })).toMatch(/^Z/);
-    expect(locksIn(directory)).toEqual([]);
+    expect(listLocks(directory)).toEqual([]);
   });
 
   test('works in directories whose path is too long for a socket', async () => {
     const directory = `${temporaryDirectory()}/${'long/'.repeat(60)}${'ä'.repeat(100)}`;
     const { contender } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
-    expect(await refusalOf(directory)).toContain('it is in use by process');
+    expect(await tryLock(directory)).toContain('it is in use by process');
     contender.kill();
-    expect(await refusalOf(directory)).toBe('taken');
+    expect(await tryLock(directory)).toBe('taken');
     expect(readdirSync(directory)).toEqual([]);
   });
 
@@ -40,24 +40,24 @@ describe('DirectoryLock.take()', () => {
     onTestFinished(() => locks.forEach((lock) => lock.release()));
     writeFileSync(`${directory}/data`, '');
     rmSync(deleted, { recursive: true });
-    for (const each of [emptied, directory]) for (const name of locksIn(each)) rmSync(`${each}/${name}`);
+    for (const each of [emptied, directory]) for (const name of listLocks(each)) rmSync(`${each}/${name}`);
     await until('the lock is back', () => returns.length > 0);
-    expect(await refusalOf(directory)).toContain(`in use by process ${process.pid}`);
+    expect(await tryLock(directory)).toContain(`in use by process ${process.pid}`);
     expect(returns).toEqual([directory]);
-    expect([existsSync(deleted), locksIn(emptied)]).toEqual([false, []]);
+    expect([existsSync(deleted), listLocks(emptied)]).toEqual([false, []]);
     locks[0]?.release();
-    expect(locksIn(directory)).toEqual([]);
-    expect(await refusalOf(directory)).toBe('taken');
+    expect(listLocks(directory)).toEqual([]);
+    expect(await tryLock(directory)).toBe('taken');
   });
 
   test('ignores lock files that were copied with a directory', async () => {
     const root = temporaryDirectory();
     const lock = await DirectoryLock.take(`${root}/original`);
     execFileSync('cp', ['-a', `${root}/original`, `${root}/copy`]);
-    expect(locksIn(`${root}/copy`)).toHaveLength(1);
-    expect(await refusalOf(`${root}/copy`)).toBe('taken');
+    expect(listLocks(`${root}/copy`)).toHaveLength(1);
+    expect(await tryLock(`${root}/copy`)).toBe('taken');
     lock.release();
-    expect(locksIn(`${root}/original`)).toEqual([]);
+    expect(listLocks(`${root}/original`)).toEqual([]);
   });
 
   test('does not assume that a process on another machine is dead, and names the remedy', async () => {
@@ -65,12 +65,12 @@ describe('DirectoryLock.take()', () => {
     // A machine that mounts this disk over the network has another mount id.
     const name = 'LOCK.7.0c0ffee0-2s.0a1b2c3d.alpha';
     writeFileSync(`${directory}/${name}`, '');
-    expect(await refusalOf(directory)).toBe(
+    expect(await tryLock(directory)).toBe(
       `StorageError: Cannot open data directory "${directory}": it was in use by process 7 on "alpha", and this machine cannot see whether that still runs; if it certainly does not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
     );
-    expect(locksIn(directory)).toEqual([name]);
+    expect(listLocks(directory)).toEqual([name]);
     execFileSync('find', [directory, '-name', 'LOCK.*', '-delete']);
-    expect(await refusalOf(directory)).toBe('taken');
+    expect(await tryLock(directory)).toBe('taken');
   });
 });
 

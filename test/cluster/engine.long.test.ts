@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { freePorts } from '../support/ports.ts';
-import { started, temporaryDirectory } from './support.ts';
+import { startCluster, temporaryDirectory } from './support.ts';
 
 test('a standalone node remembers its engine too', async () => {
   const dataDir = temporaryDirectory();
@@ -26,10 +26,10 @@ test('a standalone node remembers its engine too', async () => {
 
 test('a data directory of the memory engine cannot be opened with the LSM engine', async () => {
   const dataDir = temporaryDirectory();
-  await (await started({ nodes: 1, dataDir })).stop();
+  await (await startCluster({ nodes: 1, dataDir })).stop();
   await expect(Cluster.start({ nodes: 1, dataDir, engine: 'lsm' })).rejects.toThrow(
     'its data were written by the engine "memory", not "lsm"',
   );
-  const again = await started({ dataDir, engine: 'memory' });
+  const again = await startCluster({ dataDir, engine: 'memory' });
   expect(again.nodes).toHaveLength(1);
 });

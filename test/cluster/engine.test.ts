@@ -15,7 +15,7 @@ import {
   LSM_OPTIONS,
   type LsmOptions,
 } from '../../src/storage/lsm/table-format.ts';
-import { converged, eventsOf, started, temporaryDirectory, until } from './support.ts';
+import { awaitConvergence, collectEvents, startCluster, temporaryDirectory, until } from './support.ts';
 
 const TINY: LsmOptions = {
   ...LSM_OPTIONS,
@@ -30,7 +30,7 @@ const TINY: LsmOptions = {
 describe('Cluster.start({ engine })', () => {
   test('stores data in an LSM tree, remembers the engine, and rejects another', async () => {
     const dataDir = temporaryDirectory();
-    const first = await started({ nodes: 1, dataDir, engine: 'lsm' });
+    const first = await startCluster({ nodes: 1, dataDir, engine: 'lsm' });
     const client = first.client();
     for (let i = 0; i < 50; i++) await client.set(`key ${i}`, `value ${i}`);
     await first.node(1).compact();
@@ -44,7 +44,7 @@ describe('Cluster.start({ engine })', () => {
     await first.stop();
     const why = `Cannot open "${dataDir}": its data were written by the engine "lsm", not "memory"; omit the engine option, or choose another directory`;
     await expect(Cluster.start({ dataDir, engine: 'memory' })).rejects.toThrow(why);
-    const again = await started({ dataDir });
+    const again = await startCluster({ dataDir });
     expect(await again.client().getText('key 7')).toBe('value 7');
     expect(await again.client().scan('key', { limit: 100 })).toHaveLength(50);
     expect(readdirSync(`${dataDir}/node-1/lsm`)).toContain('CURRENT');
@@ -67,11 +67,11 @@ function damageTables(directory: string): void {
 
 test('a node with damaged tables restarts by itself, and gets its data from its peers', async () => {
   const dataDir = temporaryDirectory();
-  const cluster = await started({ dataDir, engine: 'lsm' });
-  const events = eventsOf(cluster);
+  const cluster = await startCluster({ dataDir, engine: 'lsm' });
+  const events = collectEvents(cluster);
   const client = cluster.client();
   for (let i = 0; i < 50; i++) await client.set(`key ${i}`, `value ${i}`);
-  await converged(cluster);
+  await awaitConvergence(cluster);
   await Promise.all(cluster.nodes.map((node) => node.compact()));
   const { leader } = cluster.view();
   damageTables(`${dataDir}/node-${leader}/lsm`);
@@ -84,7 +84,7 @@ test('a node with damaged tables restarts by itself, and gets its data from its 
   expect(said('starts again without its data, which its peers will restore')).toBe(true);
   expect(said('are set aside in "damaged-data": Cannot read table')).toBe(true);
   await client.set('after', 'all');
-  await converged(cluster);
+  await awaitConvergence(cluster);
   await until('all have all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 51));
   expect(readdirSync(`${dataDir}/node-${leader}/damaged-data`).join()).toMatch(/\.sst/);
   // The node is a full member again.

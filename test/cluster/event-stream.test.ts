@@ -3,11 +3,11 @@ import { EventStream, shouldPrintEvent } from '../../src/cluster/event-stream.ts
 import { formatEvent, type ClusterEvent } from '../../src/cluster/view.ts';
 
 /** Creates a stream whose clock reads 0 at epoch time 1000, and collects the events that it emits. */
-function listened(): { readonly stream: EventStream; readonly told: ClusterEvent[] } {
+function createStream(): { readonly stream: EventStream; readonly emitted: ClusterEvent[] } {
   const stream = new EventStream(1000);
-  const told: ClusterEvent[] = [];
-  stream.listen((event) => told.push(event));
-  return { stream, told };
+  const emitted: ClusterEvent[] = [];
+  stream.listen((event) => emitted.push(event));
+  return { stream, emitted };
 }
 
 function add(stream: EventStream, node: number, atMs: number, text: string, kind = 'commit'): void {
@@ -18,30 +18,30 @@ const texts = (events: readonly ClusterEvent[]): readonly string[] => events.map
 
 describe('EventStream', () => {
   it('emits events in time order, whatever the order in which threads report them', () => {
-    const { stream, told } = listened();
+    const { stream, emitted } = createStream();
     add(stream, 3, 50, 'leads');
     stream.emit([{ reportedUntilMs: 1020 }, { reportedUntilMs: 1060 }], 1060);
-    expect(told).toEqual([]);
+    expect(emitted).toEqual([]);
     add(stream, 1, 30, 'votes');
     stream.emit([{ reportedUntilMs: 1090 }, { reportedUntilMs: 1060 }], 1090);
-    expect(texts(told)).toEqual(['votes', 'leads']);
+    expect(texts(emitted)).toEqual(['votes', 'leads']);
   });
 
   it('does not wait for a thread that has ended or stalled', () => {
-    const { stream, told } = listened();
+    const { stream, emitted } = createStream();
     add(stream, 3, 50, 'leads');
     const reporters = [{ reportedUntilMs: 1000 }, { reportedUntilMs: Infinity }];
     for (let i = 0; i < 10; i++) stream.checkStalls(reporters);
     // Much time has passed, but this thread may have been busy itself.
     stream.emit(reporters, 9000);
-    expect(told).toEqual([]);
+    expect(emitted).toEqual([]);
     stream.checkStalls(reporters);
     stream.emit(reporters, 9000);
-    expect(texts(told)).toEqual(['leads']);
+    expect(texts(emitted)).toEqual(['leads']);
   });
 
   it('counts the repeated events of a group without a majority, until a role in it changes', () => {
-    const { stream, told } = listened();
+    const { stream, emitted } = createStream();
     const text = 'n1 n2 cannot elect a leader: 2 votes, 3 needed';
     for (let i = 0; i < 37; i++) add(stream, 1 + (i % 2), i, text, 'noQuorum');
     add(stream, 4, 40, 'follower ⇒ candidate', 'role');
@@ -49,15 +49,15 @@ describe('EventStream', () => {
     add(stream, 2, 42, 'pre-vote ⇒ follower', 'role');
     add(stream, 2, 43, text, 'noQuorum');
     stream.end();
-    expect(told.slice(0, 37).every(({ node }) => node === 0)).toBe(true);
-    expect(texts(told).slice(36)).toEqual([
+    expect(emitted.slice(0, 37).every(({ node }) => node === 0)).toBe(true);
+    expect(texts(emitted).slice(36)).toEqual([
       `${text} (asked 37 times)`,
       'follower ⇒ candidate',
       `${text} (asked 38 times)`,
       'pre-vote ⇒ follower',
       text,
     ]);
-    expect(told.filter(shouldPrintEvent).map(({ times }) => times)).toEqual([
+    expect(emitted.filter(shouldPrintEvent).map(({ times }) => times)).toEqual([
       undefined,
       10,
       undefined,

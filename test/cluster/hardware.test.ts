@@ -3,17 +3,17 @@ import { describe, expect, test } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
 import {
-  codeOf,
-  converged,
-  eventsOf,
-  followersOf,
+  catchErrorCode,
+  awaitConvergence,
+  collectEvents,
+  listFollowers,
   sharedCluster,
-  started,
-  statusOf,
+  startCluster,
+  getStatus,
   until,
 } from './support.ts';
 
-const SOUND = { disk: 'healthy', clock: 'normal' };
+const HEALTHY = { disk: 'healthy', clock: 'normal' };
 
 function hardware(cluster: Cluster): readonly unknown[] {
   return cluster.view().nodes.map((node) => node.hardware);
@@ -24,14 +24,14 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
 
   test('a follower with a full disk stores nothing, and catches up after the repair', async () => {
     const cluster = await healthy();
-    const node = at(followersOf(cluster), 0);
+    const node = at(listFollowers(cluster), 0);
     node.setDisk('full');
     const { index } = await cluster.client().write('color', 'red');
-    await until('the disk is full', () => statusOf(cluster, node.id)?.storage === 'full');
-    expect(statusOf(cluster, node.id)?.raft.durable).toBeLessThan(index);
+    await until('the disk is full', () => getStatus(cluster, node.id)?.storage === 'full');
+    expect(getStatus(cluster, node.id)?.raft.durable).toBeLessThan(index);
     node.setDisk('healthy');
-    await until('it has the write', () => (statusOf(cluster, node.id)?.raft.applied ?? 0) >= index);
-    await until('it has room', () => statusOf(cluster, node.id)?.storage === 'ok');
+    await until('it has the write', () => (getStatus(cluster, node.id)?.raft.applied ?? 0) >= index);
+    await until('it has room', () => getStatus(cluster, node.id)?.storage === 'ok');
   });
 
   test('full disks acknowledge no write, and serve reads', async () => {
@@ -39,10 +39,10 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
     const client = cluster.client();
     await client.set('color', 'red');
     for (const node of cluster.nodes) node.setDisk('full');
-    expect(await codeOf(cluster.client({ timeoutMs: 300 }).set('size', 'big'))).not.toBe('none');
+    expect(await catchErrorCode(cluster.client({ timeoutMs: 300 }).set('size', 'big'))).not.toBe('none');
     expect(await client.getText('color')).toBe('red');
     for (const node of cluster.nodes) node.setDisk('healthy');
-    await until('writes work', async () => (await codeOf(client.set('color', 'blue'))) === 'none');
+    await until('writes work', async () => (await catchErrorCode(client.set('color', 'blue'))) === 'none');
   });
 
   test('failing disks stop their nodes, which restart with every acknowledged write', async () => {
@@ -52,10 +52,10 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
     const leader = await cluster.leader();
     leader.setDisk('failing');
     await client.set('size', 'big');
-    await until('it has stopped', () => statusOf(cluster, leader.id)?.storage === 'failed');
-    expect(hardware(cluster)).toEqual([SOUND, SOUND, SOUND]);
+    await until('it has stopped', () => getStatus(cluster, leader.id)?.storage === 'failed');
+    expect(hardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
     await leader.restart();
-    await converged(cluster);
+    await awaitConvergence(cluster);
     await cluster.transferLeader(leader.id);
     expect([await client.getText('color'), await client.getText('size')]).toEqual(['red', 'big']);
   });
@@ -68,20 +68,20 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
     await node.crash();
     await node.restart();
     const { index } = await cluster.client().write('color', 'blue');
-    await until('the disk is still full', () => statusOf(cluster, 1)?.storage === 'full');
-    expect(statusOf(cluster, 1)?.raft.durable).toBeLessThan(index);
+    await until('the disk is still full', () => getStatus(cluster, 1)?.storage === 'full');
+    expect(getStatus(cluster, 1)?.raft.durable).toBeLessThan(index);
     expect(hardware(cluster)[0]).toEqual({ disk: 'full', clock: 'losing' });
     cluster.node(2).setDisk('failing');
     cluster.node(3).setDisk('slow');
     await cluster.reset();
-    expect(hardware(cluster)).toEqual([SOUND, SOUND, SOUND]);
+    expect(hardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
     await cluster.client().set('color', 'red');
-    await converged(cluster);
+    await awaitConvergence(cluster);
   });
 });
 
 test('a disk that fails during a start fails only that start', async () => {
-  const cluster = await started({ nodes: 1 });
+  const cluster = await startCluster({ nodes: 1 });
   const [node, client] = [cluster.node(1), cluster.client()];
   await client.set('color', 'red');
   await node.crash();
@@ -92,7 +92,7 @@ test('a disk that fails during a start fails only that start', async () => {
 });
 
 test('a slow disk delays the acknowledgement', async () => {
-  const cluster = await started({ nodes: 1 });
+  const cluster = await startCluster({ nodes: 1 });
   const client = cluster.client();
   await client.set('color', 'red');
   cluster.node(1).setDisk('slow');
@@ -108,7 +108,7 @@ describe('clocks', () => {
   test('a leader with a slow clock is replaced, and its events keep their true times', async () => {
     const cluster = await healthy();
     const leader = await cluster.leader();
-    const events = eventsOf(cluster);
+    const events = collectEvents(cluster);
     leader.setClock('slow');
     const since = (): typeof events => events.slice(events.findLastIndex(({ kind }) => kind === 'clock'));
     await until('another node leads', () => ![0, leader.id].includes(cluster.view().leader));
@@ -123,7 +123,7 @@ describe('clocks', () => {
 
   test('a fast clock shortens timers that are already set', async () => {
     // At the true rate this key would outlive the test.
-    const cluster = await started({ nodes: 1 });
+    const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();
     await client.set('color', 'red', { ttlMs: 21_000 });
     cluster.node(1).setClock('fast');
@@ -136,6 +136,6 @@ describe('clocks', () => {
     expect(() => cluster.node(1).setDisk('fast')).toThrow('"healthy", "slow", "full" or "failing"');
     // @ts-expect-error -- JavaScript can pass anything
     expect(() => cluster.node(1).setClock(10)).toThrow('"normal"');
-    expect(hardware(cluster)).toEqual([SOUND, SOUND, SOUND]);
+    expect(hardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
   });
 });

@@ -5,12 +5,19 @@ import { Cluster } from '../../src/cluster/cluster.ts';
 import { readBootIds } from '../../src/node/boot-ids.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { connect } from '../../src/client/connect.ts';
-import { converged, runProgram, sharedCluster, started, temporaryDirectory, until } from './support.ts';
+import {
+  awaitConvergence,
+  runProgram,
+  sharedCluster,
+  startCluster,
+  temporaryDirectory,
+  until,
+} from './support.ts';
 
 const healthy = sharedCluster();
 
 /** Runs a program that never stops its cluster, whose data is under `directory`. The program ends by running the code `then`. */
-function forgetful(directory: string, then: string): ReturnType<typeof runProgram> {
+function runWithoutStop(directory: string, then: string): ReturnType<typeof runProgram> {
   const before = `
     import { readdirSync } from 'node:fs';
     import { tmpdir } from 'node:os';
@@ -32,7 +39,7 @@ describe('Cluster.start() and stop()', () => {
     await Promise.all(
       ends.map(async (end) => {
         const directory = temporaryDirectory();
-        const { out } = await forgetful(directory, end);
+        const { out } = await runWithoutStop(directory, end);
         expect(out).toBe('1\n');
         expect(readdirSync(directory), end).toEqual([]);
       }),
@@ -76,7 +83,7 @@ describe('Cluster.start() and stop()', () => {
 
   test('remove the leftovers of a killed process, and nothing that is in use', async () => {
     const directory = temporaryDirectory();
-    await forgetful(directory, "process.kill(process.pid, 'SIGKILL');");
+    await runWithoutStop(directory, "process.kill(process.pid, 'SIGKILL');");
     const [left = ''] = readdirSync(directory);
     expect(left).toMatch(/^oxide-kv-tmp-/);
     const second = `
@@ -84,16 +91,16 @@ describe('Cluster.start() and stop()', () => {
       while (readdirSync(tmpdir()).includes('${left}')) await new Promise((resolve) => setTimeout(resolve, 10));
       console.log(readdirSync(tmpdir()).length);
     `;
-    expect((await forgetful(directory, second)).out).toBe('1\n2\n');
+    expect((await runWithoutStop(directory, second)).out).toBe('1\n2\n');
   });
 });
 
 describe('Cluster.start() repeated with the same seed', () => {
   test('gives the copies of a directory different boot ids', async () => {
     const [original, copy] = [temporaryDirectory(), temporaryDirectory()];
-    await (await started({ nodes: 1, dataDir: original, seed: 7 })).stop();
+    await (await startCluster({ nodes: 1, dataDir: original, seed: 7 })).stop();
     cpSync(original, copy, { recursive: true });
-    await Promise.all([original, copy].map((dataDir) => started({ dataDir, seed: 7 })));
+    await Promise.all([original, copy].map((dataDir) => startCluster({ dataDir, seed: 7 })));
     const [one, other] = [original, copy].map((dataDir) =>
       readBootIds(new NodeFileSystem(), `${dataDir}/node-1`),
     );
@@ -138,7 +145,7 @@ describe('everything that is pending settles', () => {
     expect(() => node.freeze()).toThrow('Node 2 is crashed, not running');
     await node.restart();
     await cluster.client().set('a', 'b');
-    await converged(cluster);
+    await awaitConvergence(cluster);
   });
 
   test('concurrent restarts start one thread, and none outlives the cluster', async () => {
@@ -158,7 +165,7 @@ describe('everything that is pending settles', () => {
     cluster.node(3).freeze();
     await cluster.node(3).restart();
     expect(cluster.node(3).state).toBe('running');
-    await converged(cluster);
+    await awaitConvergence(cluster);
   });
 });
 
@@ -166,7 +173,7 @@ describe('Cluster.start() repeated with the same seed', () => {
   test.each(['memory', 'lsm'] as const)('keeps the writes of all clients (%s)', async (engine) => {
     const dataDir = temporaryDirectory();
     for (let life = 1; life <= 3; life++) {
-      const cluster = await started({ nodes: 1, dataDir, engine, seed: 7, clientPorts: true });
+      const cluster = await startCluster({ nodes: 1, dataDir, engine, seed: 7, clientPorts: true });
       const remote = await connect(cluster.node(1).client);
       for (const client of [cluster.client(), remote]) await client.set(`${life}${client === remote}`, '');
       expect(await remote.scan('')).toHaveLength(2 * life);

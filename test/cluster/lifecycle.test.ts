@@ -8,12 +8,12 @@ import { at } from '../../src/lib/assert.ts';
 import { Cli } from '../cli/processes.ts';
 import { freePorts } from '../support/ports.ts';
 import {
-  codeOf,
-  eventsOf,
+  catchErrorCode,
+  collectEvents,
   runProgram,
   sharedCluster,
   sleep,
-  started,
+  startCluster,
   temporaryDirectory,
   until,
 } from './support.ts';
@@ -55,15 +55,15 @@ describe('Cluster.start() and stop()', () => {
 
   test('reject all later calls, so a stopped cluster no longer touches its data', async () => {
     const dataDir = temporaryDirectory();
-    const cluster = await started({ nodes: 1, dataDir });
+    const cluster = await startCluster({ nodes: 1, dataDir });
     const node = cluster.node(1);
     await node.crash();
-    expect(await codeOf(node.compact())).toBe('unavailable');
-    const waiting = codeOf(cluster.leader());
+    expect(await catchErrorCode(node.compact())).toBe('unavailable');
+    const waiting = catchErrorCode(cluster.leader());
     await cluster.stop();
     expect(await waiting).toBe('closed');
     const calls = [cluster.leader(), cluster.addNode(), cluster.reset(), node.restart(), node.wipe()];
-    expect(await Promise.all(calls.map(codeOf))).toEqual(calls.map(() => 'closed'));
+    expect(await Promise.all(calls.map(catchErrorCode))).toEqual(calls.map(() => 'closed'));
     expect(readdirSync(join(dataDir, 'node-1'))).not.toEqual([]);
   });
 
@@ -86,15 +86,15 @@ describe('Cluster.start() and stop()', () => {
 
   test('keep the data in a given directory, even that of a crashed node, and stop() may be called twice', async () => {
     const dataDir = temporaryDirectory();
-    const first = await started({ nodes: 1, dataDir });
+    const first = await startCluster({ nodes: 1, dataDir });
     await first.client().set('a', 'kept');
     await Promise.all([first.stop(), first.stop()]);
     expect(first.view().nodes.map((node) => node.state)).toEqual(['stopped']);
-    const second = await started({ dataDir });
+    const second = await startCluster({ dataDir });
     expect(await second.client().getText('a')).toBe('kept');
     await second.node(1).crash();
     await second.stop();
-    const third = await started({ dataDir });
+    const third = await startCluster({ dataDir });
     expect(await third.client().getText('a')).toBe('kept');
   });
 });
@@ -114,7 +114,7 @@ describe('Cluster.start() rejects', () => {
 
   test('a directory that this process uses', async () => {
     const dataDir = temporaryDirectory();
-    const first = await started({ nodes: 1, dataDir });
+    const first = await startCluster({ nodes: 1, dataDir });
     await expect(Cluster.start({ nodes: 1, dataDir })).rejects.toThrow(`in use by process ${process.pid}`);
     await first.client().set('a', 'undisturbed');
     expect(await first.client().getText('a')).toBe('undisturbed');
@@ -122,7 +122,7 @@ describe('Cluster.start() rejects', () => {
 
   test('a log damaged in the middle, and names file and offset', async () => {
     const dataDir = temporaryDirectory();
-    const cluster = await started({ nodes: 1, dataDir });
+    const cluster = await startCluster({ nodes: 1, dataDir });
     const client = cluster.client();
     for (let i = 0; i < 18; i++) await client.set(`k${i}`, 'x'.repeat(1000));
     await cluster.stop();
@@ -134,7 +134,7 @@ describe('Cluster.start() rejects', () => {
       /Cannot open segment ".*\/000001\.wal": damaged at offset \d+: checksum is/,
     );
     damage(segment, Math.floor(statSync(segment).size / 2));
-    const again = await started({ nodes: 1, dataDir });
+    const again = await startCluster({ nodes: 1, dataDir });
     expect(await again.client().scan('k', { limit: 1 })).toHaveLength(1);
   });
 
@@ -145,11 +145,11 @@ describe('Cluster.start() rejects', () => {
     onTestFinished(() => void server.close());
     const strict = Cluster.start({ nodes: 2, clientPorts: { basePort, strict: true } });
     await expect(strict).rejects.toThrow(`Cannot listen on 127.0.0.1:${basePort + 1}: the port is taken`);
-    const cluster = await started({ nodes: 2, clientPorts: { basePort } });
+    const cluster = await startCluster({ nodes: 2, clientPorts: { basePort } });
     expect(cluster.nodes.map((node) => node.client)).toEqual(
       [2, 3].map((offset) => `127.0.0.1:${basePort + offset}`),
     );
-    expect(eventsOf(cluster).find(({ kind }) => kind === 'ports')?.text).toContain(
+    expect(collectEvents(cluster).find(({ kind }) => kind === 'ports')?.text).toContain(
       `using ${basePort + 2}–${basePort + 3}`,
     );
   });
@@ -159,14 +159,14 @@ describe('a torn tail of a log', () => {
   test('is truncated and reported, and all acknowledged writes remain', async () => {
     const dataDir = temporaryDirectory();
     // A single node cannot recover anything from peers.
-    const cluster = await started({ nodes: 1, dataDir });
+    const cluster = await startCluster({ nodes: 1, dataDir });
     for (let i = 0; i < 20; i++) await cluster.client().set(`k${i}`, String(i));
     await cluster.stop();
     const segment = `${dataDir}/node-1/wal/000001.wal`;
     // A crash in the middle of a write leaves the beginning of a record.
     writeFileSync(segment, Buffer.concat([readFileSync(segment), Buffer.from('40000000deadbeef01', 'hex')]));
-    const again = await started({ dataDir });
-    const events = eventsOf(again);
+    const again = await startCluster({ dataDir });
+    const events = collectEvents(again);
     await until('the cut is told', () =>
       events.some(({ node, kind, text }) => {
         return node === 1 && kind === 'recover' && text.endsWith('an unfinished write of 9 bytes was cut');
@@ -178,7 +178,7 @@ describe('a torn tail of a log', () => {
 
 test('damaged data that no peer can restore is reported with a remedy', async () => {
   const dataDir = temporaryDirectory();
-  const cluster = await started({ nodes: 1, dataDir });
+  const cluster = await startCluster({ nodes: 1, dataDir });
   for (let i = 0; i < 20; i++) await cluster.client().set(`k${i}`, String(i));
   await cluster.stop();
   const segment = `${dataDir}/node-1/wal/000001.wal`;
@@ -192,17 +192,17 @@ test('damaged data that no peer can restore is reported with a remedy', async ()
 
 describe('everything that is pending settles', () => {
   test('requests of clients, when the cluster stops', async () => {
-    const cluster = await started({ nodes: 1 });
+    const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();
     await client.set('a', '1');
     cluster.node(1).freeze();
     const writes = [client.set('a', '2'), client.delete('a'), client.cas('a', '1', '3')];
     const others = [client.get('a'), client.scan(''), cluster.client().set('waits for its session', '1')];
-    const codes = Promise.all([...writes, ...others].map((request) => codeOf(request)));
+    const codes = Promise.all([...writes, ...others].map((request) => catchErrorCode(request)));
     await sleep(50);
     await cluster.stop();
     expect(await codes).toEqual(['unknown', 'unknown', 'unknown', 'closed', 'closed', 'closed']);
-    expect(await codeOf(client.get('a'))).toBe('closed');
+    expect(await catchErrorCode(client.get('a'))).toBe('closed');
   });
 
   test('requests of clients, when they time out', async () => {
@@ -212,12 +212,12 @@ describe('everything that is pending settles', () => {
     for (const node of cluster.nodes) node.freeze();
     const startedMs = performance.now();
     const codes = await Promise.all(
-      [client.set('a', '2'), client.get('a')].map((request) => codeOf(request)),
+      [client.set('a', '2'), client.get('a')].map((request) => catchErrorCode(request)),
     );
     expect(codes).toEqual(['unknown', 'unavailable']);
     expect(performance.now() - startedMs).toBeGreaterThanOrEqual(1_490);
     for (const node of cluster.nodes) node.thaw();
-    await until('it answers again', async () => (await codeOf(client.get('a'))) === 'none');
+    await until('it answers again', async () => (await catchErrorCode(client.get('a'))) === 'none');
   });
 
   test('leader(), when there is none', async () => {

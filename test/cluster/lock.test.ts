@@ -6,7 +6,7 @@ import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../s
 import { at } from '../../src/lib/assert.ts';
 import { warningsOf } from '../sim/harness/failure.ts';
 import { linksTo } from '../support/links.ts';
-import { codeOf, say, sleep } from './support.ts';
+import { catchErrorCode, sendLine, sleep } from './support.ts';
 
 /** This time to live is far longer than any test waits. */
 const LONG = { ttlMs: 600_000 };
@@ -20,7 +20,7 @@ beforeAll(async () => {
 afterAll(() => cluster.stop());
 
 /** Takes a lock and keeps it. */
-function held(client: ClusterClient, name: string): Promise<AbortSignal> {
+function holdLock(client: ClusterClient, name: string): Promise<AbortSignal> {
   return new Promise((resolve, reject) => {
     const stay = (signal: AbortSignal): Promise<never> => {
       resolve(signal);
@@ -63,7 +63,7 @@ describe.each(linksTo(() => cluster))('a lock over %s', (_link, open) => {
           () => store.clear('job/'),
           () => store.transaction((tx) => tx.set('job/a', 'late')),
         ];
-        for (const run of late) expect(await codeOf(run())).toBe('compare_failed');
+        for (const run of late) expect(await catchErrorCode(run())).toBe('compare_failed');
         expect(signal.aborted).toBe(true);
         expect(await store.getText('job/a')).toBe('2');
         expect((await store.scan('job/')).length).toBe(2);
@@ -74,21 +74,24 @@ describe.each(linksTo(() => cluster))('a lock over %s', (_link, open) => {
 
   test('is released when its client is closed, and its holder is notified', async () => {
     const [client, other] = await Promise.all([open(), open()]);
-    const signal = await held(client, 'closed');
+    const signal = await holdLock(client, 'closed');
     const again = client.lock('closed', () => 'mine');
-    const codes = Promise.all([codeOf(again), codeOf(other.lock('closed', () => undefined, LONG))]);
+    const codes = Promise.all([
+      catchErrorCode(again),
+      catchErrorCode(other.lock('closed', () => undefined, LONG)),
+    ]);
     await client.close();
     expect(signal.aborted).toBe(true);
     expect(await codes).toEqual(['closed', 'none']);
-    expect(await codeOf(client.lock('closed', () => 'mine'))).toBe('closed');
+    expect(await catchErrorCode(client.lock('closed', () => 'mine'))).toBe('closed');
     await other[Symbol.asyncDispose]();
-    expect(await codeOf(other.get('a'))).toBe('closed');
+    expect(await catchErrorCode(other.get('a'))).toBe('closed');
   });
 
   test('stops waiting when aborted, and is not acquired later', async () => {
     const client = await open();
     const holder = await open();
-    await held(holder, 'given up');
+    await holdLock(holder, 'given up');
     const controller = new AbortController();
     const waiting = client.lock('given up', () => 'mine', { signal: controller.signal });
     await sleep(50);
@@ -134,7 +137,7 @@ describe('lock()', () => {
   test('acquires the lock of a dead holder when its time to live has expired', async () => {
     const { client: address } = cluster.node(1);
     const startMs = performance.now();
-    expect(await say(address, { Lock: { name: 'left', ttl_ms: 1000 } })).toMatchObject({ status: 'ok' });
+    expect(await sendLine(address, { Lock: { name: 'left', ttl_ms: 1000 } })).toMatchObject({ status: 'ok' });
     expect(await cluster.client().lock('left', () => 'mine')).toBe('mine');
     expect(performance.now() - startMs).toBeGreaterThan(1000);
   });

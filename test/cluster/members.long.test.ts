@@ -1,22 +1,22 @@
 /** Tests membership changes that fail. */
 import { describe, expect, test } from 'vitest';
-import { codeOf, sharedCluster, started, voters } from './support.ts';
+import { catchErrorCode, sharedCluster, startCluster, awaitVoters } from './support.ts';
 
 const healthy = sharedCluster();
 
 describe('Cluster.addNode()', () => {
   test('rejects when the change cannot be committed, and leaves the cluster as it was', async () => {
-    const cluster = await started({ nodes: 3 });
+    const cluster = await startCluster({ nodes: 3 });
     const [a, b] = cluster.nodes.filter((node) => node.id !== cluster.view().leader);
     await Promise.all([a?.crash(), b?.crash()]);
-    expect(await codeOf(cluster.addNode({ timeoutMs: 700 }))).toMatch(/unavailable|unknown/);
+    expect(await catchErrorCode(cluster.addNode({ timeoutMs: 700 }))).toMatch(/unavailable|unknown/);
     await Promise.all([a?.restart(), b?.restart()]);
     // The last change may or may not have been made, and it can be undone by hand.
     await cluster.leader();
     for (const { id } of cluster.nodes) {
       if (id > 3) await cluster.removeNode(id);
     }
-    await voters(cluster, [1, 2, 3]);
+    await awaitVoters(cluster, [1, 2, 3]);
     expect(await cluster.client().set('a', '1')).toBeGreaterThan(0);
   });
 });

@@ -4,29 +4,29 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import {
-  codeOf,
-  converged,
-  eventsOf,
-  say,
+  catchErrorCode,
+  awaitConvergence,
+  collectEvents,
+  sendLine,
   sharedCluster,
-  started,
-  memberRoles,
+  startCluster,
+  listMemberRoles,
   temporaryDirectory,
   until,
-  voters,
+  awaitVoters,
 } from './support.ts';
 
 describe('Cluster.addNode()', () => {
   test('starts a node that votes, serves clients, and is found again after a restart', async () => {
     const dataDir = temporaryDirectory();
-    const cluster = await started({ nodes: 3, dataDir, clientPorts: true });
+    const cluster = await startCluster({ nodes: 3, dataDir, clientPorts: true });
     const client = cluster.client();
     await client.set('before', '1');
     const added = await cluster.addNode();
     expect(added.id).toBe(4);
-    await voters(cluster, [1, 2, 3, 4]);
+    await awaitVoters(cluster, [1, 2, 3, 4]);
     expect(cluster.view()).toMatchObject({ quorum: 3, isJoint: false });
-    expect(await say(added.client, { Get: { key: 'before' } })).toEqual({ status: 'ok', data: '1' });
+    expect(await sendLine(added.client, { Get: { key: 'before' } })).toEqual({ status: 'ok', data: '1' });
     const own = cluster.client({ node: 4 });
     expect(await own.getText('before')).toBe('1');
     // The new node counts towards the quorum, so two of four nodes are not a majority.
@@ -35,9 +35,9 @@ describe('Cluster.addNode()', () => {
     await cluster.stop();
 
     // `nodes` may still be the initial size of the cluster.
-    const again = await started({ dataDir, nodes: 3 });
+    const again = await startCluster({ dataDir, nodes: 3 });
     expect(again.nodes.map((node) => node.id)).toEqual([1, 2, 3, 4]);
-    await voters(again, [1, 2, 3, 4]);
+    await awaitVoters(again, [1, 2, 3, 4]);
     expect(await again.client().getText('with three')).toBe('1');
     await again.stop();
     await expect(Cluster.start({ dataDir, nodes: 5 })).rejects.toThrow(
@@ -46,35 +46,37 @@ describe('Cluster.addNode()', () => {
   });
 
   test('starts a learner that receives the log, but does not count towards the quorum until it is promoted', async () => {
-    const cluster = await started({ nodes: 1 });
+    const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();
     await client.set('a', '1');
     const learner = await cluster.addNode({ learner: true });
-    await until('the view shows the learner', () => memberRoles(cluster)[1]?.[1] === 'learner');
+    await until('the view shows the learner', () => listMemberRoles(cluster)[1]?.[1] === 'learner');
     expect(cluster.view().quorum).toBe(1);
     await until('it holds everything', () => cluster.view().nodes[1]?.status?.keys === 1);
     await learner.crash();
     await client.set('a', '2');
     await learner.restart();
     await cluster.promoteNode(learner.id);
-    await voters(cluster, [1, 2]);
+    await awaitVoters(cluster, [1, 2]);
     await learner.crash();
-    expect(await codeOf(cluster.client({ timeoutMs: 500 }).set('a', '3'))).toMatch(/unknown|unavailable/);
+    expect(await catchErrorCode(cluster.client({ timeoutMs: 500 }).set('a', '3'))).toMatch(
+      /unknown|unavailable/,
+    );
   });
 
   test('rejects after the cluster has stopped', async () => {
-    const cluster = await started({ nodes: 1 });
-    const adding = codeOf(cluster.addNode());
+    const cluster = await startCluster({ nodes: 1 });
+    const adding = catchErrorCode(cluster.addNode());
     await cluster.stop();
     expect(await adding).toMatch(/closed|unknown|unavailable|no OxideError/);
-    expect(await codeOf(cluster.addNode())).toBe('closed');
+    expect(await catchErrorCode(cluster.addNode())).toBe('closed');
   });
 });
 
 describe('Cluster.removeNode()', () => {
   test('removes a follower, the leader or a dead node while the rest continue, and does not reuse ids', async () => {
     const dataDir = temporaryDirectory();
-    const cluster = await started({ nodes: 5, dataDir });
+    const cluster = await startCluster({ nodes: 5, dataDir });
     expect(cluster.view().quorum).toBe(3);
     const client = cluster.client();
     await client.set('a', '1');
@@ -87,29 +89,29 @@ describe('Cluster.removeNode()', () => {
     expect(existsSync(join(dataDir, `node-${leader.id}`))).toBe(true);
     expect(cluster.nodes.map((node) => node.id)).toEqual(rest);
     expect(() => cluster.node(leader.id)).toThrow(`There is no node ${leader.id}`);
-    await voters(cluster, rest);
+    await awaitVoters(cluster, rest);
     expect(await client.getText('a')).toBe('1');
     expect((await cluster.addNode()).id).toBe(6);
     await cluster.stop();
-    const again = await started({ dataDir });
+    const again = await startCluster({ dataDir });
     expect(again.nodes.map((node) => node.id)).toEqual([...rest, 6]);
     expect(await again.client().getText('a')).toBe('1');
   });
 
   test('refuses to remove the last voter', async () => {
-    const cluster = await started({ nodes: 1 });
-    expect(await codeOf(cluster.removeNode(1))).toBe('cannot_remove_last_server');
-    expect(await codeOf(cluster.removeNode(7))).toBe('bad_request');
+    const cluster = await startCluster({ nodes: 1 });
+    expect(await catchErrorCode(cluster.removeNode(1))).toBe('cannot_remove_last_server');
+    expect(await catchErrorCode(cluster.removeNode(7))).toBe('bad_request');
     expect(await cluster.client().set('a', '1')).toBeGreaterThan(0);
   });
 
   test('forgets a node that somebody else removed', async () => {
-    const cluster = await started({ nodes: 3, clientPorts: true });
+    const cluster = await startCluster({ nodes: 3, clientPorts: true });
     const leader = await cluster.leader();
     const other = cluster.nodes.find((node) => node.id !== leader.id)?.id ?? 0;
     // A newly elected leader rejects the removal until it has heard from the remaining nodes.
     await until('the leader removes it', async () => {
-      const reply = await say(leader.client, { RemoveNode: { node_id: other } });
+      const reply = await sendLine(leader.client, { RemoveNode: { node_id: other } });
       return JSON.stringify(reply).startsWith('{"status":"ok"');
     });
     await until('the view shows it', () => cluster.view().nodes[other - 1]?.memberRole === 'none');
@@ -121,13 +123,13 @@ describe('Cluster.removeNode()', () => {
 
 describe('Cluster.replaceNode()', () => {
   test('replaces a wiped node during a partition that does not list the new node', async () => {
-    const cluster = await started({ nodes: 3 });
-    const events = eventsOf(cluster);
+    const cluster = await startCluster({ nodes: 3 });
+    const events = collectEvents(cluster);
     await cluster.client().set('a', '1');
     const leader = await cluster.leader();
     const lost = cluster.nodes.find((node) => node.id !== leader.id);
     // The others detect the wipe only if they have met the node, and so far a majority may have worked without it.
-    await converged(cluster);
+    await awaitConvergence(cluster);
     await lost?.wipe();
     await lost?.restart();
     await until('it is refused', () =>
@@ -138,7 +140,7 @@ describe('Cluster.replaceNode()', () => {
     const added = await cluster.replaceNode(lost?.id ?? 0, { keepData: false });
     expect(added.id).toBe(4);
     const rest = [1, 2, 3, 4].filter((id) => id !== lost?.id);
-    await voters(cluster, rest);
+    await awaitVoters(cluster, rest);
     // Link faults apply to the new node as they do to the old ones.
     cluster.isolate(4);
     await cluster.client().set('a', '2');

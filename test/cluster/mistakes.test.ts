@@ -185,7 +185,7 @@ const OF_TRANSACTIONS = OF_CLIENTS.filter(([method]) =>
   ['set', 'get', 'getText', 'delete', 'scan'].includes(method),
 );
 
-function titled(calls: readonly Call[]): readonly [string, Call][] {
+function addTitles(calls: readonly Call[]): readonly [string, Call][] {
   return calls.map((call, i) => [`${call[0]}() ${i}`, call]);
 }
 
@@ -197,7 +197,7 @@ async function callWrongly(
   await (method === 'watch' ? Reflect.get(Object(result), 'next').call(result) : result);
 }
 
-async function namesIt(target: object, call: Call): Promise<void> {
+async function expectCallerInStack(target: object, call: Call): Promise<void> {
   const error = await callWrongly(target, call).catch((reason: unknown) => reason);
   expect(error).toMatchObject({
     code: expect.stringMatching(/^(bad_request|too_large)$/),
@@ -206,14 +206,15 @@ async function namesIt(target: object, call: Call): Promise<void> {
 }
 
 describe.each(CLIENTS)('An invalid argument’s error names the calling line, over %s', (_name, open) => {
-  test.each(titled(OF_CLIENTS))('%s', async (_title, call) => {
+  test.each(addTitles(OF_CLIENTS))('%s', async (_title, call) => {
     await using client = await open();
-    await namesIt(client, call);
-    if (call[0] !== 'lock') await client.lock('lock', (_signal, _token, store) => namesIt(store, call));
+    await expectCallerInStack(client, call);
+    if (call[0] !== 'lock')
+      await client.lock('lock', (_signal, _token, store) => expectCallerInStack(store, call));
   });
 
-  test.each(titled(OF_TRANSACTIONS))('in a transaction: %s', async (_title, call) => {
+  test.each(addTitles(OF_TRANSACTIONS))('in a transaction: %s', async (_title, call) => {
     await using client = await open();
-    await client.transaction((tx) => namesIt(tx, call));
+    await client.transaction((tx) => expectCallerInStack(tx, call));
   });
 });

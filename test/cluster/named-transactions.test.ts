@@ -1,7 +1,7 @@
 /** Tests `BeginTx`, `DecideTx` and `AbortTx` at the JSON-lines server of a real cluster. */
 import { beforeEach, describe, expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
-import { say, sharedCluster } from './support.ts';
+import { sendLine, sharedCluster } from './support.ts';
 
 const cluster = sharedCluster({ nodes: 1, clientPorts: true });
 let address: string;
@@ -11,7 +11,7 @@ beforeEach(async () => {
 });
 
 async function ask(request: unknown): Promise<Readonly<Record<string, unknown>>> {
-  return Object(await say(address, request));
+  return Object(await sendLine(address, request));
 }
 
 const begin = (id: string, ...ops: readonly object[]): unknown => ({ BeginTx: { tx_id: id, ops } });

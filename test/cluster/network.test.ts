@@ -7,21 +7,21 @@ import { LinkTable } from '../../src/net/faults.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, audit } from '../live/writers.ts';
 import {
-  statusOf,
-  codeOf,
-  converged,
-  eventsOf,
-  followersOf,
+  getStatus,
+  catchErrorCode,
+  awaitConvergence,
+  collectEvents,
+  listFollowers,
   sharedCluster,
   sleep,
-  started,
+  startCluster,
   until,
 } from './support.ts';
 
 const healthy = sharedCluster();
 
 function twoFollowers(cluster: Cluster): readonly [number, number] {
-  const [a, b] = followersOf(cluster).map((node) => node.id);
+  const [a, b] = listFollowers(cluster).map((node) => node.id);
   if (a === undefined || b === undefined) throw new Error('Two followers were expected');
   return [a, b];
 }
@@ -44,7 +44,7 @@ describe('ClusterNode.freeze()', () => {
     const reading = audit(stale, ledger);
     old.thaw();
     expect(await reading).toEqual([]);
-    await until('the old leader follows', () => statusOf(cluster, old.id)?.raft.role === 'follower');
+    await until('the old leader follows', () => getStatus(cluster, old.id)?.raft.role === 'follower');
     expect(await audit(stale, ledger)).toEqual([]);
     await writers.stop();
     expect(writers.violations).toEqual([]);
@@ -62,7 +62,7 @@ describe('ClusterNode.freeze()', () => {
     await sleep(600);
     await client.set('a', '2');
     follower.thaw();
-    await converged(cluster);
+    await awaitConvergence(cluster);
     await sleep(400);
     expect(cluster.view().term).toBe(before.term);
     expect(cluster.view().leader).toBe(before.leader);
@@ -77,16 +77,16 @@ describe('Cluster.partition()', () => {
     const { leader: old } = cluster.view();
     cluster.partition([[old]]);
     const alone = cluster.client({ node: old, timeoutMs: 1500 });
-    const reading = codeOf(alone.get('a'));
-    const writing = codeOf(alone.set('a', 'of the minority'));
+    const reading = catchErrorCode(alone.get('a'));
+    const writing = catchErrorCode(alone.set('a', 'of the minority'));
     await until('the majority elects', () => ![0, old].includes(cluster.view().leader));
     await client.set('a', 'after');
     expect(await reading).toBe('unavailable');
     expect(['unavailable', 'unknown']).toContain(await writing);
-    await until('the old leader steps down', () => statusOf(cluster, old)?.raft.role !== 'leader');
+    await until('the old leader steps down', () => getStatus(cluster, old)?.raft.role !== 'leader');
     expect(cluster.view().nodes.map((node) => node.group)).toContain('B');
     cluster.heal();
-    await converged(cluster);
+    await awaitConvergence(cluster);
     const readers = cluster.nodes.map(({ id }) => cluster.client({ node: id }));
     expect(await Promise.all(readers.map((reader) => reader.getText('a')))).toEqual([
       'after',
@@ -104,8 +104,8 @@ describe('Cluster.partition()', () => {
       cluster.view().nodes.every((node) => node.status?.raft.role !== 'leader'),
     );
     const { term } = cluster.view();
-    expect(await codeOf(client.get('a'))).toBe('unavailable');
-    expect(await codeOf(client.set('a', '2'))).not.toBe('none');
+    expect(await catchErrorCode(client.get('a'))).toBe('unavailable');
+    expect(await catchErrorCode(client.set('a', '2'))).not.toBe('none');
     // Pre-votes do not change the term, however long the partition lasts.
     expect(cluster.view().term).toBe(term);
     cluster.heal();
@@ -132,7 +132,7 @@ describe('Cluster.link()', () => {
     expect(cluster.view().term).toBe(before.term);
     expect(cluster.view().leader).toBe(before.leader);
     cluster.heal();
-    await converged(cluster);
+    await awaitConvergence(cluster);
     expect(cluster.view().term).toBe(before.term);
   });
 
@@ -146,7 +146,7 @@ describe('Cluster.link()', () => {
     for (let i = 0; i < 20; i++) await client.set(`a/${i}`, '1');
     expect(cluster.view().term).toBe(before.term);
     cluster.heal();
-    await converged(cluster);
+    await awaitConvergence(cluster);
     expect(cluster.view().leader).toBe(before.leader);
   });
 
@@ -181,7 +181,7 @@ describe('Cluster.link()', () => {
       await sleep(i * 25); // Each request travels in its own frame.
       return i % 2 === 0 ? client.get('a') : client.set(`k${i}`, 'v');
     });
-    const codes = await Promise.all(requests.map((request) => codeOf(request)));
+    const codes = await Promise.all(requests.map((request) => catchErrorCode(request)));
     expect(codes).toEqual(requests.map(() => 'none'));
   });
 
@@ -229,10 +229,10 @@ describe('Cluster.link()', () => {
 
 describe('Cluster.isolate()', () => {
   test('of a follower, followed by rejoin(), does not disrupt the leader', async () => {
-    const cluster = await started();
+    const cluster = await startCluster();
     const client = cluster.client();
     const before = cluster.view();
-    const events = eventsOf(cluster);
+    const events = collectEvents(cluster);
     const [id] = twoFollowers(cluster);
     cluster.isolate(id);
     expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(true);
@@ -246,7 +246,7 @@ describe('Cluster.isolate()', () => {
     );
     await client.set('a', '1');
     cluster.rejoin(id);
-    await converged(cluster);
+    await awaitConvergence(cluster);
     await sleep(600);
     expect(cluster.view().term).toBe(before.term);
     expect(cluster.view().leader).toBe(before.leader);
@@ -260,10 +260,10 @@ describe('Cluster.isolate()', () => {
     const { leader: old } = cluster.view();
     cluster.isolate(old);
     await until('another node leads', () => ![0, old].includes(cluster.view().leader));
-    await until('the old leader steps down', () => statusOf(cluster, old)?.raft.role !== 'leader');
+    await until('the old leader steps down', () => getStatus(cluster, old)?.raft.role !== 'leader');
     await client.set('a', '2');
     cluster.rejoin(old);
-    await converged(cluster);
+    await awaitConvergence(cluster);
     expect(cluster.view().leader).not.toBe(old);
     expect(await cluster.client({ node: old }).getText('a')).toBe('2');
   });
@@ -271,8 +271,8 @@ describe('Cluster.isolate()', () => {
 
 describe('Cluster.onEvent()', () => {
   test('reports a start and an election in the order in which they happened', async () => {
-    const cluster = await started();
-    const events = eventsOf(cluster);
+    const cluster = await startCluster();
+    const events = collectEvents(cluster);
     await cluster.client().set('a', '1');
     const { leader } = cluster.view();
     await cluster.node(leader).crash();

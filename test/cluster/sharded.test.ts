@@ -5,17 +5,17 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import { sharded } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { OxideError } from '../../src/lib/errors.ts';
-import { sharedCluster, storeClient } from './support.ts';
+import { sharedCluster, createStoreClient } from './support.ts';
 
 const CLUSTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
 
 /** Returns two empty clusters, a client of each, and a sharded client of both. */
-async function opened(): Promise<{
+async function openShards(): Promise<{
   readonly store: ClusterClient;
   readonly clients: readonly StoreClient[];
 }> {
   const clusters = await Promise.all(CLUSTERS.map((cluster) => cluster()));
-  const clients = clusters.map(storeClient);
+  const clients = clusters.map(createStoreClient);
   const store = sharded(clusters.map((cluster) => cluster.client()));
   onTestFinished(async () => {
     await store.close();
@@ -27,7 +27,7 @@ async function opened(): Promise<{
 /** These keys are spread over both shards. */
 const KEYS = Array.from({ length: 12 }, (_, i) => `key/${i}`);
 
-async function keysOf(clients: readonly StoreClient[]): Promise<readonly (readonly string[])[]> {
+async function listKeys(clients: readonly StoreClient[]): Promise<readonly (readonly string[])[]> {
   return Promise.all(
     clients.map(async (client) => (await client.scan('')).map(({ key }) => key.toString('latin1'))),
   );
@@ -35,9 +35,9 @@ async function keysOf(clients: readonly StoreClient[]): Promise<readonly (readon
 
 describe('sharded()', () => {
   test('puts each key on one shard, and reads, changes and deletes it there', async () => {
-    const { store, clients } = await opened();
+    const { store, clients } = await openShards();
     for (const key of KEYS) expect(await store.set(key, key)).toBeGreaterThan(1);
-    const found = (await keysOf(clients)).map((keys) => keys.filter((key) => !key.startsWith('\0')));
+    const found = (await listKeys(clients)).map((keys) => keys.filter((key) => !key.startsWith('\0')));
     expect(found.map((keys) => keys.length > 0)).toEqual([true, true]);
     expect(found.flat().toSorted()).toEqual(KEYS.toSorted());
     expect(await store.getText('key/3')).toBe('key/3');
@@ -55,7 +55,7 @@ describe('sharded()', () => {
   });
 
   test('scans all shards in byte order, page by page, and hides the keys of the commit protocol', async () => {
-    const { store } = await opened();
+    const { store } = await openShards();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'v')));
     const all = KEYS.toSorted();
     expect((await store.scan('')).map(({ key }) => String(key))).toEqual(all);
@@ -71,7 +71,7 @@ describe('sharded()', () => {
   });
 
   test('commits a transaction on both shards, or on none', async () => {
-    const { store } = await opened();
+    const { store } = await openShards();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));
     const sum = (): Promise<number> =>
       store.transaction(async (tx) => {
@@ -91,12 +91,12 @@ describe('sharded()', () => {
   });
 
   test('keeps keys with one {tag} together, so that a transaction may scan them', async () => {
-    const { store, clients } = await opened();
+    const { store, clients } = await openShards();
     const keys = KEYS.map((key) => `user/{ann}/${key}`);
     await store.transaction((tx) => keys.forEach((key) => tx.set(key, 'v')));
-    expect((await keysOf(clients)).map((all) => all.filter((key) => key.includes('{ann}')).length)).toContain(
-      12,
-    );
+    expect(
+      (await listKeys(clients)).map((all) => all.filter((key) => key.includes('{ann}')).length),
+    ).toContain(12);
     const count = await store.transaction(async (tx) => {
       const { length } = await tx.scan('user/{ann}/');
       tx.set('user/{ann}/count', String(length));
@@ -112,19 +112,19 @@ describe('sharded()', () => {
   });
 
   test('starts the time to live of a new value when it is applied, and counters keep theirs', async () => {
-    const { store, clients } = await opened();
+    const { store, clients } = await openShards();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1', { ttlMs: 600_000 })));
     for (const key of KEYS) await store.increment(key);
     await store.close();
     const rows = (await Promise.all(clients.map((client) => client.scan('key/')))).flat();
     expect(rows.map(({ value }) => String(value))).toEqual(KEYS.map(() => '2'));
     expect(rows.every(({ lease }) => lease !== undefined)).toBe(true);
-    const left = (await keysOf(clients)).flat().filter((key) => key.startsWith('\0'));
+    const left = (await listKeys(clients)).flat().filter((key) => key.startsWith('\0'));
     expect(left.map((key) => key.split('\0')[1])).toEqual(['shard', 'shard']);
   });
 
   test('watches all shards, each change once', async () => {
-    const { store } = await opened();
+    const { store } = await openShards();
     const seen: string[] = [];
     const changes = store.watch('', { after: 0 });
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'new')));
@@ -155,7 +155,7 @@ describe('sharded()', () => {
   ])(
     'watches all changes of a commit that $does keys and whose client dies, from $begins it',
     async ({ does, begins }) => {
-      const { store, clients } = await opened();
+      const { store, clients } = await openShards();
       for (const key of KEYS) await store.set(key, 'old');
       let isDead = false;
       for (const client of clients) {
@@ -185,7 +185,7 @@ describe('sharded()', () => {
   );
 
   test('locks, and rejects writes through a lost lock on every shard', async () => {
-    const { store, clients } = await opened();
+    const { store, clients } = await openShards();
     await store.lock('job', async (signal, token, held) => {
       expect(token).toBeGreaterThan(0);
       for (const key of KEYS) await held.set(key, 'mine');
@@ -199,7 +199,7 @@ describe('sharded()', () => {
   });
 
   test('copies its arguments at the call, even if it has to retry', async () => {
-    const { store } = await opened();
+    const { store } = await openShards();
     const buffers = Array.from({ length: 8 }, () => Buffer.from('k'));
     const tried = buffers.map((key) => store.cas(key, undefined, key));
     for (const buffer of buffers) buffer.write('z');
@@ -210,7 +210,7 @@ describe('sharded()', () => {
   });
 
   test('rejects keys that are reserved for the commit protocol', async () => {
-    const { store } = await opened();
+    const { store } = await openShards();
     for (const key of ['\0lock\0a', ''])
       await expect(store.set(key, '1')).rejects.toMatchObject({ code: 'bad_request' });
     await expect(store.scan('\0')).rejects.toMatchObject({ code: 'bad_request' });
@@ -226,7 +226,7 @@ describe('Expiring keys, written across shards by a client that dies after the c
   const TTL_MS = 3000;
 
   /** Commits a transaction but applies none of it, and returns the time of the commit. */
-  async function dying(store: ClusterClient, clients: readonly StoreClient[]): Promise<number> {
+  async function commitAndDie(store: ClusterClient, clients: readonly StoreClient[]): Promise<number> {
     for (const key of KEYS) await store.set(key, 'old');
     let isDead = false;
     for (const client of clients) {
@@ -245,15 +245,15 @@ describe('Expiring keys, written across shards by a client that dies after the c
     return performance.now();
   }
   test('expire on time, even if no client has completed the commit before', async () => {
-    const { store, clients } = await opened();
-    const committedMs = await dying(store, clients);
+    const { store, clients } = await openShards();
+    const committedMs = await commitAndDie(store, clients);
     await sleep(committedMs + TTL_MS + 1500 - performance.now());
     expect(await readAll(store)).toEqual(KEYS.map(() => undefined));
   });
 
   test('keep their remaining time to live when another client completes the commit', async () => {
-    const { store, clients } = await opened();
-    const committedMs = await dying(store, clients);
+    const { store, clients } = await openShards();
+    const committedMs = await commitAndDie(store, clients);
     await sleep(committedMs + TTL_MS / 2 - performance.now());
     expect(await readAll(store)).toEqual(KEYS.map(() => 'new'));
     while ((await readAll(store)).some((value) => value !== undefined)) await sleep(20);

@@ -3,13 +3,13 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
-import { started, until } from './support.ts';
+import { startCluster, until } from './support.ts';
 
 test('the supervisor does not retain the result of a call while the thread lives', async () => {
   setFlagsFromString('--expose-gc');
   const collectGarbage: unknown = runInNewContext('gc');
   if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');
-  const cluster = await started({ nodes: 1 });
+  const cluster = await startCluster({ nodes: 1 });
   await cluster.client().set('x', '1');
   const query = { revision: defined(cluster.view().nodes[0]?.status, 'a status').revision, keys: ['x'] };
   const answer = await cluster.readKeyspace(1, query).then((page) => new WeakRef(defined(page, 'a page')));
@@ -20,7 +20,7 @@ test('the supervisor does not retain the result of a call while the thread lives
 });
 
 test('restarts that overlap start one thread, and report it once', async () => {
-  const cluster = await started({ nodes: 1 });
+  const cluster = await startCluster({ nodes: 1 });
   const node = cluster.node(1);
   const threadIds: (number | undefined)[] = [];
   cluster.onEvent(({ detail }) => {

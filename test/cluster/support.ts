@@ -19,7 +19,7 @@ const POLL_MS = 10;
 const DEADLINE_MS = 20_000;
 
 /** Starts a cluster and waits for its leader. The cluster stops when the test ends. */
-export async function started(options: ClusterOptions = {}): Promise<Cluster> {
+export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
   const cluster = await Cluster.start(options);
   onTestFinished(() => cluster.stop());
   await cluster.leader({ timeoutMs: DEADLINE_MS });
@@ -27,7 +27,7 @@ export async function started(options: ClusterOptions = {}): Promise<Cluster> {
 }
 
 /** Creates a client that also has the internal methods, such as those for leases. */
-export function storeClient(cluster: Cluster): StoreClient {
+export function createStoreClient(cluster: Cluster): StoreClient {
   const client = cluster.client();
   if (client instanceof StoreClient) return client;
   throw new Error('The client of a cluster is no StoreClient');
@@ -43,7 +43,7 @@ export function sharedCluster(options: ClusterOptions = {}): () => Promise<Clust
   return async () => {
     cluster ??= await Cluster.start(options);
     await cluster.reset();
-    await converged(cluster);
+    await awaitConvergence(cluster);
     return cluster;
   };
 }
@@ -70,14 +70,14 @@ export function sleep(ms: number): Promise<void> {
 }
 
 /** Collects a cluster's events from now on, starting with its recent ones. */
-export function eventsOf(cluster: Cluster): readonly ClusterEvent[] {
+export function collectEvents(cluster: Cluster): readonly ClusterEvent[] {
   const events: ClusterEvent[] = [];
   cluster.onEvent((event) => events.push(event));
   return events;
 }
 
 /** Waits until every running node has applied as much as the leader has committed. */
-export async function converged(cluster: Cluster): Promise<void> {
+export async function awaitConvergence(cluster: Cluster): Promise<void> {
   await until('all nodes have applied the same', () => {
     const cores = cluster.view().nodes.map((node) => node.status?.raft);
     const applied = new Set(cores.map((raft) => raft?.applied));
@@ -92,18 +92,18 @@ export async function expectReplication(cluster: Cluster, value: string): Promis
   for (const { id } of cluster.nodes) expect(await cluster.client({ node: id }).getText('a')).toBe(value);
 }
 
-export function statusOf(cluster: Cluster, id: number): NodeStatus | undefined {
+export function getStatus(cluster: Cluster, id: number): NodeStatus | undefined {
   return cluster.view().nodes[id - 1]?.status;
 }
 
 /** Lists the followers in ascending order of id. */
-export function followersOf(cluster: Cluster): readonly ClusterNode[] {
+export function listFollowers(cluster: Cluster): readonly ClusterNode[] {
   const { leader } = cluster.view();
   return cluster.nodes.filter((node) => node.id !== leader);
 }
 
 /** Returns the code of the OxideError with which a promise rejects, or `none` if it resolves. */
-export async function codeOf(promise: Promise<unknown>): Promise<string> {
+export async function catchErrorCode(promise: Promise<unknown>): Promise<string> {
   try {
     await promise;
     return 'none';
@@ -113,7 +113,7 @@ export async function codeOf(promise: Promise<unknown>): Promise<string> {
 }
 
 /** Sends one JSON line to a server, and waits for the response. */
-export function say(address: string, request: unknown): Promise<unknown> {
+export function sendLine(address: string, request: unknown): Promise<unknown> {
   const [host, port] = address.split(':');
   return new Promise((resolve, reject) => {
     const socket = connect({ host: host ?? '', port: Number(port) });
@@ -153,12 +153,12 @@ export function runProgram(
 }
 
 /** Lists the member role of each node in the view. */
-export function memberRoles(cluster: Cluster): readonly (readonly [number, NodeMemberRole])[] {
+export function listMemberRoles(cluster: Cluster): readonly (readonly [number, NodeMemberRole])[] {
   return cluster.view().nodes.map(({ id, memberRole }) => [id, memberRole]);
 }
 
 /** Waits until the view shows exactly these voters. */
-export async function voters(cluster: Cluster, ids: readonly number[]): Promise<void> {
+export async function awaitVoters(cluster: Cluster, ids: readonly number[]): Promise<void> {
   const wanted = JSON.stringify(ids.map((id) => [id, 'voter']));
-  await until(`the voters are ${ids.join(' ')}`, () => JSON.stringify(memberRoles(cluster)) === wanted);
+  await until(`the voters are ${ids.join(' ')}`, () => JSON.stringify(listMemberRoles(cluster)) === wanted);
 }

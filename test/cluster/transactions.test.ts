@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, connect } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import { linksTo } from '../support/links.ts';
-import { storeClient, until } from './support.ts';
+import { createStoreClient, until } from './support.ts';
 
 let cluster: Cluster;
 
@@ -76,7 +76,7 @@ describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
 });
 
 test('deleting or overwriting a key removes its time to live', async () => {
-  const client = storeClient(cluster);
+  const client = createStoreClient(cluster);
   await client.endLeases();
   for (const key of ['again', 'gone']) await client.set(key, '1', { ttlMs: 60_000 });
   await Promise.all([client.set('again', '2'), client.delete('gone')]);
@@ -84,7 +84,7 @@ test('deleting or overwriting a key removes its time to live', async () => {
 });
 
 test('a key that is set repeatedly leaves only one lease, as seen through etcd’s API', async () => {
-  const [client, store] = [await connect(`etcd://${cluster.node(1).client}`), storeClient(cluster)];
+  const [client, store] = [await connect(`etcd://${cluster.node(1).client}`), createStoreClient(cluster)];
   await store.endLeases();
   const leases = async (): Promise<number> => {
     const result = await store.query({ kind: 'leases' });

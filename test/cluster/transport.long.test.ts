@@ -2,29 +2,29 @@
 import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import {
-  converged,
-  eventsOf,
+  awaitConvergence,
+  collectEvents,
   expectReplication,
-  followersOf,
-  started,
+  listFollowers,
+  startCluster,
   temporaryDirectory,
   until,
-  voters,
+  awaitVoters,
   runProgram,
 } from './support.ts';
 
 test.each(['memory', 'lsm'] as const)(
   'lagging and new members get a snapshot of the %s engine',
   async (engine) => {
-    const cluster = await started({ transport: 'tcp', engine });
-    const events = eventsOf(cluster);
+    const cluster = await startCluster({ transport: 'tcp', engine });
+    const events = collectEvents(cluster);
     const expectSnapshot = async (id: number): Promise<void> => {
       await until(`n${id} is sent a snapshot`, () =>
         events.some(({ text }) => text.includes(`sends n${id} its snapshot`)),
       );
       expect(await cluster.client({ node: id }).getText('z')).toHaveLength(700_000);
     };
-    const lagging = defined(followersOf(cluster)[0], 'follower');
+    const lagging = defined(listFollowers(cluster)[0], 'follower');
     await lagging.crash();
     for (const key of ['x', 'y', 'z']) await cluster.client().set(key, key.repeat(700_000));
     for (const node of cluster.nodes.filter((each) => each !== lagging)) {
@@ -36,7 +36,7 @@ test.each(['memory', 'lsm'] as const)(
     await cluster.node(1).wipe();
     await expectSnapshot((await cluster.replaceNode(1)).id);
     await cluster.removeNode(2);
-    await voters(cluster, [3, 4, 5]);
+    await awaitVoters(cluster, [3, 4, 5]);
     await expectReplication(cluster, '1');
   },
 );
@@ -45,12 +45,12 @@ test('a data directory is reopened on other ports, and with the other transport'
   const dataDir = temporaryDirectory();
   let written: string | undefined;
   for (const [run, kind] of (['tcp', 'tcp', 'channel', 'tcp'] as const).entries()) {
-    const cluster = await started({ transport: kind, dataDir, ...(run === 0 ? { nodes: 1 } : {}) });
+    const cluster = await startCluster({ transport: kind, dataDir, ...(run === 0 ? { nodes: 1 } : {}) });
     expect(await cluster.client().getText('a')).toBe(written);
     if (run % 2 === 0) await cluster.addNode();
     written = String(run);
     await expectReplication(cluster, written);
-    await converged(cluster);
+    await awaitConvergence(cluster);
     await cluster.stop();
   }
 });

@@ -7,7 +7,14 @@ import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
 import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
-import { codeOf, eventsOf, expectReplication, sharedCluster, started, until } from './support.ts';
+import {
+  catchErrorCode,
+  collectEvents,
+  expectReplication,
+  sharedCluster,
+  startCluster,
+  until,
+} from './support.ts';
 
 const HOST = '127.0.0.1';
 
@@ -109,7 +116,7 @@ describe('over tcp', () => {
       for (const socket of sockets) socket.destroy();
     });
 
-    const cluster = await started({ transport });
+    const cluster = await startCluster({ transport });
     const value = 'readable'.repeat(20_000);
     await cluster.client().set('a', value);
     await until('both followers were sent the value', () => Buffer.concat(chunks).length > 2 * value.length);
@@ -117,12 +124,12 @@ describe('over tcp', () => {
     expect(connectPort).not.toHaveBeenCalled();
     isOpen = false;
     await until('the leader steps down', () => cluster.view().leader === 0);
-    expect(await codeOf(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
+    expect(await catchErrorCode(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
   });
 
   test('a program without the secret is rejected', async () => {
-    const cluster = await started({ transport, nodes: 1 });
-    const events = eventsOf(cluster);
+    const cluster = await startCluster({ transport, nodes: 1 });
+    const events = collectEvents(cluster);
     const socket = connect(getPeerAddress(cluster, 1)).on('error', () => undefined);
     socket.resume().write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
     await until(
@@ -132,7 +139,7 @@ describe('over tcp', () => {
   });
 
   test('a node restarts although its old port is taken, and stop() closes all ports', async () => {
-    const [cluster, neighbor] = await Promise.all([started({ transport }), started({ transport })]);
+    const [cluster, neighbor] = await Promise.all([startCluster({ transport }), startCluster({ transport })]);
     const leader = await cluster.leader();
     const { port } = getPeerAddress(cluster, leader.id);
     await leader.crash();

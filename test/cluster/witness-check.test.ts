@@ -9,7 +9,7 @@ import { rejectWitnesses } from '../../src/cluster/witness-check.ts';
 import { expectList, expectPair, expectText } from '../../src/lib/validate.ts';
 import { ClusterDirectory } from '../../src/sim/time-travel/cluster-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { started, temporaryDirectory } from './support.ts';
+import { startCluster, temporaryDirectory } from './support.ts';
 
 /** Writes the files of a fixture into a new directory. */
 function unpack(name: string): string {
@@ -68,7 +68,7 @@ test('inspect() does not call the log of a witness damaged', () => {
 });
 
 test('a cluster whose witness was removed starts with its data', async () => {
-  const client = (await started({ dataDir: unpack('removed') })).client();
+  const client = (await startCluster({ dataDir: unpack('removed') })).client();
   expect(await client.getText('a')).toBe('1');
   await client.set('b', '2');
 });

@@ -12,7 +12,7 @@ import {
 } from '../conformance/transport.ts';
 
 /** One run of a node. */
-class Life {
+class TestNode {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
   readonly transport: ChannelTransport;
 
@@ -26,7 +26,7 @@ class Life {
 }
 
 async function openRig(): Promise<TransportRig> {
-  const lives = { 1: new Life(), 2: new Life() };
+  const lives = { 1: new TestNode(), 2: new TestNode() };
   const connect = (): void => {
     const { port1, port2 } = new MessageChannel();
     lives[1].transport.connect(2, port1);
@@ -38,7 +38,7 @@ async function openRig(): Promise<TransportRig> {
     received: (id) => lives[id].received,
     restart: async (id) => {
       lives[id].transport.close();
-      lives[id] = new Life();
+      lives[id] = new TestNode();
       connect();
     },
     stop: async (id) => lives[id].transport.close(),
@@ -81,7 +81,7 @@ class FakePort implements FramePort {
 }
 
 /** Creates node 1 with a fake port to node 2. */
-function fake(): {
+function createFakeNode(): {
   readonly port: FakePort;
   readonly transport: ChannelTransport;
   readonly received: number[];
@@ -101,7 +101,7 @@ function fake(): {
 
 describe('ChannelTransport', () => {
   test('reports once that the current port has closed, and ignores replaced ports', () => {
-    const { port, transport, lost } = fake();
+    const { port, transport, lost } = createFakeNode();
     const next = new FakePort();
     transport.connect(2, next);
     port.end();
@@ -127,21 +127,21 @@ describe('ChannelTransport with malformed frames', () => {
     ['an empty frame', new Uint8Array(0)],
     ['zeros', new Uint8Array(100)],
   ])('ignores %s', (_name, frame) => {
-    const { port, received } = fake();
+    const { port, received } = createFakeNode();
     port.hear(frame);
     port.hear(packFrame([createNumberedEnvelope(5)]));
     expect(received).toEqual([5]);
   });
 
   test('ignores the whole of a frame that is truncated at any offset', () => {
-    const { port, received } = fake();
+    const { port, received } = createFakeNode();
     const frame = packFrame([createNumberedEnvelope(1), createNumberedEnvelope(2)]);
     for (let end = 0; end < frame.length; end++) port.hear(frame.subarray(0, end));
     expect(received).toEqual([]);
   });
 
   test('receives nothing more from a port that was replaced', () => {
-    const { port, transport, received } = fake();
+    const { port, transport, received } = createFakeNode();
     transport.connect(2, new FakePort());
     port.hear(packFrame([createNumberedEnvelope(1)]));
     expect(received).toEqual([]);

@@ -19,7 +19,7 @@ import { createErrorReply } from '../../src/net/protocol.ts';
 import { getOf } from '../support/requests.ts';
 
 /** Decodes the messages, and returns the items of each. */
-function sent<T>(messages: readonly Uint8Array[], decode: (message: Uint8Array) => readonly T[]): T[][] {
+function decodeAll<T>(messages: readonly Uint8Array[], decode: (message: Uint8Array) => readonly T[]): T[][] {
   const all: T[][] = [];
   const splitter = new MessageSplitter(2 ** 31, (message) => all.push([...decode(message)]));
   for (const message of messages) splitter.push(message);
@@ -34,13 +34,13 @@ test('the items of clients and nodes round-trip in one message', () => {
     { kind: 'more', id: 2 ** 53 - 1 },
     { kind: 'cancel', id: 0 },
   ];
-  expect(sent(encodeClientItems(items), decodeClientItems)).toEqual([items]);
+  expect(decodeAll(encodeClientItems(items), decodeClientItems)).toEqual([items]);
   const answers: readonly NodeItem<RemoteReply>[] = [
     { kind: 'reply', id: 0, reply: { kind: 'ok', index: 7 } },
     { kind: 'reply', id: 1, reply: { kind: 'document', document: { leader: null, new: ['later'] } } },
     { kind: 'event', id: 0, event: { kind: 'begun', revision: 9 } },
   ];
-  expect(sent(encodeNodeItems(answers), decodeNodeItems)).toEqual([answers]);
+  expect(decodeAll(encodeNodeItems(answers), decodeNodeItems)).toEqual([answers]);
 });
 
 test('a long list is split into several messages, in order', () => {
@@ -48,11 +48,11 @@ test('a long list is split into several messages, in order', () => {
     const request = getOf('k'.repeat(id % 2 === 0 ? 65_536 : 1));
     return { kind: 'request', id, request };
   });
-  const parts = sent(encodeClientItems(requests), decodeClientItems);
+  const parts = decodeAll(encodeClientItems(requests), decodeClientItems);
   expect(parts.length).toBeGreaterThan(1);
   expect(parts.flat()).toEqual(requests);
   const orders = Array.from({ length: 10_000 }, (_, id): ClientItem => ({ kind: 'more', id }));
-  expect(sent(encodeClientItems(orders), decodeClientItems).map(({ length }) => length)).toEqual([
+  expect(decodeAll(encodeClientItems(orders), decodeClientItems).map(({ length }) => length)).toEqual([
     1808, 4096, 4096,
   ]);
 });
@@ -70,9 +70,9 @@ test('an older client decodes an error code of a later version as unknown', () =
 test.each(['test', 'Zürich\n', '\ud800', ''])(
   'a client of cluster %j is accepted only by that cluster',
   (cluster) => {
-    const valueIn = (name: string): string | undefined =>
+    const findHeader = (name: string): string | undefined =>
       new FieldReader().read(encodeCallHeaders(cluster)).find((field) => field.name === name)?.value;
-    expect([acceptsCluster(cluster, valueIn), acceptsCluster('other', valueIn)]).toEqual([true, false]);
+    expect([acceptsCluster(cluster, findHeader), acceptsCluster('other', findHeader)]).toEqual([true, false]);
     expect(acceptsCluster(cluster, () => undefined)).toBe(true);
   },
 );

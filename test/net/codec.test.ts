@@ -22,7 +22,7 @@ import type { Message } from '../../src/raft/messages.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { HOSTILE_BYTES } from '../kv/hostile.ts';
 import { often } from '../support/often.ts';
-import { illTyped } from './ill-typed.ts';
+import { findTypeError } from './ill-typed.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const MAX = Number.MAX_SAFE_INTEGER;
@@ -31,7 +31,7 @@ const SHARD = 0;
 const NO_BYTES = new Uint8Array(0);
 const TEXT_CHARS_MAX = 1_024;
 
-const ASKED: readonly Request[] = [
+const REQUESTS: readonly Request[] = [
   OPEN_SESSION,
   { kind: 'status' },
   { kind: 'compact' },
@@ -139,7 +139,7 @@ const ERROR_CODES: readonly ErrorCode[] = [
   'change_pending',
 ];
 
-const ANSWERS: readonly Reply[] = [
+const REPLIES: readonly Reply[] = [
   { kind: 'ok', index: 0 },
   { kind: 'ok', index: MAX },
   wrote(7, MAX),
@@ -242,12 +242,12 @@ const SENT: readonly Envelope[] = [
   { ...PART, totalBytes: MAX, offset: 0 },
   { kind: 'snapshotAck', term: 5, transfer: 3, offset: 262_148 },
   ...SNAPSHOT_OUTCOMES.map((outcome): Envelope => ({ kind: 'snapshotEnd', term: MAX, transfer: 1, outcome })),
-  ...ASKED.map((request, id): Envelope => ({ kind: 'forward', id, request })),
-  ...ANSWERS.map((reply, id): Envelope => ({ kind: 'forwarded', id, reply })),
+  ...REQUESTS.map((request, id): Envelope => ({ kind: 'forward', id, request })),
+  ...REPLIES.map((reply, id): Envelope => ({ kind: 'forwarded', id, reply })),
 ];
 
 const REQUEST_ITEMS: readonly ClientItem[] = [
-  ...ASKED.map((request, id) => ({ kind: 'request', id, request }) as const),
+  ...REQUESTS.map((request, id) => ({ kind: 'request', id, request }) as const),
   { kind: 'watch', id: 0, watch: { range: { start: 'a', end: 'b' }, after: undefined, prevKv: true } },
   {
     kind: 'watch',
@@ -264,11 +264,11 @@ const EVENTS: readonly WatchEvent[] = [
   { kind: 'error', code: 'unavailable', message: 'No leader is known' },
 ];
 const REPLY_ITEMS: readonly NodeItem[] = [
-  ...ANSWERS.map((reply, i) => ({ kind: 'reply', id: MAX - i, reply }) as const),
+  ...REPLIES.map((reply, i) => ({ kind: 'reply', id: MAX - i, reply }) as const),
   ...EVENTS.map((event, id) => ({ kind: 'event', id, event }) as const),
 ];
 
-function addition(node: number, address: string): Request {
+function createAddRequest(node: number, address: string): Request {
   return { kind: 'changeMembers', changes: [{ kind: 'add', node, address }] };
 }
 
@@ -276,7 +276,7 @@ function addition(node: number, address: string): Request {
 type Raw = number | string | Uint8Array | { readonly count: number };
 
 /** Encodes a frame of one envelope from raw fields, as a careless or hostile peer would. */
-function frameOf(...fields: readonly Raw[]): Uint8Array {
+function encodeRawFrame(...fields: readonly Raw[]): Uint8Array {
   const writer = new BinaryWriter();
   writer.byte(KIND);
   writer.count(1);
@@ -345,9 +345,9 @@ describe('FROM_CLIENT', () => {
   it.each<[string, Request]>([
     ['a command', { kind: 'write', command: new Uint8Array(COMMAND_BYTES_MAX + 1) }],
     ['a node id', { kind: 'transferLeader', to: LIMITS.nodeIdMax + 1 }],
-    ['an address', addition(4, 'x'.repeat(LIMITS.addressCharsMax + 1))],
-    ['a node that is changed', addition(LIMITS.nodeIdMax + 1, '')],
-    ['node 0 that is changed', addition(0, '')],
+    ['an address', createAddRequest(4, 'x'.repeat(LIMITS.addressCharsMax + 1))],
+    ['a node that is changed', createAddRequest(LIMITS.nodeIdMax + 1, '')],
+    ['node 0 that is changed', createAddRequest(0, '')],
     [
       'a number of changes',
       {
@@ -466,16 +466,18 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['more founders than it names', [2, 'c', { count: 3 }, 1, 2]],
     ['a list of four billion', [2, 'c', { count: 0xffff_ffff }, 1, 2]],
   ])('rejects %s', (_, fields) => {
-    expect(ENVELOPES.decodeIfValid(frameOf(...fields))).toBeUndefined();
+    expect(ENVELOPES.decodeIfValid(encodeRawFrame(...fields))).toBeUndefined();
   });
 
   it('accepts the same frames without the invalid field', () => {
-    expect(ENVELOPES.decode(frameOf(1, 6, 0, 1, 2, 5, 9, 4))).toHaveLength(1);
-    expect(ENVELOPES.decode(frameOf(1, 2, 1, 2, 5, 1, 1))).toHaveLength(1);
-    expect(ENVELOPES.decode(frameOf(1, 3, 1, 2, 5, 10, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3))).toHaveLength(1);
-    expect(ENVELOPES.decode(frameOf(6, 5, 3, 100, 4, 4, 0, 0, 0, TAIL))).toHaveLength(1);
-    expect(ENVELOPES.decode(frameOf(8, 5, 3, 3))).toHaveLength(1);
-    expect(ENVELOPES.decode(frameOf(10, 1, 8, 0, 0, ''))).toHaveLength(1);
+    expect(ENVELOPES.decode(encodeRawFrame(1, 6, 0, 1, 2, 5, 9, 4))).toHaveLength(1);
+    expect(ENVELOPES.decode(encodeRawFrame(1, 2, 1, 2, 5, 1, 1))).toHaveLength(1);
+    expect(
+      ENVELOPES.decode(encodeRawFrame(1, 3, 1, 2, 5, 10, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3)),
+    ).toHaveLength(1);
+    expect(ENVELOPES.decode(encodeRawFrame(6, 5, 3, 100, 4, 4, 0, 0, 0, TAIL))).toHaveLength(1);
+    expect(ENVELOPES.decode(encodeRawFrame(8, 5, 3, 3))).toHaveLength(1);
+    expect(ENVELOPES.decode(encodeRawFrame(10, 1, 8, 0, 0, ''))).toHaveLength(1);
   });
 
   it.each<[string, readonly number[]]>([
@@ -522,9 +524,9 @@ describe('every decoder', () => {
   it('rejects mutated and random frames, or decodes them to values that can be encoded again', () => {
     const random = new Random('frame fuzz');
     const codecs = [
-      codecOf(SENT, ENVELOPES.encode, ENVELOPES.decodeIfValid),
-      codecOf(REQUEST_ITEMS, FROM_CLIENT.encode, FROM_CLIENT.decodeIfValid),
-      codecOf(REPLY_ITEMS, FROM_NODE.encode, FROM_NODE.decodeIfValid),
+      createFuzzTarget(SENT, ENVELOPES.encode, ENVELOPES.decodeIfValid),
+      createFuzzTarget(REQUEST_ITEMS, FROM_CLIENT.encode, FROM_CLIENT.decodeIfValid),
+      createFuzzTarget(REPLY_ITEMS, FROM_NODE.encode, FROM_NODE.decodeIfValid),
     ];
     const rounds = often(100_000);
     let acceptedCount = 0;
@@ -541,7 +543,7 @@ describe('every decoder', () => {
  * `acceptsMutated` decodes one mutated frame. If the frame is accepted, its value must survive a round trip. This shows that no
  * field has a type or a value that the encoder would not have written.
  */
-function codecOf<T>(
+function createFuzzTarget<T>(
   items: readonly T[],
   encode: (items: readonly T[]) => Uint8Array,
   decode: (bytes: Uint8Array) => readonly T[] | undefined,
@@ -556,7 +558,7 @@ function codecOf<T>(
       const once = encode(decoded);
       const again = encode(decode(once) ?? []);
       if (Buffer.compare(once, again) !== 0) expect.fail(`not stable: ${Buffer.from(bytes).toString('hex')}`);
-      const wrong = illTyped(decoded);
+      const wrong = findTypeError(decoded);
       if (wrong !== undefined) expect.fail(`${wrong}: ${Buffer.from(bytes).toString('hex')}`);
       return true;
     },

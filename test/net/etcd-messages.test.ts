@@ -118,7 +118,7 @@ describe('in JSON', () => {
 });
 
 /** Runs a check on random values of random messages. */
-function tryOften(
+function checkRandomValues(
   seed: string,
   most: number,
   run: (message: AnyMessage, value: object, random: Random) => void,
@@ -131,7 +131,7 @@ function tryOften(
 }
 
 /** Returns the result of `read`, or undefined if it rejects the input. Any other error would end the node's thread. */
-function readOrRefuse(read: () => unknown): unknown {
+function tryRead(read: () => unknown): unknown {
   try {
     return read();
   } catch (error) {
@@ -142,7 +142,7 @@ function readOrRefuse(read: () => unknown): unknown {
 
 describe('with random values', () => {
   test('every message survives a round trip through Protobuf and JSON', () => {
-    tryOften('round trip', 10_000, (message, value) => {
+    checkRandomValues('round trip', 10_000, (message, value) => {
       const bytes = message.encode(value);
       expect(message.decode(bytes)).toEqual(value);
       const json: unknown = JSON.parse(JSON.stringify(message.toJson(value)));
@@ -152,24 +152,24 @@ describe('with random values', () => {
 
   /* Each value is corrupted in ten ways. */
   test('corrupted Protobuf is rejected, or decodes to a value that can be encoded', () => {
-    tryOften('broken bytes', 25_000, (message, value, random) => {
+    checkRandomValues('broken bytes', 25_000, (message, value, random) => {
       const whole = message.encode(value);
       for (let way = 0; way < 10; way++) {
         const bytes = Uint8Array.from(whole.subarray(0, random.int(1, 400)));
         for (let i = random.int(1, 4); i > 0 && bytes.length > 0; i--)
           bytes[random.int(0, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
-        const read = readOrRefuse(() => message.decode(bytes));
+        const read = tryRead(() => message.decode(bytes));
         if (read !== undefined) message.decode(message.encode(Object(read)));
       }
     });
   });
 
   test('corrupted JSON is rejected, or decodes to a value that can be encoded', () => {
-    tryOften('broken JSON', 25_000, (message, value, random) => {
+    checkRandomValues('broken JSON', 25_000, (message, value, random) => {
       const whole = message.toJson(value);
       for (let way = 0; way < 10; way++) {
-        const json = broken(whole, random);
-        const read = readOrRefuse(() => message.fromJson(json));
+        const json = corruptJson(whole, random);
+        const read = tryRead(() => message.fromJson(json));
         if (read !== undefined) message.fromJson(message.toJson(Object(read)));
       }
     });
@@ -180,14 +180,14 @@ describe('with random values', () => {
     let json: unknown = {};
     for (let depth = 0; depth < 2_000; depth++) {
       json = { success: [{ request_txn: json }] };
-      bytes = Buffer.concat([delimited(0x12, delimited(0x22, bytes))]);
+      bytes = Buffer.concat([encodeDelimited(0x12, encodeDelimited(0x22, bytes))]);
     }
     expect(() => TxnRequest.decode(bytes)).toThrow('nested deeper than 128');
     expect(() => TxnRequest.fromJson(json)).toThrow('no more than 128 levels');
   });
 });
 
-function delimited(tag: number, content: Uint8Array): Uint8Array {
+function encodeDelimited(tag: number, content: Uint8Array): Uint8Array {
   const { length } = content;
   return Buffer.concat([
     Uint8Array.of(tag, (length & 0x7f) | 0x80, ((length >> 7) & 0x7f) | 0x80, length >> 14),
@@ -221,9 +221,9 @@ const STRANGE: readonly unknown[] = [
 ];
 
 /** Returns a copy of `json` in which some values are replaced by unexpected ones. */
-function broken(json: unknown, random: Random): unknown {
+function corruptJson(json: unknown, random: Random): unknown {
   if (random.chance(0.15)) return random.pick(STRANGE);
-  if (Array.isArray(json)) return json.map((each) => broken(each, random));
+  if (Array.isArray(json)) return json.map((each) => corruptJson(each, random));
   if (typeof json !== 'object' || json === null) return json;
-  return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, broken(value, random)]));
+  return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, corruptJson(value, random)]));
 }

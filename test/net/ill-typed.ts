@@ -11,7 +11,7 @@ const ENTRY_PROTOTYPE: unknown = Object.getPrototypeOf(
 );
 
 /** Describes the first type error in a decoded value, if there is one. */
-export function illTyped(value: unknown, name = ''): string | undefined {
+export function findTypeError(value: unknown, name = ''): string | undefined {
   if (typeof value === 'number') {
     const isRight = ANY_NUMBER.has(name)
       ? !Number.isNaN(value)
@@ -24,11 +24,11 @@ export function illTyped(value: unknown, name = ''): string | undefined {
   const prototype: unknown = Object.getPrototypeOf(value);
   // Entries are made by raft/entry.ts, from bytes that it has checked.
   if (prototype === ENTRY_PROTOTYPE) return undefined;
-  if (value instanceof Map) return illTyped([...value], name);
+  if (value instanceof Map) return findTypeError([...value], name);
   if (prototype !== Object.prototype && prototype !== Array.prototype)
     return `${name} has a strange prototype`;
   for (const [key, child] of Object.entries(value)) {
-    const wrong = illTyped(child, key);
+    const wrong = findTypeError(child, key);
     if (wrong !== undefined) return wrong;
   }
   return undefined;

@@ -20,10 +20,10 @@ export function at(id: number, port: number): SocketPeer {
 
 let nextRun = 1;
 /** The id of a node whose `hello` is never accepted, as if it belonged to another cluster. */
-export const STRANGER = 66;
+export const UNKNOWN_NODE_ID = 66;
 
 /** One run of a node that has one peer. */
-export class Life {
+export class TestNode {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
   readonly connected: number[] = [];
   readonly disconnected: number[];
@@ -33,7 +33,7 @@ export class Life {
 
   private constructor(
     transport: SocketTransport,
-    seen: Pick<Life, 'received' | 'connected' | 'disconnected' | 'strangers'>,
+    seen: Pick<TestNode, 'received' | 'connected' | 'disconnected' | 'strangers'>,
   ) {
     this.transport = transport;
     this.received = seen.received;
@@ -58,7 +58,7 @@ export class Life {
       /** Whether to send a `hello` on each new connection, as real nodes do. */
       readonly saysHello?: boolean;
     } = {},
-  ): Promise<Life> {
+  ): Promise<TestNode> {
     const received: { readonly from: number; readonly envelope: Envelope }[] = [];
     const connected: number[] = [];
     const disconnected: number[] = [];
@@ -74,7 +74,7 @@ export class Life {
       secret,
       unauthenticated: (_, what) => void strangers.push(what),
       run: nextRun++,
-      isKnown: (id) => id !== STRANGER,
+      isKnown: (id) => id !== UNKNOWN_NODE_ID,
       rejectDuplicate: (_, run) => ({ kind: 'refusal', why: 'another is there', index: 0, run }),
       connected: (id) => {
         connected.push(id);
@@ -86,7 +86,7 @@ export class Life {
       },
     });
     own.transport = transport;
-    return new Life(transport, { received, connected, disconnected, strangers });
+    return new TestNode(transport, { received, connected, disconnected, strangers });
   }
 }
 
@@ -97,9 +97,9 @@ function isProbe({ envelope }: { readonly envelope: Envelope }): boolean {
 /** Starts two nodes and connects them. */
 export async function openRig(secret?: Uint8Array): Promise<TransportRig> {
   const ports = { 1: await freePorts(1), 2: await freePorts(1) };
-  const open = (id: 1 | 2): Promise<Life> => {
+  const open = (id: 1 | 2): Promise<TestNode> => {
     const peer = id === 1 ? 2 : 1;
-    return Life.open(id, ports[id], { id: peer, port: ports[peer] }, { secret, saysHello: true });
+    return TestNode.open(id, ports[id], { id: peer, port: ports[peer] }, { secret, saysHello: true });
   };
   const lives = { 1: await open(1), 2: await open(2) };
   /** Waits until a probe gets through in each direction, and then removes the probes from the received messages. */

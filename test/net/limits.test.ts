@@ -20,7 +20,7 @@ const { keyBytesMax, requestBytesMax } = LIMITS;
 const { addressCharsMax, memberChangesMax, nodeIdMax } = LIMITS;
 const bytes = (length: number): Uint8Array => new Uint8Array(length);
 
-function additions(count: number, addressChars: number): LeaderRequest {
+function createAddRequests(count: number, addressChars: number): LeaderRequest {
   const address = 'x'.repeat(addressChars);
   const changes = Array.from({ length: count }, (_, i) => ({ kind: 'add', node: i + 1, address }) as const);
   return { kind: 'changeMembers', changes };
@@ -95,15 +95,19 @@ const CASES: readonly {
     request: { kind: 'transferLeader', to } as const,
     says: 'Node id is',
   })),
-  { name: 'changes at the limits', request: additions(memberChangesMax, addressCharsMax), says: undefined },
+  {
+    name: 'changes at the limits',
+    request: createAddRequests(memberChangesMax, addressCharsMax),
+    says: undefined,
+  },
   {
     name: 'changes, too many',
-    request: additions(memberChangesMax + 1, 0),
+    request: createAddRequests(memberChangesMax + 1, 0),
     says: 'Request has 31 changes, the limit is 30',
   },
   {
     name: 'changes, address over',
-    request: additions(1, addressCharsMax + 1),
+    request: createAddRequests(1, addressCharsMax + 1),
     says: 'Address has 257 characters, the limit is 256',
   },
   ...[0, -1, 1.5, nodeIdMax + 1].map((node) => ({
@@ -114,7 +118,7 @@ const CASES: readonly {
 ];
 
 /** Returns whether a node can decode the request. A number that is not a natural number cannot even be encoded. */
-function isRead(request: LeaderRequest): boolean {
+function isDecodable(request: LeaderRequest): boolean {
   try {
     return FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([{ kind: 'request', id: 1, request }])) !== undefined;
   } catch (error) {
@@ -134,7 +138,7 @@ describe('validateRequest()', () => {
   test.each(CASES.filter(({ request }) => request.kind !== 'write' && request.kind !== 'query'))(
     '$name: a node decodes it exactly when it is within the limits',
     ({ request }) => {
-      expect(isRead(request)).toBe(validateRequest(request) === undefined);
+      expect(isDecodable(request)).toBe(validateRequest(request) === undefined);
     },
   );
 });

@@ -2,7 +2,7 @@ import { Server, createServer } from 'node:net';
 import { promisify } from 'node:util';
 import { expect, test, vi } from 'vitest';
 import { listenOn } from '../../src/net/listen.ts';
-import { HOST, Life } from './life.ts';
+import { HOST, TestNode } from './life.ts';
 
 test('listenOn() says why a port cannot be opened, whether the system or Node.js refuses it', async () => {
   const server = createServer();
@@ -20,7 +20,7 @@ test('listenOn() says why a port cannot be opened, whether the system or Node.js
 
 test('the port for other nodes stays open when a connection cannot be accepted', async () => {
   const listen = vi.spyOn(Server.prototype, 'listen');
-  const life = await Life.open(1, 0, undefined);
+  const life = await TestNode.open(1, 0, undefined);
   const [server] = listen.mock.contexts;
   listen.mockRestore();
   if (!(server instanceof Server)) throw new Error('A server was expected');

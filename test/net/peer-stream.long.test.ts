@@ -20,7 +20,7 @@ const OWN = { protocol: 5, id: 1, run: 5, version: '0.9.0' };
 const CHECKSUM_BYTES = 6;
 
 /** Recomputes the checksum of a damaged message. */
-function mend(message: Uint8Array): Uint8Array {
+function fixChecksum(message: Uint8Array): Uint8Array {
   const start = PREFIX_BYTES + CHECKSUM_BYTES;
   let rest = crc32(message, start);
   for (let i = 1; i < CHECKSUM_BYTES; i++, rest = Math.floor(rest / 0x80))
@@ -34,7 +34,7 @@ function damage(random: Random, bytes: Uint8Array, start: number): void {
 }
 
 /** Feeds corrupted input to one end of a call, and returns the number of batches that it accepted. */
-function converse(random: Random, role: 'server' | 'client', words: readonly Uint8Array[]): number {
+function feedCorruptedInput(random: Random, role: 'server' | 'client', words: readonly Uint8Array[]): number {
   const wire = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   let heardCount = 0;
   const call = new PeerCall(Object.assign(wire, { bytesRead: 1 }), role, {
@@ -62,7 +62,7 @@ function converse(random: Random, role: 'server' | 'client', words: readonly Uin
     const message = Uint8Array.from(word);
     if (random.chance(0.5)) {
       damage(random, message, PREFIX_BYTES + CHECKSUM_BYTES);
-      mend(message);
+      fixChecksum(message);
     }
     if (random.chance(0.1)) setPrefix(message, random.pick([0, 3, message.length, 2 ** 31]));
     frames.push(frame(Frame.data, random.chance(0.05) ? Flag.endStream : 0, 1, message));
@@ -84,7 +84,11 @@ describe('PeerCall', () => {
     const rounds = often(40_000);
     let heardCount = 0;
     for (let round = 0; round < rounds; round++) {
-      heardCount += converse(random, role, [random.pick(words), random.pick(words), random.pick(words)]);
+      heardCount += feedCorruptedInput(random, role, [
+        random.pick(words),
+        random.pick(words),
+        random.pick(words),
+      ]);
       // Deferred callbacks must get a chance to run too.
       if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
     }

@@ -14,7 +14,7 @@ import {
 } from '../conformance/transport.ts';
 import { often } from '../support/often.ts';
 import { freePorts } from '../support/ports.ts';
-import { HOST, Life, openRig } from './life.ts';
+import { HOST, TestNode, openRig } from './life.ts';
 
 const SECRET = new Uint8Array(32).fill(7);
 const OTHER = new Uint8Array(32).fill(8);
@@ -28,16 +28,18 @@ afterEach(async () => {
 });
 
 /** Starts nodes 1 and 2, which dial each other. Each has its own secret, or none. */
-async function two(...secrets: readonly (Uint8Array | undefined)[]): Promise<readonly [Life, Life]> {
+async function startPair(
+  ...secrets: readonly (Uint8Array | undefined)[]
+): Promise<readonly [TestNode, TestNode]> {
   const ports = [await freePorts(1), await freePorts(1)] as const;
-  const first = await Life.open(1, ports[0], { id: 2, port: ports[1] }, { secret: secrets[0] });
-  const second = await Life.open(2, ports[1], { id: 1, port: ports[0] }, { secret: secrets[1] });
+  const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] }, { secret: secrets[0] });
+  const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { secret: secrets[1] });
   for (const { transport } of [first, second]) closers.push(() => transport.close());
   return [first, second];
 }
 
 /** Connects node 2 to node 1 through a proxy, and records the bytes from node 2 until node 1 has received a message. */
-async function recorded(callee: Life, port: number): Promise<Buffer> {
+async function recordTraffic(callee: TestNode, port: number): Promise<Buffer> {
   const parts: Buffer[] = [];
   const proxyPort = await freePorts(1);
   const proxy = createServer((from) => {
@@ -48,7 +50,7 @@ async function recorded(callee: Life, port: number): Promise<Buffer> {
   });
   proxy.listen(proxyPort, HOST);
   await once(proxy, 'listening');
-  const caller = await Life.open(2, await freePorts(1), { id: 1, port: proxyPort }, { secret: SECRET });
+  const caller = await TestNode.open(2, await freePorts(1), { id: 1, port: proxyPort }, { secret: SECRET });
   await eventually(() => {
     caller.transport.send(1, [createNumberedEnvelope(7)]);
     expect(callee.received.length).toBeGreaterThan(0);
@@ -59,7 +61,7 @@ async function recorded(callee: Life, port: number): Promise<Buffer> {
 }
 
 /** Sends bytes to a port and closes the connection. Resolves when the other end has closed it too. */
-async function say(port: number, bytes: Uint8Array): Promise<void> {
+async function sendAndClose(port: number, bytes: Uint8Array): Promise<void> {
   const socket: Socket = connect({ host: HOST, port });
   socket.on('error', () => socket.destroy());
   const closed = new Promise((resolve) => void socket.once('close', resolve));
@@ -78,7 +80,7 @@ describe('a secret', () => {
       'no secret',
     ],
   ])('keeps out a node with %s, and both are told why', async (_name, secret, one, other, what) => {
-    const [first, second] = await two(SECRET, secret);
+    const [first, second] = await startPair(SECRET, secret);
     await eventually(() => {
       expect(first.transport.reach.map(({ why }) => why)).toEqual([one]);
       expect(second.transport.reach.map(({ why }) => why)).toEqual([other]);
@@ -91,18 +93,18 @@ describe('a secret', () => {
 
   test('encrypts the traffic, and makes replaying it useless', async () => {
     const port = await freePorts(1);
-    const callee = await Life.open(1, port, undefined, { secret: SECRET });
+    const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());
-    const recording = await recorded(callee, port);
+    const recording = await recordTraffic(callee, port);
     expect(recording.includes('oxide-kv-peer')).toBe(false);
-    await say(port, recording);
+    await sendAndClose(port, recording);
     expect(callee.connected).toEqual([2]);
     expect(callee.strangers).toEqual(['another secret']);
   });
 
   test('admits nodes, however many other connections are silent or stall in the handshake', async () => {
     const port = await freePorts(1);
-    const callee = await Life.open(1, port, undefined, { secret: SECRET });
+    const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());
     const silent = Array.from({ length: 200 }, (_, i) => {
       const socket = connect({ host: HOST, port });
@@ -111,7 +113,7 @@ describe('a secret', () => {
       return socket;
     });
     closers.push(async () => silent.forEach((socket) => socket.destroy()));
-    const caller = await Life.open(2, await freePorts(1), { id: 1, port }, { secret: SECRET });
+    const caller = await TestNode.open(2, await freePorts(1), { id: 1, port }, { secret: SECRET });
     closers.push(() => caller.transport.close());
     await eventually(() => {
       caller.transport.send(1, [createNumberedEnvelope(7)]);
@@ -121,17 +123,17 @@ describe('a secret', () => {
 
   test('a corrupted handshake closes only its own connection', async () => {
     const port = await freePorts(1);
-    const callee = await Life.open(1, port, undefined, { secret: SECRET });
+    const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());
-    const recording = await recorded(callee, port);
+    const recording = await recordTraffic(callee, port);
     const random = new Random('broken handshakes');
     for (let left = often(2_000); left > 0; left--) {
       const bytes = Buffer.from(recording);
       for (let i = random.int(1, 4); i > 0; i--) bytes[random.int(0, 300)] = random.int(0, 255);
-      await say(port, bytes.subarray(0, random.int(1, bytes.length)));
+      await sendAndClose(port, bytes.subarray(0, random.int(1, bytes.length)));
     }
     expect(callee.connected).toEqual([2]);
-    await recorded(callee, port);
+    await recordTraffic(callee, port);
   });
 });
 

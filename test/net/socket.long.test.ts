@@ -19,7 +19,7 @@ import {
 import { LinkProxy } from '../live/proxy.ts';
 import { PREFACE, frame, settings } from '../support/http2-frames.ts';
 import { freePorts } from '../support/ports.ts';
-import { HOST, Life, STRANGER, at, openRig } from './life.ts';
+import { HOST, TestNode, UNKNOWN_NODE_ID, at, openRig } from './life.ts';
 
 const closers: (() => Promise<unknown>)[] = [];
 
@@ -30,44 +30,48 @@ afterEach(async () => {
 describeTransport('SocketTransport', () => openRig());
 
 /** Encodes the first frames of one end of a connection, with these header fields. */
-function headOf(fields: Readonly<Record<string, string>>): Uint8Array {
+function encodeHead(fields: Readonly<Record<string, string>>): Uint8Array {
   const encoded = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
   return concatBytes([settings(), frame(Frame.headers, Flag.endHeaders, 1, encoded)]);
 }
 
 /** Encodes the beginning of a call whose handshake header is `text`. */
-function callOf(text: string, path = '/oxide_kv.Peers/Talk'): Uint8Array {
+function encodeCall(text: string, path = '/oxide_kv.Peers/Talk'): Uint8Array {
   const head = { ':method': 'POST', ':scheme': 'http', ':path': path, 'oxide-kv-peer': text };
-  return concatBytes([PREFACE, headOf(head)]);
+  return concatBytes([PREFACE, encodeHead(head)]);
 }
 
 /** Encodes the handshake of a node. `protocol` defaults to that of this version. */
-function greeting(id: number | string, run: number = 5, protocol: number = 6): Uint8Array {
-  return callOf(`${protocol} ${id} ${run} 0.9.0`);
+function encodeHandshake(id: number | string, run: number = 5, protocol: number = 6): Uint8Array {
+  return encodeCall(`${protocol} ${id} ${run} 0.9.0`);
 }
 
 /** Encodes a message as it is sent over the wire. */
-function said(...envelopes: readonly Envelope[]): Uint8Array {
+function encodeMessage(...envelopes: readonly Envelope[]): Uint8Array {
   return frame(Frame.data, 0, 1, encodeBatch(envelopes));
 }
 
 /** Encodes the prefix of a message that announces `length` bytes. */
-function promised(length: number): Uint8Array {
+function encodeLengthPrefix(length: number): Uint8Array {
   const prefix = new Uint8Array(13);
   setPrefix(prefix, length);
   return frame(Frame.data, 0, 1, prefix);
 }
 
-const GREETING = greeting(2);
-const GOOD = said(createNumberedEnvelope(7));
+const HANDSHAKE = encodeHandshake(2);
+const GOOD = encodeMessage(createNumberedEnvelope(7));
 
 /** Starts node 1, with a peer 2 at an address where nobody listens. */
-async function alone(): Promise<{ readonly life: Life; readonly port: number; readonly peerPort: number }> {
+async function startAlone(): Promise<{
+  readonly node: TestNode;
+  readonly port: number;
+  readonly peerPort: number;
+}> {
   const port = await freePorts(1);
   const peerPort = await freePorts(1);
-  const life = await Life.open(1, port, { id: 2, port: peerPort });
-  closers.push(() => life.transport.close());
-  return { life, port, peerPort };
+  const node = await TestNode.open(1, port, { id: 2, port: peerPort });
+  closers.push(() => node.transport.close());
+  return { node, port, peerPort };
 }
 
 async function call(port: number): Promise<Socket> {
@@ -110,84 +114,84 @@ describe('SocketTransport with untrusted connections', () => {
 
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
     ['another protocol', [utf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
-    ['another call', [callOf('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), GOOD], []],
+    ['another call', [encodeCall('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), GOOD], []],
     ['no call', [PREFACE, settings(), GOOD], []],
-    ['a second call', [GREETING, GOOD, greeting(3).subarray(PREFACE.length), GOOD], [7]],
-    ['another version', [greeting(2, 5, 1)], []],
-    ['the id of this node', [greeting(1), GOOD], []],
-    ['an id that is no number', [greeting('2x'), GOOD], []],
-    ['an id in other clothes', [greeting('0x2'), GOOD], []],
-    ['no id', [callOf('4 '), GOOD], []],
-    ['no number of its process', [callOf('4 2'), GOOD], []],
-    ['id 0', [greeting(0), GOOD], []],
-    ['an endless greeting', [callOf('9'.repeat(70_000)), GOOD], []],
-    ['a flipped bit', [GREETING, GOOD, flipped, GOOD], [7]],
-    ['a wrong checksum', [GREETING, frame(Frame.data, 0, 1, unsummed), GOOD], []],
-    ['a huge length', [GREETING, GOOD, promised(0xffff_ffff), GOOD], [7]],
+    ['a second call', [HANDSHAKE, GOOD, encodeHandshake(3).subarray(PREFACE.length), GOOD], [7]],
+    ['another version', [encodeHandshake(2, 5, 1)], []],
+    ['the id of this node', [encodeHandshake(1), GOOD], []],
+    ['an id that is no number', [encodeHandshake('2x'), GOOD], []],
+    ['an id in other clothes', [encodeHandshake('0x2'), GOOD], []],
+    ['no id', [encodeCall('4 '), GOOD], []],
+    ['no number of its process', [encodeCall('4 2'), GOOD], []],
+    ['id 0', [encodeHandshake(0), GOOD], []],
+    ['an endless greeting', [encodeCall('9'.repeat(70_000)), GOOD], []],
+    ['a flipped bit', [HANDSHAKE, GOOD, flipped, GOOD], [7]],
+    ['a wrong checksum', [HANDSHAKE, frame(Frame.data, 0, 1, unsummed), GOOD], []],
+    ['a huge length', [HANDSHAKE, GOOD, encodeLengthPrefix(0xffff_ffff), GOOD], [7]],
     [
       'a length just over the limit',
-      [GREETING, said(HELLO, createNumberedEnvelope(8)), promised(64 * 1024 * 1024 + 1)],
+      [HANDSHAKE, encodeMessage(HELLO, createNumberedEnvelope(8)), encodeLengthPrefix(64 * 1024 * 1024 + 1)],
       [-1, 8],
     ],
-    ['more than a little before its hello', [GREETING, GOOD, promised(1024 * 1024 + 1)], [7]],
+    ['more than a little before its hello', [HANDSHAKE, GOOD, encodeLengthPrefix(1024 * 1024 + 1)], [7]],
     [
       'a message of something else',
       [
-        GREETING,
+        HANDSHAKE,
         GOOD,
-        frame(Frame.data, 0, 1, concatBytes([promised(8).subarray(9, 14), utf8('no frame')])),
+        frame(Frame.data, 0, 1, concatBytes([encodeLengthPrefix(8).subarray(9, 14), utf8('no frame')])),
         GOOD,
       ],
       [7],
     ],
   ])('closes the connection on %s, and accepts nothing after it', async (_name, parts, taken) => {
-    const { life, port } = await alone();
+    const { node, port } = await startAlone();
     const socket = await call(port);
     const closed = once(socket, 'close');
     socket.write(concatBytes(parts));
     await closed;
-    expect(life.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual(taken);
+    expect(node.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual(taken);
     // Other connections still work.
     const friend = await call(port);
-    friend.write(concatBytes([GREETING, GOOD]));
-    await eventually(() => expect(life.received.length).toBe(taken.length + 1));
-    expect(life.received.at(-1)?.from).toBe(2);
+    friend.write(concatBytes([HANDSHAKE, GOOD]));
+    await eventually(() => expect(node.received.length).toBe(taken.length + 1));
+    expect(node.received.at(-1)?.from).toBe(2);
   });
 
   test('closes a connection that sends no handshake, or an incomplete one', async () => {
     const port = await freePorts(1);
-    const life = await Life.open(1, port, undefined, { greetingMs: 50 });
-    closers.push(() => life.transport.close());
+    const node = await TestNode.open(1, port, undefined, { greetingMs: 50 });
+    closers.push(() => node.transport.close());
     const silent = await call(port);
     const slow = await call(port);
     const polite = await call(port);
     const closed = [once(silent, 'close'), once(slow, 'close')];
-    slow.write(GREETING.subarray(0, 10));
-    polite.write(GREETING);
+    slow.write(HANDSHAKE.subarray(0, 10));
+    polite.write(HANDSHAKE);
     await Promise.all(closed);
     polite.write(GOOD);
-    await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([2]));
+    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2]));
   });
 
   test('admits a peer, however many connections are silent', async () => {
-    const { life, port } = await alone();
+    const { node, port } = await startAlone();
     const silent = await Promise.all(Array.from({ length: 200 }, async () => await call(port)));
     const friend = await call(port);
-    friend.write(concatBytes([GREETING, GOOD]));
-    await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([2]));
+    friend.write(concatBytes([HANDSHAKE, GOOD]));
+    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2]));
     // The newest connections can still send their handshake.
-    silent.at(-1)?.write(concatBytes([greeting(7), GOOD]));
-    await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([2, 7]));
+    silent.at(-1)?.write(concatBytes([encodeHandshake(7), GOOD]));
+    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2, 7]));
     await eventually(() => expect(silent.filter(({ destroyed }) => destroyed).length).toBeGreaterThan(160));
   });
 
   test('accepts a node that is not a peer, and responds on that node’s connection', async () => {
-    const { life, port } = await alone();
+    const { node, port } = await startAlone();
     const caller = await callAs(port, 7);
     caller.call.send([createNumberedEnvelope(7)]);
-    await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([7]));
-    expect(life.connected).toEqual([7]);
-    life.transport.send(7, [createNumberedEnvelope(5)]);
+    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([7]));
+    expect(node.connected).toEqual([7]);
+    node.transport.send(7, [createNumberedEnvelope(5)]);
     await eventually(() => expect(caller.heard).toHaveLength(2));
     const itself = {
       protocol: 6,
@@ -198,14 +202,14 @@ describe('SocketTransport with untrusted connections', () => {
     expect(caller.heard).toEqual([itself, [createNumberedEnvelope(5)]]);
     const closed = once(caller.call.socket, 'close');
     const again = await call(port);
-    again.write(greeting(7));
+    again.write(encodeHandshake(7));
     // The older connection is closed, since its unread messages may come from an earlier process.
     await closed;
-    expect(life.connected).toEqual([7, 7]);
+    expect(node.connected).toEqual([7, 7]);
   });
 
   test('of two processes with one node id, the live first one stays, and the second is told why', async () => {
-    const { life, port } = await alone();
+    const { node, port } = await startAlone();
     // The first process sends no messages, but responds to pings.
     const first = await callAs(port, 2);
     await eventually(() => expect(first.heard).toHaveLength(1));
@@ -215,69 +219,69 @@ describe('SocketTransport with untrusted connections', () => {
     await closed;
     const refusal: Envelope = { kind: 'refusal', why: 'another is there', index: 0, run: 6 };
     expect(second.heard).toEqual([expect.objectContaining({ id: 1 }), [refusal]]);
-    expect(life.received).toEqual([]);
-    expect(life.connected).toEqual([2]);
+    expect(node.received).toEqual([]);
+    expect(node.connected).toEqual([2]);
     expect(first.call.socket.destroyed).toBe(false);
   });
 
   test('a rejected process does not lock out another with the same node id', async () => {
-    const { life, port } = await alone();
-    const first = await callAs(port, STRANGER);
+    const { node, port } = await startAlone();
+    const first = await callAs(port, UNKNOWN_NODE_ID);
     const closed = once(first.call.socket, 'close');
-    await eventually(() => expect(life.connected).toEqual([STRANGER]));
+    await eventually(() => expect(node.connected).toEqual([UNKNOWN_NODE_ID]));
     const second = await call(port);
-    second.write(greeting(STRANGER, 6));
+    second.write(encodeHandshake(UNKNOWN_NODE_ID, 6));
     await closed;
-    await eventually(() => expect(life.connected).toEqual([STRANGER, STRANGER]));
+    await eventually(() => expect(node.connected).toEqual([UNKNOWN_NODE_ID, UNKNOWN_NODE_ID]));
     expect(second.destroyed).toBe(false);
   });
 
   test('a restarted node replaces its earlier process at once', async () => {
-    const { life, port } = await alone();
+    const { node, port } = await startAlone();
     const first = await call(port);
-    first.write(GREETING);
-    await eventually(() => expect(life.connected).toEqual([2]));
+    first.write(HANDSHAKE);
+    await eventually(() => expect(node.connected).toEqual([2]));
     const second = await call(port);
-    second.write(greeting(2, 6));
+    second.write(encodeHandshake(2, 6));
     const startedMs = performance.now();
     first.destroy();
-    await eventually(() => expect(life.connected).toEqual([2, 2]));
+    await eventually(() => expect(node.connected).toEqual([2, 2]));
     expect(performance.now() - startedMs).toBeLessThan(800);
   });
 
   test('a node whose earlier process is silent replaces it after a timeout', async () => {
-    const { life, port } = await alone();
+    const { node, port } = await startAlone();
     const first = await call(port);
     const closed = once(first, 'close');
-    first.write(GREETING);
-    await eventually(() => expect(life.connected).toEqual([2]));
+    first.write(HANDSHAKE);
+    await eventually(() => expect(node.connected).toEqual([2]));
     const second = await call(port);
-    second.write(greeting(2, 6));
+    second.write(encodeHandshake(2, 6));
     await closed;
     second.write(GOOD);
-    await eventually(() => expect(life.received).toHaveLength(1));
+    await eventually(() => expect(node.received).toHaveLength(1));
   });
 
   test('keeps the connections of all peers, and a bounded number of others', async () => {
-    const { life, port } = await alone();
+    const { node, port } = await startAlone();
     const friend = await call(port);
-    friend.write(GREETING);
-    await eventually(() => expect(life.connected).toEqual([2]));
+    friend.write(HANDSHAKE);
+    await eventually(() => expect(node.connected).toEqual([2]));
     const first = await call(port);
     const closed = once(first, 'close');
-    first.write(greeting(100));
+    first.write(encodeHandshake(100));
     for (let id = 101; id <= 116; id++) {
       const socket = await call(port);
-      socket.write(greeting(id));
+      socket.write(encodeHandshake(id));
     }
     await closed;
     friend.write(GOOD);
-    await eventually(() => expect(life.received.map(({ from }) => from)).toEqual([2]));
+    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2]));
   });
 
   test('delivers nothing from a peer that disconnects in the middle of a frame', async () => {
-    const { life, port } = await alone();
-    const stream = concatBytes([GREETING, GOOD]);
+    const { node, port } = await startAlone();
+    const stream = concatBytes([HANDSHAKE, GOOD]);
     for (let end = 1; end < stream.length; end += 5) {
       const socket = await call(port);
       const closed = once(socket, 'close');
@@ -286,47 +290,47 @@ describe('SocketTransport with untrusted connections', () => {
     }
     const friend = await call(port);
     friend.write(stream);
-    await eventually(() => expect(life.received).toHaveLength(1));
+    await eventually(() => expect(node.received).toHaveLength(1));
   });
 });
 
 describe('SocketTransport', () => {
   test('connects to a peer that starts later, and reports the new connection', async () => {
-    const { life, port, peerPort } = await alone();
-    life.transport.send(2, [createNumberedEnvelope(1)]);
-    const other = await Life.open(2, peerPort, { id: 1, port });
+    const { node, port, peerPort } = await startAlone();
+    node.transport.send(2, [createNumberedEnvelope(1)]);
+    const other = await TestNode.open(2, peerPort, { id: 1, port });
     closers.push(() => other.transport.close());
     await eventually(() => {
-      life.transport.send(2, [createNumberedEnvelope(2)]);
+      node.transport.send(2, [createNumberedEnvelope(2)]);
       expect(other.received.length).toBeGreaterThan(0);
     });
     expect(other.received.every(({ envelope }) => readEnvelopeNumber(envelope) === 2)).toBe(true);
-    expect(life.connected).toContain(2);
+    expect(node.connected).toContain(2);
     expect(other.connected).toContain(1);
   });
 
   test('reports a disconnected peer once, and reports nothing when it closes itself', async () => {
-    const { life, port, peerPort } = await alone();
-    const other = await Life.open(2, peerPort, { id: 1, port });
+    const { node, port, peerPort } = await startAlone();
+    const other = await TestNode.open(2, peerPort, { id: 1, port });
     await eventually(() => expect(other.connected).toContain(1));
     await eventually(() => {
-      life.transport.send(2, [createNumberedEnvelope(1)]);
+      node.transport.send(2, [createNumberedEnvelope(1)]);
       expect(other.received.length).toBeGreaterThan(0);
     });
-    expect(life.disconnected).toEqual([]);
+    expect(node.disconnected).toEqual([]);
     await other.transport.close();
-    await eventually(() => expect(life.disconnected).toEqual([2]));
+    await eventually(() => expect(node.disconnected).toEqual([2]));
     expect(other.disconnected).toEqual([]);
     // Meanwhile the peer is redialled repeatedly without success.
     await new Promise((resolve) => setTimeout(resolve, 200));
-    expect(life.disconnected).toEqual([2]);
+    expect(node.disconnected).toEqual([2]);
   });
 
   test('dials a node that becomes a peer, and stops dialling a former peer', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
-    const first = await Life.open(1, ports[0], undefined);
-    const second = await Life.open(2, ports[1], undefined);
-    const third = await Life.open(3, ports[2], undefined);
+    const first = await TestNode.open(1, ports[0], undefined);
+    const second = await TestNode.open(2, ports[1], undefined);
+    const third = await TestNode.open(3, ports[2], undefined);
     for (const { transport } of [first, second, third]) closers.push(() => transport.close());
     first.transport.setPeers([at(2, ports[1]), { id: 9, address: undefined }]);
     await eventually(() => expect(second.connected).toEqual([1]));
@@ -349,8 +353,8 @@ describe('SocketTransport', () => {
 
   test('dials a peer at its new address', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
-    const first = await Life.open(1, ports[0], { id: 2, port: ports[1] });
-    const second = await Life.open(2, ports[2], undefined);
+    const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
+    const second = await TestNode.open(2, ports[2], undefined);
     for (const { transport } of [first, second]) closers.push(() => transport.close());
     first.transport.setPeers([at(2, ports[2])]);
     await eventually(() => expect(second.connected).toEqual([1]));
@@ -358,23 +362,23 @@ describe('SocketTransport', () => {
 
   test('tries a peer’s alternative address until the peer is found at its main one', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
-    const first = await Life.open(1, ports[0], undefined);
+    const first = await TestNode.open(1, ports[0], undefined);
     closers.push(() => first.transport.close());
-    const elsewhere = await Life.open(2, ports[2], undefined);
+    const elsewhere = await TestNode.open(2, ports[2], undefined);
     first.transport.setPeers([{ ...at(2, ports[1]), other: { host: HOST, port: ports[2] } }]);
     await eventually(() => expect(elsewhere.connected).toEqual([1]));
     await elsewhere.transport.close();
-    const there = await Life.open(2, ports[1], undefined);
+    const there = await TestNode.open(2, ports[1], undefined);
     closers.push(() => there.transport.close());
     await eventually(() => expect(there.connected).toEqual([1]));
   });
 
   test('responds to a peer that has moved on that peer’s own connection', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
-    const first = await Life.open(1, ports[0], { id: 2, port: ports[1] });
+    const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     closers.push(() => first.transport.close());
     await eventually(() => expect(first.transport.reach).toMatchObject([{ why: 'connection refused' }]));
-    const moved = await Life.open(2, ports[2], { id: 1, port: ports[0] });
+    const moved = await TestNode.open(2, ports[2], { id: 1, port: ports[0] });
     closers.push(() => moved.transport.close());
     await eventually(() => expect(first.connected).toEqual([2]));
     first.transport.send(2, [createNumberedEnvelope(1)]);
@@ -387,8 +391,8 @@ describe('SocketTransport', () => {
   test('sends large messages on the peer’s connection when its own is permanently gone', async () => {
     const ports = [await freePorts(1), await freePorts(1)] as const;
     const link = await LinkProxy.listen(ports[1], new Random('link'));
-    const first = await Life.open(1, ports[0], { id: 2, port: link.port }, { saysHello: true });
-    const second = await Life.open(2, ports[1], { id: 1, port: ports[0] }, { saysHello: true });
+    const first = await TestNode.open(1, ports[0], { id: 2, port: link.port }, { saysHello: true });
+    const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { saysHello: true });
     for (const { transport } of [first, second]) closers.push(() => transport.close());
     await eventually(() => expect([first.connected.length, second.connected.length]).toEqual([2, 2]));
     await link.close();
@@ -401,13 +405,13 @@ describe('SocketTransport', () => {
 
   test('detects a cut link without traffic, and does not mistake an idle link for one', async () => {
     const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
-    const first = await Life.open(1, ports[0], undefined);
-    const third = await Life.open(3, ports[2], { id: 1, port: ports[0] });
+    const first = await TestNode.open(1, ports[0], undefined);
+    const third = await TestNode.open(3, ports[2], { id: 1, port: ports[0] });
     for (const { transport } of [first, third]) closers.push(() => transport.close());
     first.transport.setPeers([at(2, ports[1]), at(3, ports[2])]);
     // This caller does not respond to pings.
     const second = await call(ports[0]);
-    second.write(GREETING);
+    second.write(HANDSHAKE);
     await eventually(() => expect(first.transport.reach.map(({ why }) => why)).toEqual(['', '']));
     await eventually(() => expect(first.transport.reach.map(({ why }) => why)).toEqual(['no answer', '']));
     expect(third.transport.reach).toMatchObject([{ why: '' }]);
@@ -419,8 +423,8 @@ describe('SocketTransport', () => {
     const silent = createServer((socket) => void accepted.push(socket.resume()));
     silent.listen(ports[1], HOST);
     await once(silent, 'listening');
-    const first = await Life.open(1, ports[0], undefined, { pingMs: 5 });
-    const third = await Life.open(3, ports[2], { id: 1, port: ports[0] }, { pingMs: 5 });
+    const first = await TestNode.open(1, ports[0], undefined, { pingMs: 5 });
+    const third = await TestNode.open(3, ports[2], { id: 1, port: ports[0] }, { pingMs: 5 });
     closers.push(
       () => first.transport.close(),
       () => third.transport.close(),
@@ -436,41 +440,41 @@ describe('SocketTransport', () => {
   test.each([
     [
       'a version that does not fit',
-      headOf({ ':status': '200', 'oxide-kv-peer': '7 2 5 0.9.0' }),
+      encodeHead({ ':status': '200', 'oxide-kv-peer': '7 2 5 0.9.0' }),
       /^it runs version 0\.9\.0, which is incompatible with version [\d.]+ here$/,
     ],
-    ['another node', headOf({ ':status': '200', 'oxide-kv-peer': '4 3 5 0.9.0' }), /^n3 answers there$/],
-    ['a server of gRPC', headOf({ ':status': '200', 'grpc-status': '12' }), /^no node answers there/],
+    ['another node', encodeHead({ ':status': '200', 'oxide-kv-peer': '4 3 5 0.9.0' }), /^n3 answers there$/],
+    ['a server of gRPC', encodeHead({ ':status': '200', 'grpc-status': '12' }), /^no node answers there/],
     [
       'a port for clients',
       utf8('{"status":"error","code":"bad_request","message":"Cannot read request"}\n'),
       /^no node answers there: is it a client port\?$/,
     ],
   ])('reports that it finds %s at the address of a peer', async (_name, answer, why) => {
-    const { life, peerPort } = await alone();
+    const { node, peerPort } = await startAlone();
     const server = createServer((socket) => {
       socket.on('error', () => socket.destroy());
       socket.write(answer);
     });
     server.listen(peerPort, HOST);
     closers.push(async () => server.close());
-    await eventually(() => expect(life.transport.reach[0]?.why).toMatch(why));
+    await eventually(() => expect(node.transport.reach[0]?.why).toMatch(why));
   });
 
   test('sends its version to an incompatible caller before it disconnects', async () => {
-    const { life, port } = await alone();
+    const { node, port } = await startAlone();
     const caller = await callAs(port, 2, 5, 7);
     const closed = once(caller.call.socket, 'close');
     caller.call.send([createNumberedEnvelope(7)]);
     await closed;
     expect(caller.heard).toEqual([expect.objectContaining({ protocol: 6, id: 1 })]);
-    expect(life.connected).toEqual([]);
+    expect(node.connected).toEqual([]);
   });
 
   test('does not mistake another node for its peer', async () => {
     const ports = [await freePorts(1), await freePorts(1)] as const;
-    const first = await Life.open(1, ports[0], { id: 2, port: ports[1] });
-    const third = await Life.open(3, ports[1], undefined);
+    const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
+    const third = await TestNode.open(3, ports[1], undefined);
     for (const { transport } of [first, third]) closers.push(() => transport.close());
     await eventually(() => expect(third.connected).toEqual([1]));
     third.transport.send(1, [createNumberedEnvelope(1)]);
@@ -483,20 +487,20 @@ describe('SocketTransport', () => {
   });
 
   test('fails to listen on a port that is taken', async () => {
-    const { port } = await alone();
-    await expect(Life.open(3, port, { id: 1, port: 1 })).rejects.toMatchObject({ code: 'EADDRINUSE' });
+    const { port } = await startAlone();
+    await expect(TestNode.open(3, port, { id: 1, port: 1 })).rejects.toMatchObject({ code: 'EADDRINUSE' });
   });
 
   test('splits a batch that is too large for one message', async () => {
-    const { life, peerPort } = await alone();
-    const other = await Life.open(2, peerPort, undefined);
+    const { node, peerPort } = await startAlone();
+    const other = await TestNode.open(2, peerPort, undefined);
     closers.push(() => other.transport.close());
     await eventually(() => {
-      life.transport.send(2, [HELLO]);
+      node.transport.send(2, [HELLO]);
       expect(other.received.length).toBeGreaterThan(0);
     });
     const batch = Array.from({ length: 70 }, (_, i) => createNumberedEnvelope(i + 1, 1_000_000));
-    life.transport.send(2, batch);
+    node.transport.send(2, batch);
     const numbers = (): readonly number[] =>
       other.received.map(({ envelope }) => readEnvelopeNumber(envelope)).filter((number) => number > 0);
     await eventually(() => expect(numbers().length).toBe(70));
@@ -505,8 +509,8 @@ describe('SocketTransport', () => {
 
   test('delivers everything that accompanies a hello, and no large message before it', async () => {
     const port = await freePorts(1);
-    const callee = await Life.open(2, port, undefined);
-    const caller = await Life.open(1, await freePorts(1), { id: 2, port });
+    const callee = await TestNode.open(2, port, undefined);
+    const caller = await TestNode.open(1, await freePorts(1), { id: 2, port });
     closers.push(
       () => callee.transport.close(),
       () => caller.transport.close(),
@@ -526,7 +530,7 @@ describe('SocketTransport', () => {
   });
 
   test('holds a bounded number of bytes for a peer that does not read', async () => {
-    const { life, peerPort } = await alone();
+    const { node, peerPort } = await startAlone();
     const calls: PeerCall[] = [];
     let bytes = 0;
     const server = createServer((socket) => {
@@ -545,14 +549,14 @@ describe('SocketTransport', () => {
       for (const { socket } of calls) socket.destroy();
       server.close();
     });
-    await eventually(() => expect([life.connected, calls.length]).toEqual([[2], 1]));
+    await eventually(() => expect([node.connected, calls.length]).toEqual([[2], 1]));
     const batch = [
       HELLO,
       createNumberedEnvelope(1, 1_048_576),
       createNumberedEnvelope(2, 1_048_576),
       createNumberedEnvelope(3, 1_048_576),
     ];
-    for (let i = 0; i < 60; i++) life.transport.send(2, batch); // 180 MiB
+    for (let i = 0; i < 60; i++) node.transport.send(2, batch); // 180 MiB
     for (const { socket } of calls) socket.resume();
     await eventually(() => expect(bytes).toBeGreaterThan(60 * 1_048_576));
     let before = -1;

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { describeEvent } from '../../../src/demo/tui/event-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { eventsOf, started, until } from '../../cluster/support.ts';
+import { collectEvents, startCluster, until } from '../../cluster/support.ts';
 
 /**
  * Formats events with their own sentences blanked, so that the line about a node can only come from the event's fields. Actions
@@ -51,8 +51,8 @@ test('describes a partition, an election and the repair of a log', async () => {
 });
 
 test('names the new thread of a restarted node, as the view does', async () => {
-  const cluster = await started();
-  const events = eventsOf(cluster);
+  const cluster = await startCluster();
+  const events = collectEvents(cluster);
   const threadIds = (): readonly (number | undefined)[] =>
     cluster.view().nodes.map(({ threadId }) => threadId);
   const before = threadIds();

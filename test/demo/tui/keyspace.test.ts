@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Keyspace, type KeyspaceView, type KeyspaceWindow } from '../../../src/demo/tui/keyspace.ts';
 import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { converged, started, until } from '../../cluster/support.ts';
+import { awaitConvergence, startCluster, until } from '../../cluster/support.ts';
 
 const TOP: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
@@ -133,7 +133,7 @@ describe('a real cluster', () => {
   test.each(['memory', 'lsm'] as const)(
     'scrolls, filters and pins among thousands of keys (%s)',
     async (engine) => {
-      const cluster = await started({ engine, electionMs: 2000 });
+      const cluster = await startCluster({ engine, electionMs: 2000 });
       const client = cluster.client();
       const keys = Array.from({ length: 2500 }, (_, i) => `k${String(i).padStart(4, '0')}`);
       await Promise.all([
@@ -160,12 +160,12 @@ describe('a real cluster', () => {
   );
 
   test('is not blocked by a frozen node, and shows its last values', async () => {
-    const cluster = await started();
+    const cluster = await startCluster();
     const client = cluster.client();
     await client.set('x', '1');
     await until('all nodes have the key', async () => (await readRows(cluster)).join() === 'x=1 = = =');
     await cluster.transferLeader(1).catch(() => undefined);
-    await converged(cluster);
+    await awaitConvergence(cluster);
     cluster.node(3).freeze();
     await client.set('x', '2');
     await until('n3 differs', async () => (await readRows(cluster)).join() === 'x=2 = = 1');

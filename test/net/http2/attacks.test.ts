@@ -17,7 +17,7 @@ const { calmDown, cancelled, refused } = Http2Code;
 const { endHeaders, endStream } = Flag;
 const ping = frame(Frame.ping, 0, 0, Buffer.alloc(8));
 const widening = frame(Frame.windowUpdate, 0, 0, uint32(1));
-const ANSWER = encodeFields([{ name: ':status', value: '200' }]);
+const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
 /** The number of frames that arrive at a time. */
 const BATCH = 50;
@@ -67,7 +67,7 @@ describe('a flood closes the connection:', () => {
     const conversation = greeted();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
     conversation.say(...ids.map((id) => head(id)));
-    for (const stream of conversation.streams.values()) stream.sendHeaders(ANSWER);
+    for (const stream of conversation.streams.values()) stream.sendHeaders(RESPONSE);
     const resets = ids.map((id) => frame(Frame.resetStream, 0, id, uint32(cancelled)));
     expect(endCode(conversation.say(...resets))).toBeUndefined();
     expect(conversation.events.at(-1)).toBe('19999 close');
@@ -76,7 +76,7 @@ describe('a flood closes the connection:', () => {
   test('but each response earns the budget for the frames that clients send in return', () => {
     const conversation = greeted();
     const [, code] = flood(conversation, 8000, (i) => {
-      if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(ANSWER);
+      if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
       return Buffer.concat([head(1 + 2 * i, endStream), ping, ping, widening]);
     });
     expect(code).toBeUndefined();

@@ -10,12 +10,12 @@ import { often } from '../../support/often.ts';
 import { PREFACE, REQUEST, frame, head, settings, uint32 } from '../../support/http2-frames.ts';
 
 const { endStream, endHeaders, padded, ack } = Flag;
-const ANSWER = encodeFields([{ name: ':status', value: '200' }]);
+const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
 /** Creates the frames that a client or a server sends in a valid exchange. */
-function properFrames(random: Random, role: 'server' | 'client'): Buffer[] {
+function createValidFrames(random: Random, role: 'server' | 'client'): Buffer[] {
   const stream = random.pick([1, 3]);
-  const fields = role === 'server' ? head(stream) : frame(Frame.headers, endHeaders, stream, ANSWER);
+  const fields = role === 'server' ? head(stream) : frame(Frame.headers, endHeaders, stream, RESPONSE);
   return [
     settings([Setting.window, random.pick([0, 10, 100_000])], [Setting.table, 0], [Setting.frame, 20_000]),
     fields,
@@ -32,13 +32,13 @@ function properFrames(random: Random, role: 'server' | 'client'): Buffer[] {
 }
 
 /** Creates a listener that makes random, but permitted, calls on its stream. */
-function moody(random: Random, stream: Http2Stream | undefined): StreamListener {
+function createRandomListener(random: Random, stream: Http2Stream | undefined): StreamListener {
   const act = (): void => {
     if (stream === undefined) return;
     const acts = [
-      () => stream.sendHeaders(ANSWER),
+      () => stream.sendHeaders(RESPONSE),
       () => stream.write(Buffer.alloc(random.pick([1, 60, 70_000]))),
-      () => stream.end(random.chance(0.5) ? ANSWER : undefined),
+      () => stream.end(random.chance(0.5) ? RESPONSE : undefined),
       () => stream.reset(Http2Code.cancelled),
       () => stream.pause(),
       () => stream.resume(),
@@ -60,12 +60,16 @@ function moody(random: Random, stream: Http2Stream | undefined): StreamListener 
 }
 
 /** Feeds corrupted frames to one end of a connection, and returns whether it closed the connection. */
-function converse(random: Random, role: 'server' | 'client'): boolean {
+function feedCorruptedFrames(random: Random, role: 'server' | 'client'): boolean {
   const socket = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
-  const connection = new Http2Connection(socket, { role, open: (stream) => moody(random, stream) });
+  const connection = new Http2Connection(socket, {
+    role,
+    open: (stream) => createRandomListener(random, stream),
+  });
   const request = encodeFields(REQUEST);
-  if (role === 'client') for (let i = 0; i < 3; i++) connection.request(request, moody(random, undefined));
-  const frames = properFrames(random, role);
+  if (role === 'client')
+    for (let i = 0; i < 3; i++) connection.request(request, createRandomListener(random, undefined));
+  const frames = createValidFrames(random, role);
   for (let i = random.int(0, 3); i > 0; i--) {
     const one = random.pick(frames);
     one[random.int(0, one.length - 1)] = random.int(0, 255);
@@ -90,7 +94,7 @@ test.each(['server', 'client'] as const)(
     const rounds = often(40_000);
     let endedCount = 0;
     for (let round = 0; round < rounds; round++) {
-      if (converse(random, role)) endedCount += 1;
+      if (feedCorruptedFrames(random, role)) endedCount += 1;
       // Deferred callbacks must get a chance to run too.
       if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
     }

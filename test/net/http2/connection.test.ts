@@ -28,7 +28,7 @@ function echo(stream: Http2Stream): StreamListener {
 }
 
 /** Calls back with the whole body of a request. */
-function whole(then: (body: Buffer) => void): StreamListener {
+function collectBody(then: (body: Buffer) => void): StreamListener {
   const chunks: Uint8Array[] = [];
   return {
     data: (chunk) => void chunks.push(chunk),
@@ -107,7 +107,7 @@ describe('node:http2', () => {
   test('can receive a response before it has sent the whole request', async () => {
     open = (stream) => {
       stream.end(encodeFields([{ name: ':status', value: '413' }]));
-      return whole(() => undefined);
+      return collectBody(() => undefined);
     };
     const client = session();
     const request = client.request({ ':method': 'POST', ':path': '/' });
@@ -125,7 +125,7 @@ describe('node:http2', () => {
     const asked = new Promise<Http2Stream>((resolve) => {
       open = (stream) => {
         resolve(stream);
-        return whole(() => undefined);
+        return collectBody(() => undefined);
       };
     });
     const answer = fetch(client, Buffer.alloc(0));
@@ -183,7 +183,7 @@ describe('@grpc/grpc-js', () => {
     const closed = new Promise<void>((resolve) => {
       open = () => {
         request?.cancel();
-        return { ...whole(() => undefined), close: resolve };
+        return { ...collectBody(() => undefined), close: resolve };
       };
     });
     const answer = new Promise((resolve) => (request = call(client, Buffer.alloc(1), resolve)));
@@ -212,7 +212,7 @@ describe('command-line clients', () => {
     const authorities = new Set<string | undefined>();
     open = (stream, fields) => {
       authorities.add(fields.find(({ name }) => name === ':authority')?.value);
-      return whole(() => {
+      return collectBody(() => {
         stream.sendHeaders(HEAD);
         // This is the prefix of an empty gRPC message.
         stream.write(Buffer.alloc(5));
@@ -235,7 +235,7 @@ async function dial(): Promise<{ readonly client: Http2Connection; readonly sock
 }
 
 /** Sends a request with a body, and returns the events that its listener received. */
-function ask(client: Http2Connection, body: Buffer): Promise<readonly string[]> {
+function sendRequest(client: Http2Connection, body: Buffer): Promise<readonly string[]> {
   return new Promise((resolve) => {
     const heard: string[] = [];
     let bytes = 0;
@@ -255,22 +255,22 @@ describe('our own client', () => {
 
   test('sends a request, and closes the stream after the response', async () => {
     const { client, socket } = await dial();
-    const answers = Promise.all([10, 10_000_000].map((bytes) => ask(client, Buffer.alloc(bytes))));
+    const answers = Promise.all([10, 10_000_000].map((bytes) => sendRequest(client, Buffer.alloc(bytes))));
     client.finish();
     expect(await answers).toEqual([
       [...ANSWERED, '10 bytes', 'closed'],
       [...ANSWERED, '10000000 bytes', 'closed'],
     ]);
     await new Promise((resolve) => socket.on('close', resolve));
-    expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
+    expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
   });
 
   test('is notified of resets, and of the end of the connection', async () => {
-    open = (stream) => whole(() => stream.reset(Http2Code.refused));
+    open = (stream) => collectBody(() => stream.reset(Http2Code.refused));
     const { client, socket } = await dial();
-    expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
-    open = () => whole(() => socket.destroy());
-    expect(await ask(client, Buffer.alloc(1))).toEqual(['closed']);
+    expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
+    open = () => collectBody(() => socket.destroy());
+    expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
   });
 
   test('waits for a paused listener without blocking other streams', async () => {
@@ -287,11 +287,11 @@ describe('our own client', () => {
       };
     });
     const { client } = await dial();
-    const slow = ask(client, Buffer.alloc(10_000_000));
+    const slow = sendRequest(client, Buffer.alloc(10_000_000));
     const { stream, bytes } = await paused;
     open = echo;
     for (let i = 0; i < 10; i++)
-      expect(await ask(client, Buffer.alloc(1_000_000))).toContain('1000000 bytes');
+      expect(await sendRequest(client, Buffer.alloc(1_000_000))).toContain('1000000 bytes');
     expect(bytes()).toBe(4_194_304);
     stream.resume();
     expect(await slow).toEqual([ANSWERED[0], '0 bytes', 'closed']);

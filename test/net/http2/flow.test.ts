@@ -9,7 +9,7 @@ import { often } from '../../support/often.ts';
 import { REQUEST, frame, greeted, head } from '../../support/http2-frames.ts';
 
 /** This is more than the initial flow-control window of a stream. */
-const ANSWER_BYTES = 5_000_000;
+const RESPONSE_BYTES = 5_000_000;
 const HEAD = encodeFields([{ name: ':status', value: '200' }]);
 
 /** Calls back after a few turns. */
@@ -19,7 +19,7 @@ function soon(random: Random, then: () => void): void {
 }
 
 /** Creates both ends of a byte stream that sometimes delays writes and splits them in two. */
-function wires(random: Random): readonly [Duplex, Duplex] {
+function createSocketPair(random: Random): readonly [Duplex, Duplex] {
   const end = (other: () => Duplex): Duplex =>
     new Duplex({
       read: () => undefined,
@@ -37,18 +37,18 @@ function wires(random: Random): readonly [Duplex, Duplex] {
 }
 
 /**
- * Creates a listener that pauses at random. `wishes` tells whether to keep reading, and `answer` is called at the end of the
+ * Creates a listener that pauses at random. `shouldRead` tells whether to keep reading, and `answer` is called at the end of the
  * input.
  */
-function reader(
+function createPausingReader(
   random: Random,
   stream: Http2Stream,
-  wishes: () => boolean,
+  shouldRead: () => boolean,
   answer: () => void,
 ): StreamListener {
   return {
     data: () => {
-      if (!wishes()) return stream.reset(Http2Code.cancelled);
+      if (!shouldRead()) return stream.reset(Http2Code.cancelled);
       if (!random.chance(0.2)) return;
       stream.pause();
       soon(random, () => stream.resume());
@@ -59,15 +59,15 @@ function reader(
 }
 
 /** Writes `bytes` bytes in several pieces, and then ends the stream. */
-function tell(random: Random, stream: Http2Stream, bytes: number): void {
+function writeInPieces(random: Random, stream: Http2Stream, bytes: number): void {
   const piece = Math.min(bytes, random.int(1, 500_000));
   stream.write(Buffer.alloc(piece));
-  if (bytes > piece) soon(random, () => tell(random, stream, bytes - piece));
+  if (bytes > piece) soon(random, () => writeInPieces(random, stream, bytes - piece));
   else stream.end();
 }
 
 /** Sends a request of `bytes` bytes, and resolves with the length of the response when the stream closes. */
-function ask(client: Http2Connection, random: Random, bytes: number): Promise<number> {
+function sendRequest(client: Http2Connection, random: Random, bytes: number): Promise<number> {
   return new Promise((resolve) => {
     let heardBytes = 0;
     const stream = client.request(encodeFields(REQUEST), {
@@ -75,33 +75,33 @@ function ask(client: Http2Connection, random: Random, bytes: number): Promise<nu
       end: () => undefined,
       close: () => resolve(heardBytes),
     });
-    tell(random, stream, bytes);
+    writeInPieces(random, stream, bytes);
   });
 }
 
 test('all data arrives, even while other streams are paused or cancelled', async () => {
   for (let seed = often(22); seed > 0; seed--) {
     const random = new Random(`flow ${seed}`);
-    const [near, far] = wires(random);
+    const [near, far] = createSocketPair(random);
     let givenUpCount = 0;
-    const wishes = (): boolean => {
+    const shouldRead = (): boolean => {
       const isTired = random.chance(0.002);
       if (isTired) givenUpCount += 1;
       return !isTired;
     };
     const answer = (stream: Http2Stream): void => {
       stream.sendHeaders(HEAD);
-      tell(random, stream, ANSWER_BYTES);
+      writeInPieces(random, stream, RESPONSE_BYTES);
     };
     void new Http2Connection(far, {
       role: 'server',
-      open: (stream) => reader(random, stream, wishes, () => answer(stream)),
+      open: (stream) => createPausingReader(random, stream, shouldRead, () => answer(stream)),
     });
     const client = new Http2Connection(near, { role: 'client' });
     // The requests begin before the server's settings have arrived.
-    const asked = Array.from({ length: 10 }, () => ask(client, random, random.int(1, 6_000_000)));
+    const asked = Array.from({ length: 10 }, () => sendRequest(client, random, random.int(1, 6_000_000)));
     const answers = await Promise.all(asked);
-    expect(answers.filter((bytes) => bytes === ANSWER_BYTES)).toHaveLength(10 - givenUpCount);
+    expect(answers.filter((bytes) => bytes === RESPONSE_BYTES)).toHaveLength(10 - givenUpCount);
   }
 });
 

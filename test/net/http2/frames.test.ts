@@ -24,7 +24,7 @@ const widen = (stream: number, bytes: number): Buffer => frame(Frame.windowUpdat
 const first = REQUEST.map(({ name }) => name);
 
 /** Encodes a request with unusual header fields. */
-function odd(...fields: readonly HeaderField[]): Buffer {
+function encodeUnusualRequest(...fields: readonly HeaderField[]): Buffer {
   return head(1, endStream, [...REQUEST, ...fields]);
 }
 
@@ -139,8 +139,8 @@ describe('ends the connection after', () => {
     ['§6.10 a continuation of nothing', [head(1), frame(Frame.continuation, endHeaders, 1)], protocol],
     ['§8.1 a second head that is not the last', [head(1), head(1, 0, [{ name: 'a', value: 'b' }])], protocol],
     ['§8.1 trailers with a path', [head(1), head(1, endStream, [{ name: ':path', value: '/' }])], protocol],
-    ['§8.2.1 a name in capitals', [odd({ name: 'Abc', value: '' })], protocol],
-    ['§8.2.1 a line break in a value', [odd({ name: 'a', value: 'b\r\nc: d' })], protocol],
+    ['§8.2.1 a name in capitals', [encodeUnusualRequest({ name: 'Abc', value: '' })], protocol],
+    ['§8.2.1 a line break in a value', [encodeUnusualRequest({ name: 'a', value: 'b\r\nc: d' })], protocol],
     [
       '7541 §2.3.3 a field that no table has',
       [frame(Frame.headers, endHeaders, 1, Buffer.of(0xff, 0))],
@@ -185,7 +185,7 @@ test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
   'any authority is accepted, since etcd’s clients send arbitrary ones: %j',
   (value) => {
     const conversation = greeted();
-    expect(conversation.say(odd({ name: ':authority', value }))).toEqual([]);
+    expect(conversation.say(encodeUnusualRequest({ name: ':authority', value }))).toEqual([]);
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   },
 );

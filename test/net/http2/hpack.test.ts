@@ -6,18 +6,18 @@ import { decodeHuffman } from '../../../src/net/http2/huffman.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { often } from '../../support/often.ts';
 
-function lines(fields: readonly HeaderField[]): readonly string[] {
+function formatFields(fields: readonly HeaderField[]): readonly string[] {
   return fields.map(({ name, value }) => `${name}: ${value}`);
 }
 
 /** Decodes the blocks in order, as one connection would. */
 function read(...blocks: readonly string[]): readonly (readonly string[])[] {
   const reader = new FieldReader();
-  return blocks.map((block) => lines(reader.read(Buffer.from(block.replaceAll(' ', ''), 'hex'))));
+  return blocks.map((block) => formatFields(reader.read(Buffer.from(block.replaceAll(' ', ''), 'hex'))));
 }
 
 /** Returns the error code with which decoding a block fails. */
-function codeOf(block: Uint8Array): number | undefined {
+function getErrorCode(block: Uint8Array): number | undefined {
   try {
     new FieldReader().read(block);
   } catch (error) {
@@ -94,7 +94,7 @@ describe('FieldReader', () => {
     const kept = Buffer.from([0x40, 1, 97, 1, 98]);
     const large = Buffer.concat([Buffer.from([0x40, 1, 97, 0x7f, 0xa1, 0x1f]), Buffer.alloc(4128, 'x')]);
     const newest = Buffer.of(0x80 | 62);
-    expect(lines(reader.read(Buffer.concat([kept, newest])))).toEqual(['a: b', 'a: b']);
+    expect(formatFields(reader.read(Buffer.concat([kept, newest])))).toEqual(['a: b', 'a: b']);
     expect(reader.read(Buffer.of(0x20))).toEqual([]);
     expect(() => reader.read(newest)).toThrow('Index is in neither the static nor the dynamic table');
     reader.read(Buffer.concat([Buffer.of(0x3f, 0xe1, 0x1f), kept]));
@@ -135,7 +135,7 @@ describe('FieldReader', () => {
     ['a zero in a value', [0x41, 1, 0], protocol],
     ['fields of more than 64 KiB', Array.from({ length: 2000 }, () => 0x90), calmDown],
   ])('rejects %s', (_name, block, code) => {
-    expect(codeOf(Uint8Array.from(block))).toBe(code);
+    expect(getErrorCode(Uint8Array.from(block))).toBe(code);
   });
 });
 
@@ -196,7 +196,7 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
 test('FieldReader caches a copy of a block, not a view of the chunk around it', () => {
   const reader = new FieldReader();
   const chunk = Buffer.of(0x82);
-  expect(lines(reader.read(chunk))).toEqual([':method: GET']);
+  expect(formatFields(reader.read(chunk))).toEqual([':method: GET']);
   chunk[0] = 0x83;
-  expect(lines(reader.read(chunk))).toEqual([':method: POST']);
+  expect(formatFields(reader.read(chunk))).toEqual([':method: POST']);
 });

@@ -5,7 +5,7 @@ import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Stage } from '../../../src/sim/script/executor.ts';
 import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { sharedCluster, started, until } from '../../cluster/support.ts';
+import { sharedCluster, startCluster, until } from '../../cluster/support.ts';
 
 const healthy = sharedCluster({ clientPorts: true });
 
@@ -29,7 +29,7 @@ test('actions that need virtual time fail with a pointer to the simulated demo',
 });
 
 test('all other actions work on a real cluster under load', async () => {
-  const cluster = await started();
+  const cluster = await startCluster();
   const { stage, run } = openStage(cluster);
   await run('load 100');
   expect(stage.workload.rate).toBe(100);
@@ -76,7 +76,7 @@ test('another program that writes and deletes the same keys causes no false viol
 });
 
 test('a cluster that loses an acknowledged write is caught', async () => {
-  const cluster = await started({ nodes: 1, clientPorts: true });
+  const cluster = await startCluster({ nodes: 1, clientPorts: true });
   const { stage, run } = openStage(cluster);
   await run('set color red');
   expect(stage.summary).toEqual({ acknowledgedCount: 1, verdict: 'linearizable' });

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { TestStore, type TestStoreOptions } from '../../../src/sim/script/test-server.ts';
-import { say, until } from '../../cluster/support.ts';
+import { sendLine, until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 
 const KEY = 'YQ==';
@@ -154,7 +154,7 @@ test('the members have the advertised URLs, or else the address that the client 
 test('stores with one seed differ in their cluster and session ids, and in nothing else', async () => {
   const [one, other] = [await start(), await start()];
   await expect(connect([one.address, other.address])).rejects.toMatchObject({ code: 'other_cluster' });
-  const sessions = [await say(one.address, 'OpenSession'), await say(other.address, 'OpenSession')];
+  const sessions = [await sendLine(one.address, 'OpenSession'), await sendLine(other.address, 'OpenSession')];
   expect(sessions).toMatchObject([{ status: 'ok' }, { status: 'ok' }]);
   expect(sessions[0]).not.toEqual(sessions[1]);
   const client = await connect(one.address);

@@ -5,7 +5,7 @@ import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
-import { say, until } from '../../cluster/support.ts';
+import { sendLine, until } from '../../cluster/support.ts';
 
 async function started(): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 3, clientPorts: true });
@@ -22,13 +22,13 @@ describe('the servers of a VirtualCluster', () => {
     onTestFinished(() => client.close());
     await client.set('color', 'red');
     for (const { client: address } of cluster.nodes)
-      expect(await say(address, { Get: { key: 'color' } })).toEqual({ status: 'ok', data: 'red' });
+      expect(await sendLine(address, { Get: { key: 'color' } })).toEqual({ status: 'ok', data: 'red' });
     const leader = cluster.node(cluster.view().leader);
-    expect(await say(at(cluster.nodes, 0).client, 'Status')).toMatchObject({
+    expect(await sendLine(at(cluster.nodes, 0).client, 'Status')).toMatchObject({
       data: { leader: { id: leader.id, client: leader.client } },
     });
     await leader.crash();
-    expect(await say(leader.client, { Get: { key: 'color' } })).toMatchObject({ code: 'unavailable' });
+    expect(await sendLine(leader.client, { Get: { key: 'color' } })).toMatchObject({ code: 'unavailable' });
     expect(await client.getText('color')).toBe('red');
   });
 
@@ -37,7 +37,7 @@ describe('the servers of a VirtualCluster', () => {
     cluster.time.steer('run');
     const large = 'x'.repeat(LIMITS.requestBytesMax);
     const server = at(cluster.nodes, 0).client;
-    expect(await say(server, { Cas: { key: 'k', expected: large, value: large } })).toMatchObject({
+    expect(await sendLine(server, { Cas: { key: 'k', expected: large, value: large } })).toMatchObject({
       status: 'error',
       code: 'too_large',
     });
@@ -49,9 +49,9 @@ describe('the servers of a VirtualCluster', () => {
     cluster.time.steer('run');
     const server = at(cluster.nodes, 0).client;
     const addition = { AddNode: { server: { node_id: 4, addr: '127.0.0.1:8004' } } };
-    expect(await say(server, addition)).toMatchObject({ status: 'ok' });
-    expect(await say(server, { Set: { key: 'k', value: 'v' } })).toMatchObject({ status: 'ok' });
-    expect(await say(server, { RemoveNode: { node_id: 4 } })).toMatchObject({ status: 'ok' });
+    expect(await sendLine(server, addition)).toMatchObject({ status: 'ok' });
+    expect(await sendLine(server, { Set: { key: 'k', value: 'v' } })).toMatchObject({ status: 'ok' });
+    expect(await sendLine(server, { RemoveNode: { node_id: 4 } })).toMatchObject({ status: 'ok' });
   });
 
   test('report at once that time is stopped, and clients do not retry', async () => {
