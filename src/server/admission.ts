@@ -26,10 +26,10 @@ import {
   type PoolMember,
   type ResponsePool,
 } from './memory-budget.ts';
-import { boundResult, measureReply } from './response-bytes.ts';
+import { estimateMaxResultBytes, measureReply } from './response-bytes.ts';
 
 /** The overhead of each chunk of a request or response, which is a separate buffer. */
-const PIECE_BYTES = 256;
+const CHUNK_OVERHEAD_BYTES = 256;
 /** The factor by which a connection's reservation per write shrinks after a smaller result. */
 const RESERVATION_DECAY = 7 / 8;
 /** Clients must not repeat the write, so the code is that of an unknown outcome. */
@@ -44,18 +44,18 @@ const TOO_MANY_WATCHES = createErrorReply(
   'The node has no memory for more watches of this connection: cancel some, or watch a prefix',
 );
 
-interface Answer {
+interface OpenStream {
   readonly unsentBytes: number;
 }
 
 /** A permit for work that waits in admission control until memory is available. */
-export class Pass {
+export class Permit {
   readonly begin: () => void;
   /** The bytes of keys and values for which memory is reserved when the work begins. */
   readonly bytes: number;
-  /** The unused part of that reservation. Only {@link Gate} changes this field. */
+  /** The unused part of that reservation. Only {@link AdmissionController} changes this field. */
   heldBytes = 0;
-  /** Whether the work has begun and is not finished yet. Only {@link Gate} changes this field. */
+  /** Whether the work has begun and is not finished yet. Only {@link AdmissionController} changes this field. */
   hasBegun = false;
 
   constructor(begin: () => void, bytes = 0) {
@@ -89,7 +89,7 @@ class CountedWatch implements Watch {
 }
 
 /** The connection whose work is subject to admission control. */
-export interface GateOwner {
+export interface AdmissionOwner {
   /** Measures the responses that the client has not read. */
   readonly unsentBytes: () => number;
   /** Closes the connection at once. */
@@ -99,46 +99,56 @@ export interface GateOwner {
 }
 
 /** Holds the two admission controllers of one connection, and accounts for the memory of its requests. */
-export class Gates {
+export class ConnectionAdmission {
   readonly limits: ServerLimits;
   /** All clients of the server share this budget. */
   readonly budget: MemoryBudget;
-  readonly requests: Gate;
+  readonly requests: AdmissionController;
   /** Admits open-ended calls, such as watches. Their unread responses count only here, so that they delay no other request. */
-  readonly streams: Gate;
-  readonly #open: Set<Answer> = new Set();
+  readonly streams: AdmissionController;
+  readonly #open: Set<OpenStream> = new Set();
   #heldBytes = 0;
 
   /** @param budget the budget of all clients; by default, the connection gets its own */
-  constructor(limits: ServerLimits, owner: GateOwner, budget: MemoryBudget = new MemoryBudget(limits)) {
+  constructor(limits: ServerLimits, owner: AdmissionOwner, budget: MemoryBudget = new MemoryBudget(limits)) {
     this.limits = limits;
     this.budget = budget;
-    const inStreams = (): number => {
+    const measureStreams = (): number => {
       let bytes = 0;
-      for (const answer of this.#open) bytes += answer.unsentBytes;
+      for (const stream of this.#open) bytes += stream.unsentBytes;
       return bytes;
     };
-    const inResponses = (): number => Math.max(0, owner.unsentBytes() - inStreams());
+    const measureResponses = (): number => Math.max(0, owner.unsentBytes() - measureStreams());
     const destroy = (): void => {
       this.close();
       owner.destroy();
     };
-    this.requests = new Gate(limits, { ...owner, destroy, unsentBytes: inResponses }, budget, 'responses');
-    this.streams = new Gate(limits, { ...owner, destroy, unsentBytes: inStreams }, budget, 'streams');
+    this.requests = new AdmissionController(
+      limits,
+      { ...owner, destroy, unsentBytes: measureResponses },
+      budget,
+      'responses',
+    );
+    this.streams = new AdmissionController(
+      limits,
+      { ...owner, destroy, unsentBytes: measureStreams },
+      budget,
+      'streams',
+    );
   }
 
   /** Registers an open-ended call, until {@link closeStream}. */
-  openStream(answer: Answer): void {
-    this.#open.add(answer);
+  openStream(stream: OpenStream): void {
+    this.#open.add(stream);
   }
 
-  closeStream(answer: Answer): void {
-    this.#open.delete(answer);
+  closeStream(stream: OpenStream): void {
+    this.#open.delete(stream);
   }
 
-  look(): void {
-    this.requests.look();
-    this.streams.look();
+  poll(): void {
+    this.requests.poll();
+    this.streams.poll();
   }
 
   /** Drops the waiting work of a client that has disconnected, and frees the memory of its responses. */
@@ -152,8 +162,8 @@ export class Gates {
    *
    * @returns the bytes to pass to {@link release}, or undefined if a limit is reached and the request must be rejected
    */
-  hold(pieceBytes: number): number | undefined {
-    const bytes = pieceBytes + PIECE_BYTES;
+  hold(chunkBytes: number): number | undefined {
+    const bytes = chunkBytes + CHUNK_OVERHEAD_BYTES;
     const isOver = this.#heldBytes + bytes > this.limits.readBufferBytesMax;
     if (isOver || !this.budget.hold(bytes, this.#heldBytes)) return undefined;
     this.#heldBytes += bytes;
@@ -181,15 +191,15 @@ interface KeptResult extends Pick<Submission, 'done' | 'bytes'> {
 }
 
 /** Reserves the memory of a connection's responses in one pool, and holds back work for which there is none. */
-export class Gate implements PoolMember {
+export class AdmissionController implements PoolMember {
   readonly #limits: ServerLimits;
-  readonly #owner: GateOwner;
+  readonly #owner: AdmissionOwner;
   readonly #budget: MemoryBudget;
   readonly #pool: ResponsePool;
-  readonly #waiting: Set<Pass> = new Set();
+  readonly #waiting: Set<Permit> = new Set();
   /** The oldest waiting permit, and the iterator that found it. In V8, a new iterator has to skip all deleted entries again. */
-  #oldest: Pass | undefined;
-  #cursor: Iterator<Pass, undefined> | undefined;
+  #oldest: Permit | undefined;
+  #cursor: Iterator<Permit, undefined> | undefined;
   #begunCount = 0;
   /** Reads whose results did not fit. They are repeated one at a time, which keeps their order. */
   readonly #rereads: Deque<Submission> = new Deque(Infinity);
@@ -212,10 +222,15 @@ export class Gate implements PoolMember {
   /** The memory of the connection's open watches. */
   #watchBytes = 0;
   #isAdmitting = false;
-  #isLookDue = false;
+  #isPollDue = false;
   #isClosed = false;
 
-  constructor(limits: ServerLimits, owner: GateOwner, budget: MemoryBudget, pool: 'responses' | 'streams') {
+  constructor(
+    limits: ServerLimits,
+    owner: AdmissionOwner,
+    budget: MemoryBudget,
+    pool: 'responses' | 'streams',
+  ) {
     this.#limits = limits;
     this.#owner = owner;
     this.#budget = budget;
@@ -232,37 +247,37 @@ export class Gate implements PoolMember {
 
   get isStarved(): boolean {
     if (this.#heldBytes > 0 || this.#unreadBytes > GUARANTEED_RESPONSE_BYTES) return false;
-    const pass = this.#findOldest();
+    const permit = this.#findOldest();
     const bytes =
-      (this.#results.peek() ?? this.#rereads.peek())?.bytes ?? this.#nextWriteBytes ?? pass?.bytes;
+      (this.#results.peek() ?? this.#rereads.peek())?.bytes ?? this.#nextWriteBytes ?? permit?.bytes;
     return bytes !== undefined && !this.#fits(this.#expand(bytes), 0);
   }
 
   /** Whether the connection may accept another request. If not, the connection can wait with {@link enter}. */
   get isOpen(): boolean {
-    return !this.#hasWaitingWrites && this.#hasRoomToRead();
+    return !this.#hasWaitingWrites && this.#canRead();
   }
 
   /** Begins the work of a permit now, or once the limits allow it. The caller must call {@link leave} afterwards. */
-  enter(pass: Pass): void {
+  enter(permit: Permit): void {
     if (this.#isClosed) return;
     // Most permits are granted at once, and never enter the waiting set.
-    if (this.#isAdmitting || this.#waiting.size > 0) this.#waiting.add(pass);
+    if (this.#isAdmitting || this.#waiting.size > 0) this.#waiting.add(permit);
     else {
       this.#isAdmitting = true;
-      if (!this.#beginPass(pass)) this.#waiting.add(pass);
+      if (!this.#grantPermit(permit)) this.#waiting.add(permit);
       this.#isAdmitting = false;
     }
     this.#admit();
   }
 
   /** Frees the unused reservation of a permit whose work is done or canceled. */
-  leave(pass: Pass): void {
-    if (pass.hasBegun) this.#begunCount -= 1;
-    else this.#stopWaiting(pass);
-    pass.hasBegun = false;
-    this.#count(0, -pass.heldBytes);
-    pass.heldBytes = 0;
+  leave(permit: Permit): void {
+    if (permit.hasBegun) this.#begunCount -= 1;
+    else this.#stopWaiting(permit);
+    permit.hasBegun = false;
+    this.#count(0, -permit.heldBytes);
+    permit.heldBytes = 0;
     this.#admit();
   }
 
@@ -270,15 +285,15 @@ export class Gate implements PoolMember {
    * Reserves memory for a step of a response. The caller must write the step to the connection in this event loop turn.
    *
    * @param bytes the size of the step's keys and values
-   * @param pass a permit that has already reserved memory for the step
+   * @param permit a permit that has already reserved memory for the step
    * @returns false if the step does not fit. The caller then drops it, and waits with a permit for that many bytes.
    */
-  reserve(bytes: number, pass?: Pass): boolean {
+  reserve(bytes: number, permit?: Permit): boolean {
     const stepBytes = this.#expand(bytes);
-    const paidBytes = Math.min(stepBytes, pass?.heldBytes ?? 0);
+    const paidBytes = Math.min(stepBytes, permit?.heldBytes ?? 0);
     if (paidBytes < stepBytes && !this.#fits(stepBytes - paidBytes, 0)) return false;
-    if (pass !== undefined) pass.heldBytes -= paidBytes;
-    this.#count(stepBytes + PIECE_BYTES, -paidBytes);
+    if (permit !== undefined) permit.heldBytes -= paidBytes;
+    this.#count(stepBytes + CHUNK_OVERHEAD_BYTES, -paidBytes);
     return true;
   }
 
@@ -298,7 +313,7 @@ export class Gate implements PoolMember {
     if (request.kind === 'query') {
       // In V8, an object spread with an extra field would add a tenth to the cost of a small read.
       const { forward, timeoutMs } = options;
-      return service.submit(request, { forward, timeoutMs, hasMemory: this.#hasRoomToRead }, (reply) => {
+      return service.submit(request, { forward, timeoutMs, hasMemory: this.#canRead }, (reply) => {
         const bytes = measureReply(reply);
         const isKept =
           reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_MEMORY;
@@ -306,10 +321,10 @@ export class Gate implements PoolMember {
         else this.#queue(this.#rereads, { service, request, options, done, bytes });
       });
     }
-    const bytes = operation === undefined ? 0 : boundResult(operation);
+    const bytes = operation === undefined ? 0 : estimateMaxResultBytes(operation);
     if (request.kind === 'write' && (bytes > 0 || this.#writes.length > 0))
       return this.#queue(this.#writes, { service, request, options, done, bytes });
-    this.#count(PIECE_BYTES, 0);
+    this.#count(CHUNK_OVERHEAD_BYTES, 0);
     service.submit(request, options, done);
   }
 
@@ -342,7 +357,7 @@ export class Gate implements PoolMember {
    * Replaces the reservations of past steps by the bytes that are really unread, and begins the waiting work that fits. This
    * method must not be called between a reservation and the write of its step.
    */
-  look(): void {
+  poll(): void {
     if (this.#isClosed) return;
     const bytes = this.#owner.unsentBytes() - this.#unreadBytes;
     this.#unreadBytes += bytes;
@@ -360,7 +375,7 @@ export class Gate implements PoolMember {
   close(): void {
     this.#count(-this.#unreadBytes, -this.#heldBytes);
     this.#isClosed = true;
-    for (const pass of this.#waiting) this.#stopWaiting(pass);
+    for (const permit of this.#waiting) this.#stopWaiting(permit);
     this.#rereads.clear();
     this.#writes.clear();
     this.#results.clear();
@@ -368,7 +383,7 @@ export class Gate implements PoolMember {
     this.#pool.remove(this);
   }
 
-  readonly #hasRoomToRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
+  readonly #canRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
 
   get #hasWaitingWrites(): boolean {
     return this.#writes.length > 0 || this.#results.length > 0;
@@ -396,11 +411,11 @@ export class Gate implements PoolMember {
     this.#heldBytes += heldBytes;
     this.#pool.usedBytes += unreadBytes + heldBytes;
     // Small responses are measured only occasionally, which keeps them cheap.
-    if (unreadBytes <= 0 || this.#isLookDue || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
-    this.#isLookDue = true;
+    if (unreadBytes <= 0 || this.#isPollDue || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
+    this.#isPollDue = true;
     setImmediate(() => {
-      this.#isLookDue = false;
-      this.look();
+      this.#isPollDue = false;
+      this.poll();
     });
   }
 
@@ -411,7 +426,7 @@ export class Gate implements PoolMember {
     const heldBytes = this.#expand(bytes);
     if (!this.#fits(heldBytes, this.#heldBytes)) return undefined;
     this.#count(0, heldBytes);
-    if (heldBytes > 0) this.#pool.served(this);
+    if (heldBytes > 0) this.#pool.markServed(this);
     return heldBytes;
   }
 
@@ -426,7 +441,7 @@ export class Gate implements PoolMember {
     // Work that completes synchronously re-enters this method. The outer call's loop then continues.
     if (this.#isAdmitting || !this.isWaiting) return;
     this.#isAdmitting = true;
-    while (this.#sendKeptResult() || this.#beginReread() || this.#beginWrite() || this.#beginWaitingPass());
+    while (this.#sendKeptResult() || this.#beginReread() || this.#beginWrite() || this.#grantWaitingPermit());
     this.#isAdmitting = false;
     if (this.isWaiting) this.#pool.add(this);
   }
@@ -443,7 +458,7 @@ export class Gate implements PoolMember {
       const stepBytes = this.#expand(read.bytes);
       // The result may have grown beyond its reservation.
       if (stepBytes <= heldBytes || this.#fits(stepBytes, 0)) {
-        this.#count(stepBytes + PIECE_BYTES, 0);
+        this.#count(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
         this.#rereads.shift();
         read.done(reply);
       }
@@ -465,7 +480,7 @@ export class Gate implements PoolMember {
         this.#writeBytesMax = Math.max(bytes, Math.floor(this.#writeBytesMax * RESERVATION_DECAY));
       this.#count(0, -heldBytes);
       if (stepBytes <= heldBytes || this.#fits(stepBytes, 0)) {
-        this.#count(stepBytes + PIECE_BYTES, 0);
+        this.#count(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
         write.done(reply);
       } else this.#keepResult({ reply, bytes, done: write.done });
       this.#admit();
@@ -486,7 +501,7 @@ export class Gate implements PoolMember {
     if (result === undefined || !this.reserve(result.bytes)) return false;
     this.#results.shift();
     this.#releaseKept(result.bytes);
-    this.#pool.served(this);
+    this.#pool.markServed(this);
     result.done(result.reply);
     return true;
   }
@@ -496,35 +511,35 @@ export class Gate implements PoolMember {
     this.#budget.release(bytes);
   }
 
-  #findOldest(): Pass | undefined {
+  #findOldest(): Permit | undefined {
     if (this.#waiting.size === 0) return undefined;
     this.#cursor ??= this.#waiting.values();
     this.#oldest ??= this.#cursor.next().value;
     return this.#oldest;
   }
 
-  #stopWaiting(pass: Pass): void {
-    if (this.#waiting.size === 0 || !this.#waiting.delete(pass)) return;
+  #stopWaiting(permit: Permit): void {
+    if (this.#waiting.size === 0 || !this.#waiting.delete(permit)) return;
     // An iterator that does not advance would keep all of the set's outdated hash tables alive.
-    if (pass !== this.#oldest || this.#waiting.size === 0) this.#cursor = undefined;
+    if (permit !== this.#oldest || this.#waiting.size === 0) this.#cursor = undefined;
     this.#oldest = undefined;
   }
 
-  #beginWaitingPass(): boolean {
-    const pass = this.#findOldest();
-    return pass !== undefined && this.#beginPass(pass);
+  #grantWaitingPermit(): boolean {
+    const permit = this.#findOldest();
+    return permit !== undefined && this.#grantPermit(permit);
   }
 
-  #beginPass(pass: Pass): boolean {
+  #grantPermit(permit: Permit): boolean {
     if (this.#begunCount >= this.#limits.inFlightMax) return false;
     if (this.#rereads.length > 0 || this.#hasWaitingWrites) return false;
-    const heldBytes = this.#hold(pass.bytes);
+    const heldBytes = this.#hold(permit.bytes);
     if (heldBytes === undefined) return false;
-    this.#stopWaiting(pass);
-    if (!pass.hasBegun) this.#begunCount += 1;
-    pass.hasBegun = true;
-    pass.heldBytes = heldBytes;
-    pass.begin();
+    this.#stopWaiting(permit);
+    if (!permit.hasBegun) this.#begunCount += 1;
+    permit.hasBegun = true;
+    permit.heldBytes = heldBytes;
+    permit.begin();
     return true;
   }
 }

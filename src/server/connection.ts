@@ -7,7 +7,7 @@ import {
   type Request,
   createErrorReply,
 } from '../net/protocol.ts';
-import type { ServerFigures } from './counters.ts';
+import type { ServerMetrics } from './counters.ts';
 import type { TurnScheduler } from './turns.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 
@@ -50,9 +50,9 @@ export const SERVER_LIMITS = {
 export type ServerLimits = Readonly<Record<keyof typeof SERVER_LIMITS, number>>;
 
 export interface ConnectionHost {
-  /** The node's service, wrapped so that it counts requests in `figures`. */
+  /** The node's service, wrapped so that it counts requests in `metrics`. */
   readonly service: NodeService;
-  readonly figures: ServerFigures;
+  readonly metrics: ServerMetrics;
   readonly forward: boolean;
   /** If this field is set, the server accepts only TLS. */
   readonly handshaker: Handshaker | undefined;
@@ -64,13 +64,13 @@ export interface ConnectionHost {
 }
 
 /** The error for a request that arrives when all clients together have reached the memory limit. */
-export const CROWDED: ErrorReply = createErrorReply(
+export const MEMORY_EXHAUSTED: ErrorReply = createErrorReply(
   'overloaded',
   'Node is at its memory limit for the requests of all clients',
 );
 
 /** Whether a request is served even under overload, so that operators can see why the node rejects others. */
-export function isAboutNode({ kind }: Request): boolean {
+export function isProbeRequest({ kind }: Request): boolean {
   return kind === 'status' || kind === 'ready';
 }
 

@@ -6,13 +6,13 @@ import type { ErrorReply, NodeService, Request } from '../net/protocol.ts';
 import { CALL_OUTCOMES, type CallOutcome } from './etcd/errors.ts';
 
 /** The number of known clients above which the disconnected ones are forgotten. */
-const GONE_MAX = 1024;
+const CLIENTS_REMEMBERED_MAX = 1024;
 
 /**
  * Counts started requests or calls, and finished ones by outcome. Every outcome starts at 0, which monitoring needs to compute
  * rates.
  */
-export class Tally<Label extends string> {
+export class OutcomeCounters<Label extends string> {
   begun = 0;
   readonly ended: Map<Label, number>;
 
@@ -29,33 +29,36 @@ export class Tally<Label extends string> {
   }
 }
 
-export interface RequestFigures {
-  readonly tally: Tally<'ok' | ErrorCode>;
+export interface RequestMetrics {
+  readonly counters: OutcomeCounters<'ok' | ErrorCode>;
   readonly durations: Histogram;
 }
 
 const REQUEST_OUTCOMES = ['ok', ...ERROR_CODES] as const;
 
-function requestFigures(): RequestFigures {
-  return { tally: new Tally(REQUEST_OUTCOMES), durations: new Histogram() };
+function createRequestMetrics(): RequestMetrics {
+  return { counters: new OutcomeCounters(REQUEST_OUTCOMES), durations: new Histogram() };
 }
 
 /** The metrics of one server. */
-export class ServerFigures {
-  readonly requests: Readonly<Record<Request['kind'], RequestFigures>> = {
-    query: requestFigures(),
-    write: requestFigures(),
-    changeMembers: requestFigures(),
-    compact: requestFigures(),
-    ready: requestFigures(),
-    status: requestFigures(),
-    transferLeader: requestFigures(),
+export class ServerMetrics {
+  readonly requests: Readonly<Record<Request['kind'], RequestMetrics>> = {
+    query: createRequestMetrics(),
+    write: createRequestMetrics(),
+    changeMembers: createRequestMetrics(),
+    compact: createRequestMetrics(),
+    ready: createRequestMetrics(),
+    status: createRequestMetrics(),
+    transferLeader: createRequestMetrics(),
   };
-  readonly #calls: Map<object, Tally<CallOutcome>> = new Map();
+  readonly #calls: Map<object, OutcomeCounters<CallOutcome>> = new Map();
   readonly traffic: ClientTraffic = new ClientTraffic();
 
   /** Wraps a service so that it counts the requests of all protocols. */
-  counting(service: NodeService, findOverload: () => ErrorReply | undefined = () => undefined): NodeService {
+  instrument(
+    service: NodeService,
+    findOverload: () => ErrorReply | undefined = () => undefined,
+  ): NodeService {
     return {
       get facts() {
         return service.facts;
@@ -70,13 +73,13 @@ export class ServerFigures {
         return service.tests;
       },
       submit: (request, options, done) => {
-        const { tally, durations } = this.requests[request.kind];
+        const { counters, durations } = this.requests[request.kind];
         const begunMs = performance.now();
-        tally.begun += 1;
+        counters.begun += 1;
         service.submit(request, options, (outcome) => {
           const reply = request.kind === 'ready' ? (findOverload() ?? outcome) : outcome;
           durations.add(performance.now() - begunMs);
-          tally.end(reply.kind === 'error' ? reply.code : 'ok');
+          counters.end(reply.kind === 'error' ? reply.code : 'ok');
           done(reply);
         });
       },
@@ -86,10 +89,10 @@ export class ServerFigures {
   }
 
   /** Returns the counters for a method of etcd's API. */
-  callsOf(method: object): Tally<CallOutcome> {
-    const tally = this.#calls.get(method) ?? new Tally(CALL_OUTCOMES);
-    this.#calls.set(method, tally);
-    return tally;
+  getCallCounters(method: object): OutcomeCounters<CallOutcome> {
+    const counters = this.#calls.get(method) ?? new OutcomeCounters(CALL_OUTCOMES);
+    this.#calls.set(method, counters);
+    return counters;
   }
 }
 
@@ -115,7 +118,7 @@ export class ClientTraffic {
   /** These byte counts preserve the traffic of forgotten clients. */
   #receivedBytes = 0;
   #sentBytes = 0;
-  refusedCount = 0;
+  rejectedCount = 0;
 
   /** Counts a connection until it closes. */
   add(socket: Socket): void {
@@ -127,13 +130,13 @@ export class ClientTraffic {
       client.sockets.delete(socket);
       client.receivedBytes += socket.bytesRead;
       client.sentBytes += socket.bytesWritten;
-      if (this.#clients.size > GONE_MAX) this.#forgetGone();
+      if (this.#clients.size > CLIENTS_REMEMBERED_MAX) this.#forgetDisconnected();
     });
   }
 
   /** The traffic of each client address. */
   get clients(): ReadonlyMap<string, Traffic> {
-    return new Map(Array.from(this.#clients, ([address, client]) => [address, trafficOf(client)]));
+    return new Map(Array.from(this.#clients, ([address, client]) => [address, measureTraffic(client)]));
   }
 
   /** The traffic of all clients since the server was opened. */
@@ -147,7 +150,7 @@ export class ClientTraffic {
     return { connections, receivedBytes, sentBytes };
   }
 
-  #forgetGone(): void {
+  #forgetDisconnected(): void {
     for (const [address, client] of this.#clients) {
       if (client.sockets.size > 0) continue;
       this.#receivedBytes += client.receivedBytes;
@@ -157,7 +160,7 @@ export class ClientTraffic {
   }
 }
 
-function trafficOf({ sockets, receivedBytes, sentBytes }: Client): Traffic {
+function measureTraffic({ sockets, receivedBytes, sentBytes }: Client): Traffic {
   const sum = (count: (socket: Socket) => number): number =>
     [...sockets].reduce((total, socket) => total + count(socket), 0);
   return {

@@ -5,21 +5,21 @@ import { type Certificates, checkCertificates } from '../net/tls.ts';
 
 export class Handshaker {
   readonly #server: Server;
-  readonly #waiting: Map<string, (inside: Socket) => void> = new Map();
+  readonly #waiting: Map<string, (tlsSocket: Socket) => void> = new Map();
 
   /**
    * If the certificates include `ca`, every client must present a certificate. Throws the errors of {@link checkCertificates}.
    */
   constructor(certificates: Certificates) {
     checkCertificates(certificates);
-    const mustShow = certificates.ca !== undefined;
+    const requiresClientCert = certificates.ca !== undefined;
     this.#server = createServer({
       ...certificates,
-      requestCert: mustShow,
-      rejectUnauthorized: mustShow,
+      requestCert: requiresClientCert,
+      rejectUnauthorized: requiresClientCert,
       ALPNProtocols: ['h2', 'http/1.1'],
     });
-    this.#server.on('secureConnection', (inside) => this.#done(inside));
+    this.#server.on('secureConnection', (tlsSocket) => this.#done(tlsSocket));
     // Node.js itself closes a connection whose handshake fails.
     this.#server.on('tlsClientError', () => undefined);
   }
@@ -28,23 +28,23 @@ export class Handshaker {
    * Begins a handshake on a socket that has not been read yet. If the handshake fails, the socket closes and `done` is not
    * called.
    */
-  begin(socket: Socket, done: (inside: Socket) => void): void {
-    const name = nameOf(socket);
+  begin(socket: Socket, done: (tlsSocket: Socket) => void): void {
+    const name = getSocketKey(socket);
     this.#waiting.set(name, done);
     socket.once('close', () => this.#waiting.delete(name));
     this.#server.emit('connection', socket);
   }
 
-  #done(inside: TLSSocket): void {
-    const name = nameOf(inside);
+  #done(tlsSocket: TLSSocket): void {
+    const name = getSocketKey(tlsSocket);
     const done = this.#waiting.get(name);
     this.#waiting.delete(name);
-    if (done === undefined) inside.destroy();
-    else done(inside);
+    if (done === undefined) tlsSocket.destroy();
+    else done(tlsSocket);
   }
 }
 
 /** Returns a key that is unique among the open connections to one port. */
-function nameOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+function getSocketKey({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }

@@ -3,16 +3,16 @@ import { type IncomingMessage, type ServerResponse, createServer } from 'node:ht
 import { Deque } from '../lib/deque.ts';
 import { FIELDS_BYTES_MAX } from '../net/http2/hpack.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
-import { type Client, overloadIn } from './etcd/call.ts';
+import { type Client, getOverloadError } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
-import { UNFINISHED } from './etcd/errors.ts';
-import { type HttpAnswer, type HttpListener, refuseHttp, serveHttp } from './etcd/gateway.ts';
-import { Gates } from './admission.ts';
-import { Pace } from './idle-timeout.ts';
+import { READ_TIMED_OUT } from './etcd/errors.ts';
+import { type HttpResponse, type HttpListener, rejectHttp, serveHttp } from './etcd/gateway.ts';
+import { ConnectionAdmission } from './admission.ts';
+import { IdleTimeout } from './idle-timeout.ts';
 import type { FairSocket } from './turns.ts';
 
 /** A long response is sent in chunks of this size, so that the node can do other work in between. */
-const PIECE_BYTES = 262_144;
+const CHUNK_BYTES = 262_144;
 /** The measured memory that Node.js uses for a request, besides its headers and body. */
 const REQUEST_BYTES = 2048;
 /** Base64 adds a third to the size. The remainder allows for field names. */
@@ -20,7 +20,7 @@ const BASE64_EXPANSION = 1.5;
 
 interface Exchange {
   readonly listener: HttpListener;
-  readonly answer: HttpAnswer;
+  readonly output: HttpResponse;
   readonly response: ServerResponse;
   /** The part of the memory budget that the request's headers use. */
   readonly heldBytes: number;
@@ -30,7 +30,7 @@ export class Http1Connection implements Connection {
   readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
   readonly #client: Client;
-  readonly #pace: Pace;
+  readonly #idleTimeout: IdleTimeout;
   readonly #route: typeof serveHttp;
   /** Requests without a complete response. Each waits for the earlier ones, and so sees their effects (RFC 9112, §9.3.2). */
   readonly #exchanges: Deque<Exchange> = new Deque(Infinity);
@@ -54,17 +54,17 @@ export class Http1Connection implements Connection {
     this.#route = route;
     this.#socket = socket;
     this.#host = host;
-    this.#pace = new Pace(socket, host);
-    const unsentBytes = (): number => this.#exchanges.peek()?.answer.unsentBytes ?? socket.writableLength;
-    const gates = new Gates(
+    this.#idleTimeout = new IdleTimeout(socket, host);
+    const unsentBytes = (): number => this.#exchanges.peek()?.output.unsentBytes ?? socket.writableLength;
+    const admission = new ConnectionAdmission(
       host.limits,
       { unsentBytes, destroy: () => this.destroy(), expansion: BASE64_EXPANSION },
       host.budget,
     );
     const nowMs = (): number => socket.readInputClock(host.nowMs());
-    this.#client = { context, gates, nowMs, runInTurn: (task) => socket.runInTurn(task) };
+    this.#client = { context, admission, nowMs, runInTurn: (task) => socket.runInTurn(task) };
     socket.once('close', () => {
-      gates.close();
+      admission.close();
       // Node.js reports the close only for the response that was in progress.
       while (this.#exchanges.length > 0) this.#endFirst();
     });
@@ -78,16 +78,16 @@ export class Http1Connection implements Connection {
   check(): void {
     const { limits } = this.#host;
     const inputMs = this.#client.nowMs();
-    this.#client.gates.look();
+    this.#client.admission.poll();
     this.#endIfLate();
-    const pace = this.#pace.look();
+    const idleState = this.#idleTimeout.check();
     const isHeadBegun = this.#exchanges.length === 0 && this.#socket.bytesRead > this.#restBytes;
     this.#headBegunAtMs = isHeadBegun ? (this.#headBegunAtMs ?? inputMs) : undefined;
     const isLate = inputMs - (this.#headBegunAtMs ?? Infinity) > limits.lineMs;
     // So many requests may queue behind an endless response that Node.js stops reading, and misses the client's disconnect.
-    const isDeaf = pace === 'silent' && this.#socket.isBlocked;
-    if (pace === 'stalled' || isLate || isDeaf) this.destroy();
-    else if (pace === 'silent' && this.#exchanges.length === 0) this.finish();
+    const isBlockedAndIdle = idleState === 'silent' && this.#socket.isBlocked;
+    if (idleState === 'stalled' || isLate || isBlockedAndIdle) this.destroy();
+    else if (idleState === 'silent' && this.#exchanges.length === 0) this.finish();
   }
 
   /** Fails a request that does not arrive in time, and ends the connection. */
@@ -95,7 +95,7 @@ export class Http1Connection implements Connection {
     const { listener, response } = this.#newest ?? {};
     if (listener?.isLate !== true || response === undefined) return;
     response.shouldKeepAlive = false;
-    listener.fail(UNFINISHED);
+    listener.fail(READ_TIMED_OUT);
   }
 
   finish(): void {
@@ -109,15 +109,15 @@ export class Http1Connection implements Connection {
 
   #serve(request: IncomingMessage, response: ServerResponse): void {
     const { method = '', url: path = '', headers, rawHeaders } = request;
-    const answer = new Http1Answer(response);
-    const { gates, context } = this.#client;
+    const output = new Http1Response(response);
+    const { admission, context } = this.#client;
     context.authority = headers.host;
-    const heldBytes = gates.hold(REQUEST_BYTES + rawHeaders.join('').length);
+    const heldBytes = admission.hold(REQUEST_BYTES + rawHeaders.join('').length);
     const listener =
       heldBytes === undefined
-        ? refuseHttp(answer, overloadIn(gates))
-        : this.#route({ method, path, origin: headers.origin }, answer, this.#client);
-    this.#newest = { listener, answer, response, heldBytes: heldBytes ?? 0 };
+        ? rejectHttp(output, getOverloadError(admission))
+        : this.#route({ method, path, origin: headers.origin }, output, this.#client);
+    this.#newest = { listener, output, response, heldBytes: heldBytes ?? 0 };
     this.#exchanges.push(this.#newest);
     this.#limitPipeline();
     if (this.#exchanges.length === 1) listener.begin();
@@ -144,14 +144,14 @@ export class Http1Connection implements Connection {
   #endFirst(): void {
     const first = this.#exchanges.shift();
     first?.listener.close();
-    this.#client.gates.release(first?.heldBytes ?? 0);
+    this.#client.admission.release(first?.heldBytes ?? 0);
   }
 }
 
 /** An HTTP/1.1 response. A short one is sent in one piece, with `Content-Length`. */
-class Http1Answer implements HttpAnswer {
+class Http1Response implements HttpResponse {
   readonly #response: ServerResponse;
-  #pieces: Uint8Array[] = [];
+  #chunks: Uint8Array[] = [];
   #isWriting = false;
   #isEnded = false;
   #onSent: (() => void) | undefined;
@@ -162,8 +162,8 @@ class Http1Answer implements HttpAnswer {
 
   get unsentBytes(): number {
     // A chunk retains the whole body in memory, including the part that was sent.
-    const keptBytes = this.#response.writableLength + (this.#pieces[0]?.byteOffset ?? 0);
-    return this.#pieces.reduce((sum, { length }) => sum + length, keptBytes);
+    const keptBytes = this.#response.writableLength + (this.#chunks[0]?.byteOffset ?? 0);
+    return this.#chunks.reduce((sum, { length }) => sum + length, keptBytes);
   }
 
   whenSent(then: () => void): void {
@@ -177,8 +177,8 @@ class Http1Answer implements HttpAnswer {
   }
 
   write(body: Uint8Array): void {
-    for (let start = 0; start < body.length; start += PIECE_BYTES)
-      this.#pieces.push(body.subarray(start, start + PIECE_BYTES));
+    for (let start = 0; start < body.length; start += CHUNK_BYTES)
+      this.#chunks.push(body.subarray(start, start + CHUNK_BYTES));
     this.#writeSoon();
   }
 
@@ -195,11 +195,11 @@ class Http1Answer implements HttpAnswer {
 
   #write(): void {
     const response = this.#response;
-    const piece = this.#pieces.shift();
+    const chunk = this.#chunks.shift();
     if (response.destroyed) return;
-    if (this.#isEnded && this.#pieces.length === 0) return void response.end(piece);
+    if (this.#isEnded && this.#chunks.length === 0) return void response.end(chunk);
     // With a fast reader every write completes at once, so the connection must yield or it would block the thread's other work.
-    if (piece !== undefined) return void response.write(piece, () => setImmediate(() => this.#write()));
+    if (chunk !== undefined) return void response.write(chunk, () => setImmediate(() => this.#write()));
     this.#isWriting = false;
     const onSent = this.#onSent;
     this.#onSent = undefined;

@@ -6,27 +6,27 @@ import { Http2Connection, type Http2Stream, type StreamListener } from '../net/h
 import type { Connection, ConnectionHost } from './connection.ts';
 import type { Client } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
-import { type HttpAnswer, type HttpListener, serveHttp } from './etcd/gateway.ts';
-import { UNFINISHED } from './etcd/errors.ts';
+import { type HttpResponse, type HttpListener, serveHttp } from './etcd/gateway.ts';
+import { READ_TIMED_OUT } from './etcd/errors.ts';
 import { GrpcCall, whenSent } from './etcd/grpc.ts';
-import { Gates } from './admission.ts';
-import { Pace } from './idle-timeout.ts';
-import { TalkCall } from './native/stream.ts';
+import { ConnectionAdmission } from './admission.ts';
+import { IdleTimeout } from './idle-timeout.ts';
+import { NativeCall } from './native/stream.ts';
 import type { FairSocket } from './turns.ts';
 
 /** How long calls that require a leader survive without one. This equals three of etcd's election timeouts. */
 const LEADERLESS_MS = 3000;
 /** The memory that an open stream and its call take, besides the request and the response. */
 const STREAM_BYTES = 2048;
-const REFUSED: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
+const IGNORE_STREAM: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
 
 export class Http2ClientConnection implements Connection {
   readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
   readonly #client: Client;
   readonly #http2: Http2Connection;
-  readonly #pace: Pace;
-  readonly #calls: Set<GrpcCall | TalkCall> = new Set();
+  readonly #idleTimeout: IdleTimeout;
+  readonly #calls: Set<GrpcCall | NativeCall> = new Set();
   /** Requests other than gRPC. */
   readonly #requests: Set<HttpListener> = new Set();
   #openCount = 0;
@@ -40,13 +40,13 @@ export class Http2ClientConnection implements Connection {
   constructor(socket: FairSocket, host: ConnectionHost, context: Context) {
     this.#socket = socket;
     this.#host = host;
-    this.#pace = new Pace(socket, host);
+    this.#idleTimeout = new IdleTimeout(socket, host);
     this.#leaderSeenAtMs = host.nowMs();
     const owner = { unsentBytes: () => this.#http2.unsentBytes, destroy: () => this.destroy() };
-    const gates = new Gates(host.limits, owner, host.budget);
+    const admission = new ConnectionAdmission(host.limits, owner, host.budget);
     const nowMs = (): number => socket.readInputClock(host.nowMs());
-    this.#client = { context, gates, nowMs, runInTurn: (task) => socket.runInTurn(task) };
-    socket.once('close', () => gates.close());
+    this.#client = { context, admission, nowMs, runInTurn: (task) => socket.runInTurn(task) };
+    socket.once('close', () => admission.close());
     this.#http2 = new Http2Connection(socket, {
       role: 'server',
       open: (stream, fields) => this.#open(stream, fields),
@@ -56,28 +56,32 @@ export class Http2ClientConnection implements Connection {
   check(): void {
     const { limits, nowMs } = this.#host;
     const inputMs = this.#client.nowMs();
-    const pace = this.#pace.look();
+    const idleState = this.#idleTimeout.check();
     const { facts, tests } = this.#client.context.service;
     if (facts.leader !== 0) this.#leaderSeenAtMs = nowMs();
     // The test server has already waited for an election on its own clock when it reports no leader.
     const isLeaderless =
       nowMs() - this.#leaderSeenAtMs > LEADERLESS_MS || (facts.leader === 0 && tests !== undefined);
     for (const call of this.#calls) call.check(isLeaderless);
-    for (const request of this.#requests) if (request.isLate) request.fail(UNFINISHED);
-    this.#client.gates.look();
+    for (const request of this.#requests) if (request.isLate) request.fail(READ_TIMED_OUT);
+    this.#client.admission.poll();
     const { unfinished } = this.#http2;
     if (unfinished === undefined || unfinished !== this.#unfinished) this.#unfinishedSinceMs = inputMs;
     this.#unfinished = unfinished;
     const isLate = inputMs - this.#unfinishedSinceMs > limits.lineMs;
     const isGone = this.#finishedAtMs !== undefined && this.#openCount === 0;
-    if (pace === 'stalled' || isLate || (isGone && nowMs() - (this.#finishedAtMs ?? 0) > limits.lingerMs))
+    if (
+      idleState === 'stalled' ||
+      isLate ||
+      (isGone && nowMs() - (this.#finishedAtMs ?? 0) > limits.lingerMs)
+    )
       this.destroy();
-    else if (pace === 'silent' && this.#isIdle) this.finish();
+    else if (idleState === 'silent' && this.#isIdle) this.finish();
   }
 
   get #isIdle(): boolean {
     if (this.#requests.size > 0) return false;
-    return Array.from(this.#calls).every((call) => call instanceof TalkCall && call.isIdle);
+    return Array.from(this.#calls).every((call) => call instanceof NativeCall && call.isIdle);
   }
 
   finish(): void {
@@ -91,32 +95,33 @@ export class Http2ClientConnection implements Connection {
   }
 
   #open(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
-    const { gates } = this.#client;
+    const { admission } = this.#client;
     const bytes = fields.reduce((sum, { value }) => sum + value.length, STREAM_BYTES);
-    const heldBytes = gates.hold(bytes);
+    const heldBytes = admission.hold(bytes);
     if (heldBytes === undefined) {
       // An error response could wait for the client's flow-control window, and would keep the stream open.
       stream.reset(Http2Code.refused);
-      return REFUSED;
+      return IGNORE_STREAM;
     }
-    const valueOf = (wanted: string): string | undefined => fields.find(({ name }) => name === wanted)?.value;
-    const origin = valueOf('origin');
-    this.#client.context.authority = valueOf(':authority');
+    const getHeader = (wanted: string): string | undefined =>
+      fields.find(({ name }) => name === wanted)?.value;
+    const origin = getHeader('origin');
+    this.#client.context.authority = getHeader(':authority');
     // The gateway rejects requests from web pages, whatever content type they claim.
-    const isGrpc = origin === undefined && valueOf('content-type')?.startsWith('application/grpc') === true;
-    if (isGrpc && valueOf(':path') === CLIENT_STREAM_PATH)
-      return this.#listen(this.#calls, this.#openTalk(stream, valueOf), heldBytes);
-    if (isGrpc) return this.#listen(this.#calls, new GrpcCall(stream, valueOf, this.#client), heldBytes);
-    const request = { method: valueOf(':method') ?? '', path: valueOf(':path') ?? '', origin };
-    const answer = new Http2Answer(stream, request.method === 'HEAD');
-    const listener = serveHttp(request, answer, this.#client);
+    const isGrpc = origin === undefined && getHeader('content-type')?.startsWith('application/grpc') === true;
+    if (isGrpc && getHeader(':path') === CLIENT_STREAM_PATH)
+      return this.#listen(this.#calls, this.#openNativeCall(stream, getHeader), heldBytes);
+    if (isGrpc) return this.#listen(this.#calls, new GrpcCall(stream, getHeader, this.#client), heldBytes);
+    const request = { method: getHeader(':method') ?? '', path: getHeader(':path') ?? '', origin };
+    const response = new Http2Response(stream, request.method === 'HEAD');
+    const listener = serveHttp(request, response, this.#client);
     listener.begin();
     return this.#listen(this.#requests, listener, heldBytes);
   }
 
-  #openTalk(stream: Http2Stream, valueOf: (name: string) => string | undefined): TalkCall {
-    const isSecond = Array.from(this.#calls).some((call) => call instanceof TalkCall);
-    return new TalkCall(stream, valueOf, this.#client, isSecond);
+  #openNativeCall(stream: Http2Stream, getHeader: (name: string) => string | undefined): NativeCall {
+    const isSecond = Array.from(this.#calls).some((call) => call instanceof NativeCall);
+    return new NativeCall(stream, getHeader, this.#client, isSecond);
   }
 
   /** Keeps a listener in its set, and its memory reserved, until its stream is closed. */
@@ -129,14 +134,14 @@ export class Http2ClientConnection implements Connection {
       close: () => {
         all.delete(listener);
         this.#openCount -= 1;
-        this.#client.gates.release(heldBytes);
+        this.#client.admission.release(heldBytes);
         listener.close();
       },
     };
   }
 }
 
-class Http2Answer implements HttpAnswer {
+class Http2Response implements HttpResponse {
   readonly #stream: Http2Stream;
   readonly #isHead: boolean;
 

@@ -9,7 +9,7 @@ import type { ConnectionHost } from './connection.ts';
 
 type Counters = Pick<Socket, 'bytesRead' | 'bytesWritten' | 'writableLength'>;
 
-export class Pace {
+export class IdleTimeout {
   /** When data last moved in either direction. */
   #activeAtMs: number;
   readonly #socket: Counters;
@@ -30,7 +30,7 @@ export class Pace {
    *
    * @returns `stalled` if the client has read none of the data in the socket for `writeStallMs`, `silent` without traffic for `idleMs`
    */
-  look(): 'stalled' | 'silent' | undefined {
+  check(): 'stalled' | 'silent' | undefined {
     const { bytesRead, bytesWritten, writableLength } = this.#socket;
     const { idleMs, writeStallMs } = this.#host.limits;
     const nowMs = this.#host.nowMs();

@@ -48,35 +48,35 @@ class Parser {
   }
 
   parse(): JsonValue {
-    const value = this.#value();
+    const value = this.#parseValue();
     this.#skipSpace();
     if (this.#position < this.#text.length) this.#fail('text after the end of the value');
     return value;
   }
 
-  #value(): JsonValue {
+  #parseValue(): JsonValue {
     this.#values += 1;
     if (this.#values > this.#valuesMax) this.#fail(`more than ${this.#valuesMax} values`);
     this.#skipSpace();
     switch (this.#text.charAt(this.#position)) {
       case '{':
-        return this.#nested(() => this.#object());
+        return this.#parseNested(() => this.#parseObject());
       case '[':
-        return this.#nested(() => this.#array());
+        return this.#parseNested(() => this.#parseArray());
       case '"':
-        return this.#string();
+        return this.#parseString();
       case 't':
-        return this.#word('true', true);
+        return this.#parseLiteral('true', true);
       case 'f':
-        return this.#word('false', false);
+        return this.#parseLiteral('false', false);
       case 'n':
-        return this.#word('null', null);
+        return this.#parseLiteral('null', null);
       default:
-        return this.#number();
+        return this.#parseNumber();
     }
   }
 
-  #nested(read: () => JsonValue): JsonValue {
+  #parseNested(read: () => JsonValue): JsonValue {
     this.#depth += 1;
     if (this.#depth > JSON_DEPTH_MAX) this.#fail(`nested deeper than ${JSON_DEPTH_MAX}`);
     this.#position += 1;
@@ -85,31 +85,31 @@ class Parser {
     return value;
   }
 
-  #object(): JsonValue {
+  #parseObject(): JsonValue {
     const members = new Map<string, JsonValue>();
-    if (this.#take('}')) return {};
+    if (this.#consume('}')) return {};
     do {
       this.#skipSpace();
       const start = this.#position;
-      const name = this.#string();
+      const name = this.#parseString();
       if (members.has(name)) this.#fail(`duplicate field ${describeValue(name)}`, start);
-      if (!this.#take(':')) this.#fail('":" expected');
-      members.set(name, this.#value());
-    } while (this.#take(','));
-    if (!this.#take('}')) this.#fail('"," or "}" expected');
+      if (!this.#consume(':')) this.#fail('":" expected');
+      members.set(name, this.#parseValue());
+    } while (this.#consume(','));
+    if (!this.#consume('}')) this.#fail('"," or "}" expected');
     return Object.fromEntries(members);
   }
 
-  #array(): JsonValue {
+  #parseArray(): JsonValue {
     const elements: JsonValue[] = [];
-    if (this.#take(']')) return elements;
-    do elements.push(this.#value());
-    while (this.#take(','));
-    if (!this.#take(']')) this.#fail('"," or "]" expected');
+    if (this.#consume(']')) return elements;
+    do elements.push(this.#parseValue());
+    while (this.#consume(','));
+    if (!this.#consume(']')) this.#fail('"," or "]" expected');
     return elements;
   }
 
-  #string(): string {
+  #parseString(): string {
     const start = this.#position;
     if (this.#text[start] !== '"') this.#fail('a string expected');
     let end = this.#text.indexOf('"', start + 1);
@@ -134,7 +134,7 @@ class Parser {
     return (index - first) % 2 === 1;
   }
 
-  #number(): number | string {
+  #parseNumber(): number | string {
     const start = this.#position;
     NUMBER.lastIndex = start;
     const match = NUMBER.exec(this.#text);
@@ -149,14 +149,14 @@ class Parser {
     return this.#keepsDigits && isRounded ? digits : value;
   }
 
-  #word<T extends JsonValue>(word: string, value: T): T {
+  #parseLiteral<T extends JsonValue>(word: string, value: T): T {
     if (!this.#text.startsWith(word, this.#position)) this.#fail('a JSON value expected');
     this.#position += word.length;
     return value;
   }
 
   /** Skips whitespace, and consumes the next character if it is `wanted`. */
-  #take(wanted: string): boolean {
+  #consume(wanted: string): boolean {
     this.#skipSpace();
     if (this.#text[this.#position] !== wanted) return false;
     this.#position += 1;

@@ -18,7 +18,7 @@ const POLL_MS_MIN = 10;
 /** The interval doubles up to this limit while nothing changes, so that stalled clients cost little CPU. */
 const POLL_MS_MAX = 160;
 /** A watch loses nothing by waiting, so it waits this many times longer than a request before another client is evicted for it. */
-const STREAM_PATIENCE = 5;
+const STREAM_EVICTION_FACTOR = 5;
 
 /** Counts the bytes of pending requests, and holds the pools for responses. */
 export class MemoryBudget {
@@ -33,7 +33,7 @@ export class MemoryBudget {
     this.#bytesMax = clientsBytesMax;
     // Requests get a quarter. The remaining 3/16 are for the guaranteed shares.
     this.responses = new ResponsePool((clientsBytesMax * 3) / 8, evictionMs);
-    this.streams = new ResponsePool((clientsBytesMax * 3) / 16, STREAM_PATIENCE * evictionMs);
+    this.streams = new ResponsePool((clientsBytesMax * 3) / 16, STREAM_EVICTION_FACTOR * evictionMs);
   }
 
   get usedBytes(): number {
@@ -89,13 +89,13 @@ export interface PoolMember {
   /** Whether that work waits only because of other connections. */
   readonly isStarved: boolean;
   /** Measures the unread bytes, and begins the waiting work that fits. */
-  look(): void;
+  poll(): void;
   /** Closes the connection, and frees its memory at once. */
   evict(): void;
 }
 
 /** The times of the periodic checks at which a member was first seen in each state; Infinity while it is not in that state. */
-interface History {
+interface MemberTimes {
   behindSinceMs: number;
   starvedSinceMs: number;
 }
@@ -109,7 +109,7 @@ export class ResponsePool {
   readonly #bytesMax: number;
   readonly #evictionMs: number;
   /** The members that use memory or wait for it. */
-  readonly #members: Map<PoolMember, History> = new Map();
+  readonly #members: Map<PoolMember, MemberTimes> = new Map();
   #isPollDue = false;
   #pollMs = POLL_MS_MIN;
 
@@ -134,7 +134,7 @@ export class ResponsePool {
       this.#members.set(member, { behindSinceMs: Infinity, starvedSinceMs: Infinity });
     if (!member.isWaiting || this.#isPollDue) return;
     this.#isPollDue = true;
-    setTimeout(() => this.#lookAtAll(), this.#pollMs).unref();
+    setTimeout(() => this.#pollAll(), this.#pollMs).unref();
   }
 
   remove(member: PoolMember): void {
@@ -147,7 +147,7 @@ export class ResponsePool {
   }
 
   /** Records that a member was granted memory and so is not starved, and moves it behind the other waiting members. */
-  served(member: PoolMember): void {
+  markServed(member: PoolMember): void {
     this.pollSooner();
     const history = this.#members.get(member);
     if (history === undefined) return;
@@ -175,9 +175,9 @@ export class ResponsePool {
     }
   }
 
-  #lookAtAll(): void {
+  #pollAll(): void {
     this.#isPollDue = false;
     this.#pollMs = Math.min(2 * this.#pollMs, POLL_MS_MAX);
-    for (const member of Array.from(this.#members.keys())) member.look();
+    for (const member of Array.from(this.#members.keys())) member.poll();
   }
 }

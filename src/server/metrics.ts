@@ -8,7 +8,7 @@ import { type NodeMetrics, type NodeStatus, isLearner } from '../net/protocol.ts
 import type { CallOutcome } from './etcd/errors.ts';
 import { ETCD_VERSION } from '../lib/version.ts';
 import { METHODS } from './etcd/methods.ts';
-import type { ServerFigures } from './counters.ts';
+import type { ServerMetrics } from './counters.ts';
 
 export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
@@ -17,24 +17,24 @@ type Sample = readonly [labels: Labels, value: number];
 type Kind = 'gauge' | 'counter' | 'histogram';
 
 /** Renders the whole page. `node` is undefined for a node without counters. */
-export function metricsText(
+export function formatMetrics(
   status: NodeStatus,
   node: NodeMetrics | undefined,
-  server: ServerFigures,
+  server: ServerMetrics,
 ): string {
   return [
-    ...raftLines(status),
-    ...storageLines(status),
-    ...(node === undefined ? [] : nodeLines(node, status)),
-    ...requestLines(server),
-    ...callLines(server),
-    ...clientLines(server),
-    ...processLines(),
+    ...formatRaftMetrics(status),
+    ...formatStorageMetrics(status),
+    ...(node === undefined ? [] : formatNodeMetrics(node, status)),
+    ...formatRequestMetrics(server),
+    ...formatCallMetrics(server),
+    ...formatClientMetrics(server),
+    ...formatProcessMetrics(),
     '',
   ].join('\n');
 }
 
-function raftLines({ raft, leader, members, version }: NodeStatus): readonly string[] {
+function formatRaftMetrics({ raft, leader, members, version }: NodeStatus): readonly string[] {
   const memberRole = members.find(({ id }) => id === raft.id)?.role;
   const lags = raft.peers.map(({ id, match }): Sample => [{ To: id }, raft.last.index - match]);
   return [
@@ -43,17 +43,22 @@ function raftLines({ raft, leader, members, version }: NodeStatus): readonly str
     ...gauge('etcd_server_is_learner', 'Whether the node is a learner', Number(isLearner(memberRole))),
     ...gauge('etcd_server_proposals_committed_total', 'Last committed entry of the log', raft.commit),
     ...gauge('etcd_server_proposals_applied_total', 'Last entry that the node has applied', raft.applied),
-    ...family('etcd_server_id', 'gauge', 'The id of the node', [[{ server_id: raft.id }, 1]]),
-    ...family('etcd_server_version', 'gauge', 'Version of the etcd API that the node serves', [
+    ...formatFamily('etcd_server_id', 'gauge', 'The id of the node', [[{ server_id: raft.id }, 1]]),
+    ...formatFamily('etcd_server_version', 'gauge', 'Version of the etcd API that the node serves', [
       [{ server_version: ETCD_VERSION }, 1],
     ]),
-    ...family('oxide_kv_info', 'gauge', 'The version of the program', [[{ version }, 1]]),
+    ...formatFamily('oxide_kv_info', 'gauge', 'The version of the program', [[{ version }, 1]]),
     ...gauge('oxide_kv_raft_term', 'The term of the node', raft.term),
-    ...family('oxide_kv_peer_lag_entries', 'gauge', 'Entries that a peer lags behind this leader', lags),
+    ...formatFamily(
+      'oxide_kv_peer_lag_entries',
+      'gauge',
+      'Entries that a peer lags behind this leader',
+      lags,
+    ),
   ];
 }
 
-function storageLines(status: NodeStatus): readonly string[] {
+function formatStorageMetrics(status: NodeStatus): readonly string[] {
   const { dataBytes, walBytes, freeBytes, problems, storage } = status;
   const usedBytes = dataBytes + walBytes;
   const free =
@@ -76,7 +81,7 @@ function storageLines(status: NodeStatus): readonly string[] {
   ];
 }
 
-function nodeLines(
+function formatNodeMetrics(
   { syncs, applies, roundTrips, traffic, leaderChanges }: NodeMetrics,
   { raft, members }: NodeStatus,
 ): readonly string[] {
@@ -95,9 +100,14 @@ function nodeLines(
     ...histogram('etcd_disk_backend_commit_duration_seconds', 'Batches of entries applied to the store', [
       [{}, applies],
     ]),
-    ...family('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sent),
-    ...family('etcd_network_peer_received_bytes_total', 'counter', 'Bytes received from a peer', received),
-    ...family(
+    ...formatFamily('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sent),
+    ...formatFamily(
+      'etcd_network_peer_received_bytes_total',
+      'counter',
+      'Bytes received from a peer',
+      received,
+    ),
+    ...formatFamily(
       'etcd_network_peer_sent_failures_total',
       'counter',
       'Batches dropped because a peer is unreachable or does not read',
@@ -107,49 +117,54 @@ function nodeLines(
   ];
 }
 
-function requestLines({ requests }: ServerFigures): readonly string[] {
-  const writes = requests.write.tally;
+function formatRequestMetrics({ requests }: ServerMetrics): readonly string[] {
+  const writes = requests.write.counters;
   const ended = [...writes.ended];
   const failedCount = ended.reduce((sum, [outcome, count]) => sum + (outcome === 'ok' ? 0 : count), 0);
   const kinds = Object.entries(requests);
-  const outcomes = kinds.map(([kind, { tally }]) =>
-    Array.from(tally.ended, ([outcome, count]): Sample => [{ kind, outcome }, count]),
+  const outcomes = kinds.map(([kind, { counters }]) =>
+    Array.from(counters.ended, ([outcome, count]): Sample => [{ kind, outcome }, count]),
   );
   const times = kinds.map(([kind, { durations }]) => [{ kind }, durations] as const);
   return [
     ...gauge('etcd_server_proposals_pending', 'Pending client writes', writes.pending),
     ...counter('etcd_server_proposals_failed_total', 'Writes of clients that ended in an error', failedCount),
-    ...family('oxide_kv_requests_total', 'counter', 'Answered requests, of all protocols', outcomes.flat()),
+    ...formatFamily(
+      'oxide_kv_requests_total',
+      'counter',
+      'Answered requests, of all protocols',
+      outcomes.flat(),
+    ),
     ...histogram('oxide_kv_request_duration_seconds', 'Latency of requests', times),
   ];
 }
 
 /** Formats the counters for calls of etcd's API, over both gRPC and HTTP. */
-function callLines(figures: ServerFigures): readonly string[] {
+function formatCallMetrics(metrics: ServerMetrics): readonly string[] {
   const started: Sample[] = [];
   const handled: Sample[] = [];
   for (const [path, method] of METHODS) {
-    const tally = figures.callsOf(method);
+    const counters = metrics.getCallCounters(method);
     const [, service = '', name = ''] = path.split('/');
     const type = method.isStream ? 'bidi_stream' : 'unary';
     const labels = { grpc_type: type, grpc_service: service, grpc_method: name };
-    started.push([labels, tally.begun]);
-    for (const [outcome, count] of tally.ended)
-      handled.push([{ ...labels, grpc_code: codeName(outcome) }, count]);
+    started.push([labels, counters.begun]);
+    for (const [outcome, count] of counters.ended)
+      handled.push([{ ...labels, grpc_code: formatGrpcCode(outcome) }, count]);
   }
   return [
-    ...family('grpc_server_started_total', 'counter', "Calls of etcd's API", started),
-    ...family('grpc_server_handled_total', 'counter', "Calls of etcd's API that have ended", handled),
+    ...formatFamily('grpc_server_started_total', 'counter', "Calls of etcd's API", started),
+    ...formatFamily('grpc_server_handled_total', 'counter', "Calls of etcd's API that have ended", handled),
   ];
 }
 
 /** Spells an outcome as gRPC does, for example `OK` or `NotFound`. */
-function codeName(outcome: CallOutcome): string {
+function formatGrpcCode(outcome: CallOutcome): string {
   return outcome === 'ok' ? 'OK' : `${outcome.charAt(0).toUpperCase()}${outcome.slice(1)}`;
 }
 
-function clientLines({ traffic }: ServerFigures): readonly string[] {
-  const { total, refusedCount } = traffic;
+function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
+  const { total, rejectedCount } = traffic;
   const clients = [...traffic.clients];
   const of = (count: (one: typeof total) => number): readonly Sample[] =>
     clients.map(([client, each]) => [{ client }, count(each)]);
@@ -163,15 +178,20 @@ function clientLines({ traffic }: ServerFigures): readonly string[] {
       total.receivedBytes,
     ),
     ...counter('etcd_network_client_grpc_sent_bytes_total', 'Bytes sent to clients', total.sentBytes),
-    ...family('oxide_kv_client_connections', 'gauge', 'Open connections, by address', open),
-    ...family('oxide_kv_client_received_bytes_total', 'counter', 'Bytes received, by address', received),
-    ...family('oxide_kv_client_sent_bytes_total', 'counter', 'Bytes sent, by address', sent),
-    ...counter('oxide_kv_connections_refused_total', 'Connections beyond the limits', refusedCount),
+    ...formatFamily('oxide_kv_client_connections', 'gauge', 'Open connections, by address', open),
+    ...formatFamily(
+      'oxide_kv_client_received_bytes_total',
+      'counter',
+      'Bytes received, by address',
+      received,
+    ),
+    ...formatFamily('oxide_kv_client_sent_bytes_total', 'counter', 'Bytes sent, by address', sent),
+    ...counter('oxide_kv_connections_refused_total', 'Connections beyond the limits', rejectedCount),
   ];
 }
 
 /** All nodes in one process report the same values. */
-function processLines(): readonly string[] {
+function formatProcessMetrics(): readonly string[] {
   const { user, system } = process.cpuUsage();
   return [
     ...gauge('process_resident_memory_bytes', 'Memory of the process', process.memoryUsage.rss()),
@@ -180,15 +200,15 @@ function processLines(): readonly string[] {
 }
 
 function gauge(name: string, help: string, value: number): readonly string[] {
-  return family(name, 'gauge', help, [[{}, value]]);
+  return formatFamily(name, 'gauge', help, [[{}, value]]);
 }
 
 function counter(name: string, help: string, value: number): readonly string[] {
-  return family(name, 'counter', help, [[{}, value]]);
+  return formatFamily(name, 'counter', help, [[{}, value]]);
 }
 
-function family(name: string, kind: Kind, help: string, samples: readonly Sample[]): readonly string[] {
-  return [...headOf(name, kind, help), ...samples.map((sample) => lineOf(name, sample))];
+function formatFamily(name: string, kind: Kind, help: string, samples: readonly Sample[]): readonly string[] {
+  return [...formatHeader(name, kind, help), ...samples.map((sample) => formatSample(name, sample))];
 }
 
 /** Buckets are cumulative, as Prometheus requires. */
@@ -197,23 +217,23 @@ function histogram(
   help: string,
   series: readonly (readonly [Labels, Histogram])[],
 ): readonly string[] {
-  const lines = [...headOf(name, 'histogram', help)];
+  const lines = [...formatHeader(name, 'histogram', help)];
   for (const [labels, { counts, seconds }] of series) {
     let sum = 0;
     counts.forEach((count, bucket) => {
       sum += count;
-      lines.push(lineOf(`${name}_bucket`, [{ ...labels, le: BUCKET_SECONDS[bucket] ?? '+Inf' }, sum]));
+      lines.push(formatSample(`${name}_bucket`, [{ ...labels, le: BUCKET_SECONDS[bucket] ?? '+Inf' }, sum]));
     });
-    lines.push(lineOf(`${name}_sum`, [labels, seconds]), lineOf(`${name}_count`, [labels, sum]));
+    lines.push(formatSample(`${name}_sum`, [labels, seconds]), formatSample(`${name}_count`, [labels, sum]));
   }
   return lines;
 }
 
-function headOf(name: string, kind: Kind, help: string): readonly string[] {
+function formatHeader(name: string, kind: Kind, help: string): readonly string[] {
   return [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`];
 }
 
-function lineOf(name: string, [labels, value]: Sample): string {
+function formatSample(name: string, [labels, value]: Sample): string {
   // Quotes, backslashes and newlines are escaped as in JSON.
   const pairs = Object.entries(labels).map(([label, text]) => `${label}=${JSON.stringify(String(text))}`);
   return `${name}${pairs.length === 0 ? '' : `{${pairs.join(',')}}`} ${value}`;

@@ -6,7 +6,7 @@ import { Context } from './etcd/context.ts';
 import { Http1Connection } from './http1-connection.ts';
 import { Http2ClientConnection } from './http2-connection.ts';
 import { JsonConnection } from './json-lines/connection.ts';
-import { PlainTextRefusal } from './plain-text-refusal.ts';
+import { PlainTextRejection } from './plain-text-refusal.ts';
 import { SecureConnection } from './secure-connection.ts';
 import { FairSocket } from './turns.ts';
 
@@ -14,7 +14,7 @@ type Protocol = 'json' | 'http1' | 'http2' | 'tls';
 
 const METHODS = ['GET', 'POST', 'HEAD', 'PUT', 'PATCH', 'DELETE', 'OPTIONS', 'TRACE', 'CONNECT'];
 /** The first bytes of all protocols but JSON. */
-const BEGINNINGS: readonly (readonly [text: string, protocol: Protocol])[] = [
+const PROTOCOL_PREFIXES: readonly (readonly [text: string, protocol: Protocol])[] = [
   ['PRI * HTTP/2', 'http2'],
   // These bytes begin a handshake record in any version of TLS.
   ['\u0016\u0003', 'tls'],
@@ -25,10 +25,10 @@ const BEGINNINGS: readonly (readonly [text: string, protocol: Protocol])[] = [
  * Detects the protocol of a client that has sent `text`, or returns undefined if more bytes are needed. A client of an unknown
  * protocol is answered in JSON lines, which people can read.
  */
-export function protocolOf(text: string): Protocol | undefined {
-  const known = BEGINNINGS.find(([beginning]) => text.startsWith(beginning));
+export function detectProtocol(text: string): Protocol | undefined {
+  const known = PROTOCOL_PREFIXES.find(([beginning]) => text.startsWith(beginning));
   if (known !== undefined) return known[1];
-  return BEGINNINGS.some(([beginning]) => beginning.startsWith(text)) ? undefined : 'json';
+  return PROTOCOL_PREFIXES.some(([beginning]) => beginning.startsWith(text)) ? undefined : 'json';
 }
 
 /** A connection that detects its protocol, and then delegates to that protocol's connection. */
@@ -58,12 +58,12 @@ export class AnyConnection implements Connection {
   check(): void {
     if (this.#inner !== undefined) return this.#inner.check();
     const { idleMs, lineMs } = this.#host.limits;
-    const patienceMs = this.#head.length === 0 && !this.#needsTls ? idleMs : lineMs;
-    if (this.#host.nowMs() - this.#sinceMs > patienceMs) this.finish();
+    const timeoutMs = this.#head.length === 0 && !this.#needsTls ? idleMs : lineMs;
+    if (this.#host.nowMs() - this.#sinceMs > timeoutMs) this.finish();
   }
 
   finish(): void {
-    (this.#inner ?? this.#speak('json')).finish();
+    (this.#inner ?? this.#startProtocol('json')).finish();
   }
 
   destroy(): void {
@@ -81,27 +81,27 @@ export class AnyConnection implements Connection {
     for (let part: Buffer | null = this.#socket.read(); part !== null; part = this.#socket.read())
       parts.push(part);
     this.#head = Buffer.concat(parts);
-    const protocol = protocolOf(this.#head.toString('latin1', 0, 16));
-    if (protocol !== undefined) this.#speak(protocol);
+    const protocol = detectProtocol(this.#head.toString('latin1', 0, 16));
+    if (protocol !== undefined) this.#startProtocol(protocol);
   }
 
   /** Hands the socket over to a protocol, including the bytes that were already read. */
-  #speak(protocol: Protocol): Connection {
+  #startProtocol(protocol: Protocol): Connection {
     const socket = this.#socket;
     socket.off('readable', this.#listen);
     if (this.#head.length > 0) socket.unshift(this.#head);
     this.#head = Buffer.alloc(0);
-    this.#inner = this.#connectionIn(protocol);
+    this.#inner = this.#createConnection(protocol);
     return this.#inner;
   }
 
-  #connectionIn(protocol: Protocol): Connection {
+  #createConnection(protocol: Protocol): Connection {
     const host = this.#host;
     if (protocol === 'tls' && this.#needsTls)
       return new SecureConnection(this.#socket, host, (inside) => new AnyConnection(inside, host));
     const socket = new FairSocket(this.#socket, host.scheduler);
-    if (protocol !== 'tls' && this.#needsTls) return new PlainTextRefusal(socket, host, protocol);
-    const context = new Context(host.service, host.forward, this.#socket, host.figures);
+    if (protocol !== 'tls' && this.#needsTls) return new PlainTextRejection(socket, host, protocol);
+    const context = new Context(host.service, host.forward, this.#socket, host.metrics);
     switch (protocol) {
       case 'tls':
       case 'json':

@@ -9,7 +9,7 @@ import { type ErrorReply, type NodeService, createErrorReply } from '../net/prot
 import type { Certificates } from '../net/tls.ts';
 import { AnyConnection } from './mux.ts';
 import { type Connection, type ConnectionHost, SERVER_LIMITS, type ServerLimits } from './connection.ts';
-import { ServerFigures } from './counters.ts';
+import { ServerMetrics } from './counters.ts';
 import { JsonConnection } from './json-lines/connection.ts';
 import { MemoryBudget } from './memory-budget.ts';
 import { ProbePort } from './probes.ts';
@@ -48,7 +48,7 @@ export class NodeServer {
   /** Maps each open connection to the address whose limit it counts against. */
   readonly #connections: Map<AnyConnection, string> = new Map();
   readonly #perAddress: AddressCounts;
-  readonly #refused: Set<Connection> = new Set();
+  readonly #rejected: Set<Connection> = new Set();
   readonly #probes: ProbePort[] = [];
   readonly #sweepMs: number;
   readonly #sweep: NodeJS.Timeout;
@@ -67,11 +67,15 @@ export class NodeServer {
       keepAlive: true,
       keepAliveInitialDelay: KEEP_ALIVE_MS,
     });
-    const port = await patiently(patienceMs, () => listenOn(listener, options, { backlog: BACKLOG }));
+    const port = await retryWhilePortInUse(patienceMs, () =>
+      listenOn(listener, options, { backlog: BACKLOG }),
+    );
     const server = new NodeServer(listener, port, options, handshaker);
     try {
       for (const address of [probes].flat())
-        server.#probes.push(await patiently(patienceMs, () => ProbePort.listen(address, server.#host)));
+        server.#probes.push(
+          await retryWhilePortInUse(patienceMs, () => ProbePort.listen(address, server.#host)),
+        );
       return server;
     } catch (error) {
       await server.close();
@@ -90,10 +94,10 @@ export class NodeServer {
     this.port = port;
     this.#server = server;
     this.#perAddress = new AddressCounts(limits.connectionsPerAddressMax);
-    const figures = new ServerFigures();
+    const metrics = new ServerMetrics();
     this.#host = {
-      service: figures.counting(options.service, () => this.#findOverload()),
-      figures,
+      service: metrics.instrument(options.service, () => this.#findOverload()),
+      metrics,
       forward: options.forward,
       handshaker,
       limits,
@@ -128,11 +132,11 @@ export class NodeServer {
     const emptied = new Promise<void>((resolve) => (this.#onEmpty = resolve));
     this.#resolveIfEmpty();
     for (const connection of this.#connections.keys()) connection.finish();
-    const lastCall = setTimeout(() => {
-      for (const connection of [...this.#connections.keys(), ...this.#refused]) connection.destroy();
+    const lingerTimer = setTimeout(() => {
+      for (const connection of [...this.#connections.keys(), ...this.#rejected]) connection.destroy();
     }, lingerMs);
     await Promise.all([portClosed, emptied, ...this.#probes.map((probes) => probes.close())]);
-    clearTimeout(lastCall);
+    clearTimeout(lingerTimer);
     clearInterval(this.#sweep);
   }
 
@@ -146,18 +150,18 @@ export class NodeServer {
   }
 
   #resolveIfEmpty(): void {
-    if (this.#connections.size === 0 && this.#refused.size === 0) this.#onEmpty?.();
+    if (this.#connections.size === 0 && this.#rejected.size === 0) this.#onEmpty?.();
   }
 
   #accept(socket: Socket): void {
     if (this.#closing !== undefined) return void socket.destroy();
     const { connectionsMax, connectionsPerAddressMax } = this.#host.limits;
     if (this.#connections.size >= connectionsMax)
-      return this.#refuse(socket, `connectionsMax is ${connectionsMax}`);
+      return this.#reject(socket, `connectionsMax is ${connectionsMax}`);
     const address = this.#perAddress.enter(socket);
     if (address === undefined)
-      return this.#refuse(socket, `connectionsPerAddressMax is ${connectionsPerAddressMax}`);
-    this.#host.figures.traffic.add(socket);
+      return this.#reject(socket, `connectionsPerAddressMax is ${connectionsPerAddressMax}`);
+    this.#host.metrics.traffic.add(socket);
     const connection = new AnyConnection(socket, this.#host);
     this.#connections.set(connection, address);
     socket.once('close', () => {
@@ -168,16 +172,16 @@ export class NodeServer {
   }
 
   /** Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything yet. */
-  #refuse(socket: Socket, why: string): void {
-    this.#host.figures.traffic.refusedCount += 1;
-    if (this.#refused.size >= this.#host.limits.refusedMax) return void socket.destroy();
+  #reject(socket: Socket, why: string): void {
+    this.#host.metrics.traffic.rejectedCount += 1;
+    if (this.#rejected.size >= this.#host.limits.refusedMax) return void socket.destroy();
     const connection = new JsonConnection(socket, this.#host);
-    this.#refused.add(connection);
+    this.#rejected.add(connection);
     socket.once('close', () => {
-      this.#refused.delete(connection);
+      this.#rejected.delete(connection);
       this.#resolveIfEmpty();
     });
-    connection.refuse({ kind: 'error', code: 'overloaded', message: `Cannot accept connection: ${why}` });
+    connection.reject({ kind: 'error', code: 'overloaded', message: `Cannot accept connection: ${why}` });
   }
 
   /**
@@ -189,14 +193,14 @@ export class NodeServer {
     this.#nowMs += Math.min(nowMs - this.#sweptAtMs, 2 * this.#sweepMs);
     this.#sweptAtMs = nowMs;
     for (const connection of this.#connections.keys()) connection.check();
-    for (const connection of this.#refused) connection.check();
+    for (const connection of this.#rejected) connection.check();
     for (const probes of this.#probes) probes.check();
     this.#host.budget.check(this.#nowMs);
   }
 }
 
 /** Opens a port, and retries while it is in use, because its previous owner may be about to release it. */
-async function patiently<T>(patienceMs: number, open: () => Promise<T>): Promise<T> {
+async function retryWhilePortInUse<T>(patienceMs: number, open: () => Promise<T>): Promise<T> {
   const untilMs = performance.now() + patienceMs;
   for (;;) {
     try {

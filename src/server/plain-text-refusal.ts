@@ -14,17 +14,17 @@ import type { FairSocket } from './turns.ts';
 
 const MESSAGE =
   'This port requires TLS: use https://, or give the client the certificate authority of the store';
-const REFUSAL = createErrorReply('bad_request', MESSAGE);
+const REJECTION = createErrorReply('bad_request', MESSAGE);
 const BODY = JSON.stringify({ error: MESSAGE, code: CODES.failedPrecondition.grpc, message: MESSAGE });
 const TEXT_REPLIES = {
-  json: `${encodeReply(REFUSAL)}\n`,
+  json: `${encodeReply(REJECTION)}\n`,
   http1: `HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nContent-Length: ${BODY.length}\r\nConnection: close\r\n\r\n${BODY}`,
 };
 const HTTP2_REPLY = encodeFields([{ name: ':status', value: '400' }]);
 const GRPC_REPLY = encodeFields([
   { name: ':status', value: '200' },
   { name: 'content-type', value: 'application/grpc' },
-  ...createRejectionTrailers(REFUSAL),
+  ...createRejectionTrailers(REJECTION),
 ]);
 const PREFACE_BYTES = 24;
 const FRAME_HEAD_BYTES = 9;
@@ -32,7 +32,7 @@ const FRAME_HEAD_BYTES = 9;
 const INPUT_BYTES_MAX = 4096;
 
 /** Sends the reply, and closes the connection after `lingerMs` at the latest. */
-export class PlainTextRefusal implements Connection {
+export class PlainTextRejection implements Connection {
   readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
   readonly #begunAtMs: number;
@@ -41,7 +41,7 @@ export class PlainTextRefusal implements Connection {
     this.#socket = socket;
     this.#host = host;
     this.#begunAtMs = host.nowMs();
-    if (protocol === 'http2') refuseHttp2(socket);
+    if (protocol === 'http2') rejectHttp2(socket);
     else socket.end(TEXT_REPLIES[protocol]);
     // Further input is discarded. Unread input would turn the close into a reset, and the client could lose the reply.
     socket.resume();
@@ -61,7 +61,7 @@ export class PlainTextRefusal implements Connection {
 }
 
 /** A gRPC client shows a message only as the status of a call, and may wait for SETTINGS before it begins that call. */
-function refuseHttp2(socket: FairSocket): void {
+function rejectHttp2(socket: FairSocket): void {
   const writer = new FrameWriter(socket);
   writer.writeIntegers(Frame.settings, 0, 6);
   let input = Buffer.alloc(0);

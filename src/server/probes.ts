@@ -57,8 +57,8 @@ export class ProbePort {
       this.#connections.delete(oldest);
       oldest.destroy();
     }
-    const { service, forward, figures, scheduler } = this.#host;
-    const context = new Context(service, forward, {}, figures);
+    const { service, forward, metrics, scheduler } = this.#host;
+    const context = new Context(service, forward, {}, metrics);
     const connection = new Http1Connection(
       new FairSocket(socket, scheduler),
       this.#host,

@@ -1,9 +1,9 @@
 /** Limits a request that is still arriving. The received part counts against the memory budget, and the rest has a deadline. */
-import type { Gates } from './admission.ts';
+import type { ConnectionAdmission } from './admission.ts';
 
 /** Tracks the received bytes of one HTTP request, or of a stream of requests. */
-export class Arrival {
-  readonly #gates: Gates;
+export class ReadDeadline {
+  readonly #admission: ConnectionAdmission;
   readonly #nowMs: () => number;
   /**
    * When the incomplete request began. It is undefined between the requests of a stream, and Infinity once no more are expected.
@@ -12,12 +12,12 @@ export class Arrival {
   /** The bytes received of the incomplete request, and the time of its last chunk. */
   #bytes = 0;
   #activeAtMs = 0;
-  /** See {@link Gates.hold}. */
+  /** See {@link ConnectionAdmission.hold}. */
   #heldBytes = 0;
 
   /** @param isAwaited whether a request must arrive; a stream may stay silent */
-  constructor(gates: Gates, nowMs: () => number, isAwaited: boolean) {
-    this.#gates = gates;
+  constructor(admission: ConnectionAdmission, nowMs: () => number, isAwaited: boolean) {
+    this.#admission = admission;
     this.#nowMs = nowMs;
     this.#sinceMs = isAwaited ? nowMs() : undefined;
   }
@@ -26,12 +26,12 @@ export class Arrival {
   get isLate(): boolean {
     const sinceMs = this.#sinceMs ?? Infinity;
     const beginMs = Math.max(sinceMs, Math.min(this.#activeAtMs, sinceMs + this.#bytes));
-    return this.#nowMs() - beginMs > this.#gates.limits.lineMs;
+    return this.#nowMs() - beginMs > this.#admission.limits.lineMs;
   }
 
   /** Reserves memory for a chunk. Returns false if the memory limit is reached, and the request must be rejected. */
   take(bytes: number): boolean {
-    const heldBytes = this.#gates.hold(bytes);
+    const heldBytes = this.#admission.hold(bytes);
     if (heldBytes === undefined) return false;
     this.#heldBytes += heldBytes;
     this.#bytes += bytes;
@@ -64,7 +64,7 @@ export class Arrival {
   }
 
   #release(bytes: number): void {
-    this.#gates.release(bytes);
+    this.#admission.release(bytes);
     this.#heldBytes -= bytes;
   }
 }

@@ -17,11 +17,11 @@ const CHANGE_BYTES = 64;
 /** The most bytes of changes that the watches of one call read again at a time, after their client was slow. */
 const BATCH_BYTES_MAX = 1_048_576;
 
-export function bytesIn(changes: readonly Change[]): number {
-  return sum(changes, bytesOf);
+export function measureChanges(changes: readonly Change[]): number {
+  return sum(changes, measureChange);
 }
 
-export function bytesOf({ key, value, previous }: Change): number {
+export function measureChange({ key, value, previous }: Change): number {
   return CHANGE_BYTES + key.length + value.length + (previous?.value.length ?? 0);
 }
 
@@ -45,10 +45,10 @@ export function measureReply(reply: Reply): number {
 }
 
 function measureResult(result: OperationResult | QueryResult): number {
-  if (result.kind === 'row') return measureRow(result.row);
-  if (result.kind === 'put') return measureRow(result.previous);
-  if (result.kind === 'range' || result.kind === 'page') return sum(result.rows, measureRow);
-  if (result.kind === 'deleteRange') return sum(result.previous, measureRow);
+  if (result.kind === 'row') return measureKeyValue(result.row);
+  if (result.kind === 'put') return measureKeyValue(result.previous);
+  if (result.kind === 'range' || result.kind === 'page') return sum(result.rows, measureKeyValue);
+  if (result.kind === 'deleteRange') return sum(result.previous, measureKeyValue);
   if (result.kind === 'txn')
     return sum(result.responses, (step) => KEY_VALUE_OVERHEAD_BYTES + measureResult(step));
   if (result.kind === 'leases') return KEY_VALUE_OVERHEAD_BYTES * result.ids.length;
@@ -57,14 +57,17 @@ function measureResult(result: OperationResult | QueryResult): number {
   return 0;
 }
 
-function measureRow(row: KeyValue | undefined): number {
+function measureKeyValue(row: KeyValue | undefined): number {
   return row === undefined ? 0 : KEY_VALUE_OVERHEAD_BYTES + row.key.length + row.value.length;
 }
 
 /** Returns an upper bound for the bytes of the key-values that a write returns. The bound is 0 for most writes. */
-export function boundResult(operation: Operation | TxnStep): number {
+export function estimateMaxResultBytes(operation: Operation | TxnStep): number {
   if (operation.kind === 'txn') {
-    const bytes = Math.max(sum(operation.success, boundResult), sum(operation.failure, boundResult));
+    const bytes = Math.max(
+      sum(operation.success, estimateMaxResultBytes),
+      sum(operation.failure, estimateMaxResultBytes),
+    );
     return Math.min(bytes, RANGE_BYTES_MAX);
   }
   const rowBytesMax = KEY_VALUE_OVERHEAD_BYTES + LIMITS.requestBytesMax;

@@ -8,30 +8,31 @@ export class SecureConnection implements Connection {
   readonly #host: ConnectionHost;
   readonly #begunAtMs: number;
   /** The decrypted connection, which exists after the handshake. */
-  #inside: Connection | undefined;
+  #inner: Connection | undefined;
 
   /**
    * @param socket a socket that has not been read yet
-   * @param speak serves the client after the handshake
+   * @param createConnection serves the client after the handshake
    */
-  constructor(socket: Socket, host: ConnectionHost, speak: (inside: Socket) => Connection) {
+  constructor(socket: Socket, host: ConnectionHost, createConnection: (inside: Socket) => Connection) {
     this.#socket = socket;
     this.#host = host;
     this.#begunAtMs = host.nowMs();
     // A handshake costs a signature, and many clients may begin theirs at once.
     host.scheduler.run(() => {
-      if (!socket.destroyed) host.handshaker?.begin(socket, (inside) => (this.#inside = speak(inside)));
+      if (!socket.destroyed)
+        host.handshaker?.begin(socket, (inside) => (this.#inner = createConnection(inside)));
     });
   }
 
   check(): void {
-    if (this.#inside !== undefined) this.#inside.check();
+    if (this.#inner !== undefined) this.#inner.check();
     else if (this.#host.nowMs() - this.#begunAtMs > this.#host.limits.lineMs) this.destroy();
   }
 
   finish(): void {
-    if (this.#inside === undefined) this.destroy();
-    else this.#inside.finish();
+    if (this.#inner === undefined) this.destroy();
+    else this.#inner.finish();
   }
 
   destroy(): void {

@@ -5,7 +5,7 @@ import { at } from '../../src/lib/assert.ts';
 import type { Reply, Watch } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
-import { Gates, Pass } from '../../src/server/admission.ts';
+import { ConnectionAdmission, Permit } from '../../src/server/admission.ts';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
 import { StoreService } from './etcd/store-service.ts';
 
@@ -16,11 +16,11 @@ class Client {
   readonly service = new StoreService();
   readonly pending: (() => void)[] = [];
   readonly replies: Reply[] = [];
-  readonly gates: Gates;
+  readonly gates: ConnectionAdmission;
   unreadBytes = 0;
 
   constructor(expansion: number) {
-    this.gates = new Gates(SERVER_LIMITS, {
+    this.gates = new ConnectionAdmission(SERVER_LIMITS, {
       unsentBytes: () => this.unreadBytes,
       destroy: () => expect.fail(),
       expansion,
@@ -49,7 +49,7 @@ class Client {
     do {
       this.deliver();
       this.unreadBytes = 0;
-      this.gates.look();
+      this.gates.poll();
     } while (this.pending.length > 0 || this.unreadBytes > 0);
   }
 }
@@ -99,7 +99,11 @@ test.each([1, 60_000])(
     const request = { range: { start: 'k'.repeat(keyBytes), end: 'l' }, prevKv: false, after: undefined };
     const watches: Watch[] = [];
     for (let i = 0; i < 4; i++) {
-      const { streams } = new Gates(limits, { unsentBytes: () => 0, destroy: () => expect.fail() }, budget);
+      const { streams } = new ConnectionAdmission(
+        limits,
+        { unsentBytes: () => 0, destroy: () => expect.fail() },
+        budget,
+      );
       const kinds = new Set<string>();
       for (let n = 0; n < 3000; n++)
         watches.push(streams.watch(service, request, { forward: true }, ({ kind }) => void kinds.add(kind)));
@@ -125,9 +129,9 @@ test('a change for thousands of watches is delivered over several turns', async 
 
 test('waiting permits begin in order, also when some are canceled or wait again', () => {
   const owner = { unsentBytes: () => 0, destroy: () => expect.fail() };
-  const gate = new Gates({ ...SERVER_LIMITS, inFlightMax: 1 }, owner).requests;
+  const gate = new ConnectionAdmission({ ...SERVER_LIMITS, inFlightMax: 1 }, owner).requests;
   const begun: number[] = [];
-  const passes = Array.from({ length: 6 }, (_, i) => new Pass(() => void begun.push(i)));
+  const passes = Array.from({ length: 6 }, (_, i) => new Permit(() => void begun.push(i)));
   for (const pass of passes) gate.enter(pass);
   gate.leave(at(passes, 1));
   gate.enter(at(passes, 1));

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { protocolOf } from '../../src/server/mux.ts';
+import { detectProtocol } from '../../src/server/mux.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';
@@ -48,7 +48,7 @@ describe('protocol detection by the first bytes', () => {
     ['\u0016\u0003\u0001', 'tls'],
     ['SSH-2.0', 'json'],
   ])('%j is detected as %s', (text, protocol) => {
-    expect(protocolOf(text)).toBe(protocol);
+    expect(detectProtocol(text)).toBe(protocol);
   });
 });
 

@@ -1,18 +1,18 @@
 /** Tests when the counters of a socket mark a client as stalled or idle. */
 import { expect, test } from 'vitest';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
-import { Pace } from '../../src/server/idle-timeout.ts';
+import { IdleTimeout } from '../../src/server/idle-timeout.ts';
 
 /** Checks a client that neither reads nor writes every 10 ms. Returns the first state detected, and its time. */
 function paceOf(writableLengthAt: (nowMs: number) => number, untilMs: number): string | undefined {
   let nowMs = 0;
   const limits = { ...SERVER_LIMITS, writeStallMs: 100, idleMs: 500 };
   const socket = { bytesRead: 0, bytesWritten: 0, writableLength: 0 };
-  const pace = new Pace(socket, { limits, nowMs: () => nowMs });
+  const pace = new IdleTimeout(socket, { limits, nowMs: () => nowMs });
   for (; nowMs <= untilMs; nowMs += 10) {
     socket.writableLength = writableLengthAt(nowMs);
     socket.bytesWritten = socket.writableLength;
-    const found = pace.look();
+    const found = pace.check();
     if (found !== undefined) return `${found} at ${nowMs}`;
   }
   return undefined;

@@ -87,7 +87,9 @@ describe('over TLS', () => {
 
   test('clients of etcd get member URLs with https', () => {
     const socket = { localAddress: '::ffff:10.0.0.1', encrypted: true };
-    expect(new Context(new FakeService(), true, socket).urlOf('0.0.0.0:9001')).toBe('https://10.0.0.1:9001');
+    expect(new Context(new FakeService(), true, socket).buildUrl('0.0.0.0:9001')).toBe(
+      'https://10.0.0.1:9001',
+    );
   });
 
   test('a value of a megabyte arrives whole', async () => {

@@ -5,7 +5,7 @@
  */
 import { EtcdError } from '../../net/etcd-errors.ts';
 import * as m from '../../net/etcd-messages.ts';
-import { answer, unary } from './context.ts';
+import { respond, unary } from './context.ts';
 import { TOO_MANY_REQUESTS } from './errors.ts';
 
 /** As in etcd, an alarm may name any member id, so their number needs a limit. */
@@ -31,6 +31,6 @@ export const Alarm = unary(
       if (alarm === 'NOSPACE' && raised?.delete(memberID) === true) members = [memberID];
     } else if (alarm === 'NONE' || alarm === 'NOSPACE') members = [...(raised ?? [])];
     const alarms = members.map((id) => ({ memberID: id, alarm: 'NOSPACE' as const }));
-    answer(output, { header: context.header(), alarms });
+    respond(output, { header: context.header(), alarms });
   },
 );

@@ -2,10 +2,10 @@
  * Runs one call of a method, over gRPC or the JSON gateway. The request passes admission control, and errors become responses.
  */
 import { Deque } from '../../lib/deque.ts';
-import { type Gates, Pass } from '../admission.ts';
+import { type ConnectionAdmission, Permit } from '../admission.ts';
 import { type Context, type Input, type Method, type Output, isOpenEnded } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
-import { type CallOutcome, TOO_MANY_CLIENTS, TOO_MANY_REQUESTS, errorFor } from './errors.ts';
+import { type CallOutcome, TOO_MANY_CLIENTS, TOO_MANY_REQUESTS, toClientError } from './errors.ts';
 
 /** How many messages of a stream are processed before other connections get their turn. One frame can hold thousands. */
 const MESSAGES_PER_STEP = 64;
@@ -18,7 +18,7 @@ export interface CallOutput extends Output<unknown> {
 /** The per-connection state that all calls of a client share. */
 export interface Client {
   readonly context: Context;
-  readonly gates: Gates;
+  readonly admission: ConnectionAdmission;
   /** See `FairSocket.runInTurn`. */
   readonly runInTurn: (task: () => void) => void;
   /** The clock for the deadlines of input. See `FairSocket.readInputClock`. */
@@ -26,12 +26,12 @@ export interface Client {
 }
 
 /** Returns the error for a request that exceeds the memory limits. */
-export function overloadIn({ budget }: Gates): EtcdError {
+export function getOverloadError({ budget }: ConnectionAdmission): EtcdError {
   return budget.isFull ? TOO_MANY_CLIENTS : TOO_MANY_REQUESTS;
 }
 
 /** Runs the work for the messages of a stream in their order, a limited amount in each turn of its connection. */
-class Steps {
+class StepRunner {
   readonly #runInTurn: Client['runInTurn'];
   /** The connection hands over no further input while work waits, which bounds this queue. */
   readonly #waiting: Deque<() => void> = new Deque(Infinity);
@@ -63,21 +63,21 @@ class Steps {
 /** Opens a call. The returned input never throws. Call its `close` once the response is handed to the connection. */
 export function openCall(
   method: Method<unknown, unknown>,
-  { context, gates, runInTurn }: Client,
+  { context, admission, runInTurn }: Client,
   output: CallOutput,
 ): Required<Input<unknown>> {
-  const tally = context.figures.callsOf(method);
-  tally.begun += 1;
+  const counters = context.metrics.getCallCounters(method);
+  counters.begun += 1;
   const input = method.open(context, output);
-  if (isOpenEnded(method)) gates.openStream(output);
-  const steps = method.isStream ? new Steps(runInTurn) : undefined;
+  if (isOpenEnded(method)) admission.openStream(output);
+  const steps = method.isStream ? new StepRunner(runInTurn) : undefined;
   let hasRequest = false;
-  let pass: Pass | undefined;
+  let permit: Permit | undefined;
   const take = (request: unknown): void => {
     try {
       if (!output.isOver) input.take(request);
     } catch (error) {
-      output.fail(errorFor(error));
+      output.fail(toClientError(error));
     }
   };
   return {
@@ -87,8 +87,8 @@ export function openCall(
       if (hasRequest) return;
       hasRequest = true;
       if (isOpenEnded(method)) return take(request);
-      pass = new Pass(() => take(request));
-      gates.requests.enter(pass);
+      permit = new Permit(() => take(request));
+      admission.requests.enter(permit);
     },
     end() {
       if (steps !== undefined) steps.run(() => (output.isOver ? undefined : input.end?.()));
@@ -96,10 +96,10 @@ export function openCall(
       else output.fail(NO_REQUEST);
     },
     close() {
-      if (pass !== undefined) gates.requests.leave(pass);
+      if (permit !== undefined) admission.requests.leave(permit);
       input.close?.();
-      gates.closeStream(output);
-      tally.end(output.outcome);
+      admission.closeStream(output);
+      counters.end(output.outcome);
     },
   };
 }

@@ -9,10 +9,10 @@ import type { Operation, OperationResult, Query, QueryResult } from '../../kv/op
 import { resolveReportedAddress, tryParseAddress, formatAddress } from '../../net/address.ts';
 import type { NodeService, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
-import { ServerFigures } from '../counters.ts';
-import type { Gate } from '../admission.ts';
+import { ServerMetrics } from '../counters.ts';
+import type { AdmissionController } from '../admission.ts';
 import { type EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
-import { UNEXPECTED, failureOf } from './errors.ts';
+import { UNEXPECTED, toEtcdError } from './errors.ts';
 import type { Header } from '../../net/etcd-messages.ts';
 
 /** Encodes and decodes a message of etcd's API in Protobuf and JSON. */
@@ -22,7 +22,7 @@ export interface Caller {
   /** The client's timeout, or undefined if it has set none. */
   readonly timeoutMs: number | undefined;
   /** Reserves memory for the results. The field is absent if the results are not sent to the client. */
-  readonly gate?: Gate;
+  readonly admission?: AdmissionController;
   /** See {@link SubmitOptions.isInternal}. */
   readonly isInternal?: boolean;
   fail(error: EtcdError): void;
@@ -36,12 +36,12 @@ export interface Output<A> extends Caller {
    * Reserves memory for the responses. The open-ended calls of a connection share one controller, and all other calls share
    * another.
    */
-  readonly gate: Gate;
+  readonly admission: AdmissionController;
   /** Calls `then` once when no response is left unsent, which may be at once. */
   whenSent(then: () => void): void;
   /** Whether the call has ended, so that the client no longer waits. */
   readonly isOver: boolean;
-  send(answer: Sparse<A>): void;
+  send(message: Sparse<A>): void;
   /**
    * Only transports that prefix a message with its length have this method. All parts must then be measured before any is sent.
    */
@@ -92,25 +92,28 @@ export function unary<Q, A>(
     request,
     response,
     isStream: false,
-    open: (context, output) => ({ take: (asked) => run(context, asked, output) }),
+    open: (context, output) => ({ take: (message) => run(context, message, output) }),
   };
 }
 
 /** Sends the response of a unary call, and ends the call. */
-export function answer<A>(output: Output<A>, value: Sparse<A>): void {
+export function respond<A>(output: Output<A>, value: Sparse<A>): void {
   output.send(value);
   output.finish();
 }
 
-type Of<R, K> = Extract<R, { readonly kind: K }>;
+type OfKind<R, K> = Extract<R, { readonly kind: K }>;
 
-function isOf<R extends { readonly kind: string }, K extends string>(result: R, kind: K): result is Of<R, K> {
+function hasKind<R extends { readonly kind: string }, K extends string>(
+  result: R,
+  kind: K,
+): result is OfKind<R, K> {
   return result.kind === kind;
 }
 
 /** Gives methods access to the node. Each connection has its own context. */
 export class Context {
-  readonly figures: ServerFigures;
+  readonly metrics: ServerMetrics;
   readonly service: NodeService;
   readonly forward: boolean;
   /** The `Host` or `:authority` header of the last request. Behind a mapped port it differs from the address of the socket. */
@@ -128,10 +131,10 @@ export class Context {
     service: NodeService,
     forward: boolean,
     socket: Partial<Pick<Socket, 'localAddress' | 'localPort'>> = {},
-    figures: ServerFigures = new ServerFigures(),
+    metrics: ServerMetrics = new ServerMetrics(),
   ) {
     this.service = service;
-    this.figures = figures;
+    this.metrics = metrics;
     this.forward = forward;
     const { localAddress = '127.0.0.1', localPort = 1 } = socket;
     this.#dialled = formatAddress({ host: localAddress.replace(/^::ffff:/, ''), port: localPort });
@@ -151,7 +154,7 @@ export class Context {
   }
 
   /** Returns the URL at which this client reaches a node that listens on `address`, which may be a wildcard address. */
-  urlOf(address: string): string {
+  buildUrl(address: string): string {
     return `${this.#scheme}://${resolveReportedAddress(this.#dialled, address)}`;
   }
 
@@ -161,7 +164,7 @@ export class Context {
     return `${this.#scheme}://${tryParseAddress(authority) === undefined ? this.#dialled : authority}`;
   }
 
-  optionsFor({ timeoutMs, isInternal }: Caller): SubmitOptions {
+  getSubmitOptions({ timeoutMs, isInternal }: Caller): SubmitOptions {
     return { forward: this.forward, timeoutMs, isInternal };
   }
 
@@ -169,7 +172,7 @@ export class Context {
   write<O extends Operation>(
     operation: O,
     caller: Caller,
-    done: (result: Of<OperationResult, O['kind']>) => void,
+    done: (result: OfKind<OperationResult, O['kind']>) => void,
   ): void {
     // Clients of etcd have no sessions. Without `repeat`, the outcome of their writes would be unknown after a leader change.
     const { timeoutMs, isInternal } = caller;
@@ -177,10 +180,10 @@ export class Context {
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'done')
         this.#settle<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);
-      else caller.fail(reply.kind === 'error' ? failureOf(reply) : UNEXPECTED);
+      else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED);
     };
-    if (caller.gate === undefined) this.service.submit(createWriteRequest(operation), options, onReply);
-    else caller.gate.submit(this.service, createWriteRequest(operation), options, onReply, operation);
+    if (caller.admission === undefined) this.service.submit(createWriteRequest(operation), options, onReply);
+    else caller.admission.submit(this.service, createWriteRequest(operation), options, onReply, operation);
   }
 
   /** Runs a linearizable read or, with `isLocal`, a serializable read from this node's state. */
@@ -188,27 +191,27 @@ export class Context {
     query: Q,
     isLocal: boolean,
     caller: Caller,
-    done: (result: Of<QueryResult, Q['kind']>) => void,
+    done: (result: OfKind<QueryResult, Q['kind']>) => void,
   ): void {
     const request: Request = isLocal
       ? { kind: 'query', query, serializable: true }
       : { kind: 'query', query };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'read') this.#settle<QueryResult, Q['kind']>(query.kind, reply.result, caller, done);
-      else caller.fail(reply.kind === 'error' ? failureOf(reply) : UNEXPECTED);
+      else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED);
     };
-    if (caller.gate === undefined) this.service.submit(request, this.optionsFor(caller), onReply);
-    else caller.gate.submit(this.service, request, this.optionsFor(caller), onReply);
+    if (caller.admission === undefined) this.service.submit(request, this.getSubmitOptions(caller), onReply);
+    else caller.admission.submit(this.service, request, this.getSubmitOptions(caller), onReply);
   }
 
   #settle<R extends OperationResult | QueryResult, K extends string>(
     kind: K,
     result: R,
     caller: Caller,
-    done: (result: Of<R, K>) => void,
+    done: (result: OfKind<R, K>) => void,
   ): void {
     if (result.kind === 'refused') caller.fail(REJECTIONS[result.reason]);
-    else if (isOf(result, kind)) done(result);
+    else if (hasKind(result, kind)) done(result);
     else caller.fail(UNEXPECTED);
   }
 }

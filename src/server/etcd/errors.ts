@@ -30,13 +30,13 @@ export const TOO_MANY_CLIENTS: EtcdError = new EtcdError(
   'etcdserver: too many requests of all clients',
   503,
 );
-export const UNFINISHED: EtcdError = new EtcdError(
+export const READ_TIMED_OUT: EtcdError = new EtcdError(
   'deadlineExceeded',
   'etcdserver: the request did not arrive in time',
   408,
 );
 
-export const NOT_ENABLED: EtcdError = new EtcdError(
+export const AUTH_NOT_ENABLED: EtcdError = new EtcdError(
   'failedPrecondition',
   'etcdserver: authentication is not enabled',
 );
@@ -47,16 +47,16 @@ export const UNEXPECTED: EtcdError = new EtcdError('unknown', 'etcdserver: unexp
  * Converts an error to the form in which etcd's lock and election services return it. Those services are clients of the others,
  * and pass on only the text. The code is kept only if a retry may succeed, later or at another node.
  */
-export function secondHand(error: EtcdError): EtcdError {
-  const isRefusal = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
-  return isRefusal ? new EtcdError('unknown', error.message) : error;
+export function toLockServiceError(error: EtcdError): EtcdError {
+  const isRejection = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
+  return isRejection ? new EtcdError('unknown', error.message) : error;
 }
 
 /** The messages that etcd would report as a timeout, with or without a leader. */
-const LATE: ReadonlySet<string> = new Set([TIMED_OUT.message, NOBODY_LEADS.message]);
+const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NOBODY_LEADS.message]);
 
 /** Converts a node's error to etcd's. After `unavailable`, clients retry reads, but not writes that may have taken effect. */
-export function failureOf({ code, message }: ErrorReply): EtcdError {
+export function toEtcdError({ code, message }: ErrorReply): EtcdError {
   switch (code) {
     case 'too_large':
       return new EtcdError('invalidArgument', 'etcdserver: request is too large');
@@ -71,7 +71,7 @@ export function failureOf({ code, message }: ErrorReply): EtcdError {
     case 'unavailable':
       return new EtcdError(
         'unavailable',
-        LATE.has(message) ? 'etcdserver: request timed out' : `etcdserver: ${message}`,
+        TIMEOUT_MESSAGES.has(message) ? 'etcdserver: request timed out' : `etcdserver: ${message}`,
       );
     case 'unknown':
       return new EtcdError('unavailable', 'etcdserver: request timed out, possibly due to connection lost');
@@ -95,7 +95,7 @@ export function failureOf({ code, message }: ErrorReply): EtcdError {
 }
 
 /** Converts an error that a client's message has caused. Any other error is a bug, and is rethrown. */
-export function errorFor(error: unknown): EtcdError {
+export function toClientError(error: unknown): EtcdError {
   if (error instanceof EtcdError) return error;
   if (error instanceof OxideError)
     return new EtcdError(error.code === 'too_large' ? 'resourceExhausted' : 'invalidArgument', error.message);

@@ -1,24 +1,24 @@
 /** Implements gRPC's health checks, which Kubernetes and load-balancing clients use. */
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import type { NodeService, Reply, Request as NodeRequest } from '../../net/protocol.ts';
-import { type Context, type Input, type Output, answer, unary } from './context.ts';
+import { type Context, type Input, type Output, respond, unary } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import { HealthCheckRequest, HealthCheckResponse } from '../../net/etcd-messages.ts';
 
 type Response = TypeOf<typeof HealthCheckResponse>;
-type Question = Extract<NodeRequest['kind'], 'ready' | 'status'>;
+type ProbeKind = Extract<NodeRequest['kind'], 'ready' | 'status'>;
 type Request = TypeOf<typeof HealthCheckRequest>;
 type Listener = (status: Response['status']) => void;
 
 /** How often the node is checked while a client watches. */
-const LOOK_MS = 1000;
+const POLL_MS = 1000;
 const UNKNOWN_SERVICE = new EtcdError('notFound', 'unknown service');
 
 /**
  * Maps each service name to the request that checks it. etcd has only the first name. `liveness` checks only the node itself,
  * because Kubernetes restarts a pod that is not live, which does not help a node that waits for its peers.
  */
-const SERVICES: ReadonlyMap<string, Question> = new Map([
+const SERVICES: ReadonlyMap<string, ProbeKind> = new Map([
   ['', 'ready'],
   ['readiness', 'ready'],
   ['liveness', 'status'],
@@ -27,9 +27,9 @@ const SERVICES: ReadonlyMap<string, Question> = new Map([
 /** Implements the service `grpc.health.v1.Health`. */
 export const Health = {
   Check: unary(HealthCheckRequest, HealthCheckResponse, (context, { service }, output) => {
-    const question = SERVICES.get(service);
-    if (question === undefined) throw UNKNOWN_SERVICE;
-    ask(context.service, question, (status) => answer(output, { status }));
+    const probe = SERVICES.get(service);
+    if (probe === undefined) throw UNKNOWN_SERVICE;
+    checkHealth(context.service, probe, (status) => respond(output, { status }));
   }),
   Watch: {
     request: HealthCheckRequest,
@@ -41,10 +41,10 @@ export const Health = {
         take({ service }): void {
           if (stop !== undefined) return;
           stop = () => undefined;
-          const question = SERVICES.get(service);
+          const probe = SERVICES.get(service);
           // gRPC specifies that the call stays open: the service may appear later.
-          if (question === undefined) output.send({ status: 'SERVICE_UNKNOWN' });
-          else stop = monitorOf(context.service, question).listen((status) => output.send({ status }));
+          if (probe === undefined) output.send({ status: 'SERVICE_UNKNOWN' });
+          else stop = getMonitor(context.service, probe).listen((status) => output.send({ status }));
         },
         close: (): void => stop?.(),
       };
@@ -52,14 +52,14 @@ export const Health = {
   },
 };
 
-function ask(service: NodeService, kind: Question, listener: Listener): void {
+function checkHealth(service: NodeService, kind: ProbeKind, listener: Listener): void {
   service.submit({ kind }, { forward: true }, (reply) =>
-    listener(problemIn(reply) === undefined ? 'SERVING' : 'NOT_SERVING'),
+    listener(findHealthProblem(reply) === undefined ? 'SERVING' : 'NOT_SERVING'),
   );
 }
 
 /** Returns the reason why the node is not live or not ready, or undefined if the reply shows no problem. */
-export function problemIn(reply: Reply): string | undefined {
+export function findHealthProblem(reply: Reply): string | undefined {
   if (reply.kind === 'error') return reply.message;
   if (reply.kind !== 'status' || reply.status.storage !== 'failed') return undefined;
   return reply.status.problems[0] ?? 'It has stopped';
@@ -68,21 +68,21 @@ export function problemIn(reply: Reply): string | undefined {
 /** Checks a node at intervals while there are listeners, once for all of them, and notifies them of changes. */
 class Monitor {
   readonly #service: NodeService;
-  readonly #question: Question;
+  readonly #probe: ProbeKind;
   /** Maps each listener to the last status that it received. */
   readonly #listeners: Map<Listener, Response['status'] | undefined> = new Map();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(service: NodeService, question: Question) {
+  constructor(service: NodeService, probe: ProbeKind) {
     this.#service = service;
-    this.#question = question;
+    this.#probe = probe;
   }
 
   /** Adds a listener, and returns a function that removes it. */
   listen(listener: Listener): () => void {
     this.#listeners.set(listener, undefined);
-    this.#timer ??= setInterval(() => this.#look(), LOOK_MS).unref();
-    this.#look();
+    this.#timer ??= setInterval(() => this.#poll(), POLL_MS).unref();
+    this.#poll();
     return () => {
       this.#listeners.delete(listener);
       if (this.#listeners.size > 0) return;
@@ -91,8 +91,8 @@ class Monitor {
     };
   }
 
-  #look(): void {
-    ask(this.#service, this.#question, (status) => {
+  #poll(): void {
+    checkHealth(this.#service, this.#probe, (status) => {
       for (const [listener, last] of this.#listeners) {
         if (last === status) continue;
         this.#listeners.set(listener, status);
@@ -102,12 +102,12 @@ class Monitor {
   }
 }
 
-const monitors: WeakMap<NodeService, Map<Question, Monitor>> = new WeakMap();
+const monitors: WeakMap<NodeService, Map<ProbeKind, Monitor>> = new WeakMap();
 
-function monitorOf(service: NodeService, question: Question): Monitor {
-  const all = monitors.get(service) ?? new Map<Question, Monitor>();
+function getMonitor(service: NodeService, probe: ProbeKind): Monitor {
+  const all = monitors.get(service) ?? new Map<ProbeKind, Monitor>();
   monitors.set(service, all);
-  const monitor = all.get(question) ?? new Monitor(service, question);
-  all.set(question, monitor);
+  const monitor = all.get(probe) ?? new Monitor(service, probe);
+  all.set(probe, monitor);
   return monitor;
 }

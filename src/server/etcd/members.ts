@@ -9,9 +9,9 @@ import {
   type Request,
   isLearner,
 } from '../../net/protocol.ts';
-import { type Caller, type Context, type Output, answer, unary } from './context.ts';
+import { type Caller, type Context, type Output, respond, unary } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
-import { UNEXPECTED, failureOf } from './errors.ts';
+import { UNEXPECTED, toEtcdError } from './errors.ts';
 import * as m from '../../net/etcd-messages.ts';
 
 const BAD_URLS = new EtcdError('invalidArgument', 'etcdserver: given member URLs are invalid');
@@ -34,7 +34,7 @@ const NOT_READY = new EtcdError(
  * How long a change waits for the previous change, or a promotion for the learner. The wait is at most half of the client's
  * timeout.
  */
-const PATIENCE_MS = 2500;
+const CHANGE_WAIT_MS = 2500;
 const RETRY_MS = 100;
 
 type MemberChange = Extract<Request, { readonly kind: 'changeMembers' }>['changes'][number];
@@ -43,7 +43,7 @@ type Member = TypeOf<typeof m.Member>;
 /** Implements the service `etcdserverpb.Cluster`. */
 export const Cluster = {
   MemberList: unary(m.Empty, m.MembersResponse, (context, _request, output) =>
-    membersOf(context, output, (members) => answer(output, { header: context.header(0), members })),
+    listMembers(context, output, (members) => respond(output, { header: context.header(0), members })),
   ),
   // In etcd the cluster chooses a new member's id. Here the member gets the next free id, and its node must be started with that
   // id.
@@ -51,57 +51,62 @@ export const Cluster = {
     m.MemberAddRequest,
     m.MemberAddResponse,
     (context, { peerURLs, isLearner: asLearner }, output) => {
-      const address = addressIn(peerURLs);
-      statusOf(context, output, (status) => {
+      const address = parsePeerUrls(peerURLs);
+      readStatus(context, output, (status) => {
         if (status.members.some((member) => member.address === address)) return output.fail(URL_TAKEN);
         const node = Math.max(...status.members.map(({ id }) => id)) + 1;
-        change(context, output, { kind: asLearner ? 'addLearner' : 'add', node, address }, (members) => {
-          const member = members.find(({ ID }) => ID === BigInt(node));
-          answer(output, { header: context.header(0), member, members });
-        });
+        changeMembers(
+          context,
+          output,
+          { kind: asLearner ? 'addLearner' : 'add', node, address },
+          (members) => {
+            const member = members.find(({ ID }) => ID === BigInt(node));
+            respond(output, { header: context.header(0), member, members });
+          },
+        );
       });
     },
   ),
   MemberRemove: unary(m.MemberRequest, m.MembersResponse, (context, { ID }, output) =>
-    change(context, output, { kind: 'remove', node: nodeIn(ID) }, (members) =>
-      answer(output, { header: context.header(0), members }),
+    changeMembers(context, output, { kind: 'remove', node: toNodeId(ID) }, (members) =>
+      respond(output, { header: context.header(0), members }),
     ),
   ),
   MemberUpdate: unary(m.MemberUpdateRequest, m.MembersResponse, (context, { ID, peerURLs }, output) => {
-    const address = addressIn(peerURLs);
-    statusOf(context, output, (status) => {
+    const address = parsePeerUrls(peerURLs);
+    readStatus(context, output, (status) => {
       const member = status.members.find(({ id }) => BigInt(id) === ID);
       if (member === undefined) output.fail(NO_MEMBER);
       else if (member.address !== address) output.fail(MOVED);
       else
-        answer(output, {
+        respond(output, {
           header: context.header(0),
-          members: status.members.map((each) => memberOf(context, each)),
+          members: status.members.map((each) => toEtcdMember(context, each)),
         });
     });
   }),
   MemberPromote: unary(m.MemberRequest, m.MembersResponse, (context, { ID }, output) =>
-    change(context, output, { kind: 'promote', node: nodeIn(ID) }, (members) =>
-      answer(output, { header: context.header(0), members }),
+    changeMembers(context, output, { kind: 'promote', node: toNodeId(ID) }, (members) =>
+      respond(output, { header: context.header(0), members }),
     ),
   ),
 };
 
-export function statusOf(context: Context, caller: Caller, done: (status: NodeStatus) => void): void {
-  context.service.submit({ kind: 'status' }, context.optionsFor(caller), (reply) => {
+export function readStatus(context: Context, caller: Caller, done: (status: NodeStatus) => void): void {
+  context.service.submit({ kind: 'status' }, context.getSubmitOptions(caller), (reply) => {
     if (reply.kind === 'status') done(reply.status);
-    else caller.fail(reply.kind === 'error' ? failureOf(reply) : UNEXPECTED);
+    else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED);
   });
 }
 
-function membersOf(context: Context, caller: Caller, done: (members: readonly Member[]) => void): void {
-  statusOf(context, caller, ({ members }) => done(members.map((member) => memberOf(context, member))));
+function listMembers(context: Context, caller: Caller, done: (members: readonly Member[]) => void): void {
+  readStatus(context, caller, ({ members }) => done(members.map((member) => toEtcdMember(context, member))));
 }
 
-function memberOf(context: Context, { id, role, address, client }: MemberStatus): Member {
+function toEtcdMember(context: Context, { id, role, address, client }: MemberStatus): Member {
   // All nodes of the test server share its address. A member that a client has added by a peer URL has no node there.
   const tests = address === '' ? context.service.tests : undefined;
-  const ownUrls = client === '' ? [] : [context.urlOf(client)];
+  const ownUrls = client === '' ? [] : [context.buildUrl(client)];
   // A wildcard address is of no use to a client.
   const sharedUrls = tests?.advertisedUrls.filter((url) => !/\/\/(?:0\.0\.0\.0|\[::\]):/.test(url));
   return {
@@ -115,40 +120,40 @@ function memberOf(context: Context, { id, role, address, client }: MemberStatus)
 }
 
 /** Changes the membership after any pending change, and calls `done` with the resulting members. */
-function change(
+function changeMembers(
   context: Context,
   output: Output<never>,
   wanted: MemberChange,
   done: (members: readonly Member[]) => void,
 ): void {
-  const untilMs = performance.now() + Math.min(PATIENCE_MS, (output.timeoutMs ?? Infinity) / 2);
+  const untilMs = performance.now() + Math.min(CHANGE_WAIT_MS, (output.timeoutMs ?? Infinity) / 2);
   const attempt = (): void => {
     if (output.isOver) return;
     const request = { kind: 'changeMembers', changes: [wanted] } as const;
-    context.service.submit(request, context.optionsFor(output), (reply) => {
-      if (reply.kind === 'ok') membersOf(context, output, done);
+    context.service.submit(request, context.getSubmitOptions(output), (reply) => {
+      if (reply.kind === 'ok') listMembers(context, output, done);
       else if (reply.kind !== 'error') output.fail(UNEXPECTED);
       else if (reply.code === 'change_pending' && performance.now() < untilMs) setTimeout(attempt, RETRY_MS);
-      else output.fail(refusalOf(reply, wanted));
+      else output.fail(toMemberChangeError(reply, wanted));
     });
   };
   attempt();
 }
 
-function refusalOf(reply: ErrorReply, { kind }: MemberChange): EtcdError {
+function toMemberChangeError(reply: ErrorReply, { kind }: MemberChange): EtcdError {
   if (kind === 'promote' && reply.code === 'already_member') return NO_LEARNER;
   if (kind === 'promote' && reply.code === 'change_pending') return NOT_READY;
-  return reply.code === 'cannot_remove_last_server' ? LAST_MEMBER : failureOf(reply);
+  return reply.code === 'cannot_remove_last_server' ? LAST_MEMBER : toEtcdError(reply);
 }
 
 /** Converts a 64-bit member id of etcd's API to a node id, which has a smaller range. */
-function nodeIn(id: bigint): number {
+function toNodeId(id: bigint): number {
   if (id < 1n || id > LIMITS.nodeIdMax) throw NO_MEMBER;
   return Number(id);
 }
 
 /** Parses a list of peer URLs. A node has exactly one peer address. */
-function addressIn([url = '', ...others]: readonly string[]): string {
+function parsePeerUrls([url = '', ...others]: readonly string[]): string {
   const address = tryParseAddress(url.replace(/^https?:\/\//, ''));
   if (address === undefined || others.length > 0) throw BAD_URLS;
   return formatAddress(address);

@@ -6,18 +6,18 @@ import { type KeyValue, type RangeQuery, createRangeQuery } from '../../kv/opera
 import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import { ENDED_WATCH, type WatchEvent } from '../../net/protocol.ts';
-import { Pass } from '../admission.ts';
-import { bytesOf } from '../response-bytes.ts';
+import { Permit } from '../admission.ts';
+import { measureChange } from '../response-bytes.ts';
 import type { Context, Input, Output } from './context.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY } from './errors.ts';
 import type { LeaderRequest, LeaderResponse } from '../../net/etcd-messages.ts';
-import { rowOf } from './operations.ts';
+import { toEtcdKeyValue } from './operations.ts';
 
 /** Once this many bytes of responses are unread, the client gets only the newest value. */
 const UNREAD_BYTES_MAX = 1_048_576;
 
 /** The leader of an election is the candidate whose key was created first. */
-export function leaderOf(name: string): RangeQuery {
+export function createLeaderQuery(name: string): RangeQuery {
   // Without an explicit order, a query sorts only the first keys of its range, as in etcd.
   return {
     ...createRangeQuery(createPrefixRange(`${name}/`)),
@@ -35,7 +35,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   #sent: Pick<KeyValue, 'key' | 'modRevision'> | undefined;
   #watch = ENDED_WATCH;
   /** The permit for the read that finds the leader. */
-  #pass: Pass | undefined;
+  #permit: Permit | undefined;
 
   constructor(context: Context, output: Output<TypeOf<typeof LeaderResponse>>) {
     this.#context = context;
@@ -46,51 +46,56 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   take({ name }: TypeOf<typeof LeaderRequest>): void {
     if (this.#name !== undefined) return;
     this.#name = name;
-    this.#look(name);
+    this.#readLeader(name);
   }
 
   close(): void {
     this.#watch.cancel();
-    this.#leave();
+    this.#releasePermit();
   }
 
   /** Reads the current leader, once the client has read all earlier responses. */
-  #look(name: string): void {
+  #readLeader(name: string): void {
     this.#watch.cancel();
-    const pass = new Pass(() =>
-      this.#context.read(leaderOf(name), false, this.#output, ({ revision, rows: [leader] }) => {
+    const permit = new Permit(() =>
+      this.#context.read(createLeaderQuery(name), false, this.#output, ({ revision, rows: [leader] }) => {
         if (this.#output.isOver) return;
         if (leader !== undefined) this.#send(leader, revision);
-        this.#leave();
+        this.#releasePermit();
         this.#follow(name, leader?.key, revision);
       }),
     );
-    this.#pass = pass;
+    this.#permit = permit;
     this.#output.whenSent(() => {
-      if (this.#pass === pass) this.#output.gate.enter(pass);
+      if (this.#permit === permit) this.#output.admission.enter(permit);
     });
   }
 
-  #leave(): void {
-    const pass = this.#pass;
-    this.#pass = undefined;
-    if (pass !== undefined) this.#output.gate.leave(pass);
+  #releasePermit(): void {
+    const permit = this.#permit;
+    this.#permit = undefined;
+    if (permit !== undefined) this.#output.admission.leave(permit);
   }
 
   #send(leader: KeyValue, revision: number): void {
     const { key, modRevision } = leader;
     if (this.#sent?.key === key && this.#sent.modRevision === modRevision) return;
     this.#sent = { key, modRevision };
-    this.#output.send({ header: this.#context.header(revision), kv: rowOf(leader) });
+    this.#output.send({ header: this.#context.header(revision), kv: toEtcdKeyValue(leader) });
   }
 
   /** Watches for changes after a revision. `leader` is the leader's key, or undefined while there is no leader. */
   #follow(name: string, leader: string | undefined, after: number): void {
     const { service, forward } = this.#context;
     const range = leader === undefined ? createPrefixRange(`${name}/`) : createSingleKeyRange(leader);
-    const watch = this.#output.gate.watch(service, { range, prevKv: false, after }, { forward }, (event) => {
-      if (!this.#output.isOver) this.#onEvent(name, leader, event);
-    });
+    const watch = this.#output.admission.watch(
+      service,
+      { range, prevKv: false, after },
+      { forward },
+      (event) => {
+        if (!this.#output.isOver) this.#onEvent(name, leader, event);
+      },
+    );
     if (this.#output.isOver) watch.cancel();
     else this.#watch = watch;
   }
@@ -99,11 +104,11 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
     if (event.kind === 'begun') return;
     if (event.kind === 'error')
       return this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
-    if (event.kind === 'refused') return this.#look(name);
+    if (event.kind === 'refused') return this.#readLeader(name);
     for (const change of event.changes) {
-      const { unsentBytes, gate } = this.#output;
+      const { unsentBytes, admission } = this.#output;
       const isNext = leader !== undefined && change.version !== 0 && unsentBytes < UNREAD_BYTES_MAX;
-      if (!isNext || !gate.reserve(bytesOf(change))) return this.#look(name);
+      if (!isNext || !admission.reserve(measureChange(change))) return this.#readLeader(name);
       this.#send(change, event.revision);
     }
     this.#watch.more();

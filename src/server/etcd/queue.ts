@@ -16,17 +16,17 @@ import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts'
 import type { Watch, WatchEvent } from '../../net/protocol.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
 import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
-import { TOO_MANY_REQUESTS, UNHEALTHY, secondHand } from './errors.ts';
+import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 
 /** The TTL of the lease for a client that supplies none. The client does not know this lease, so it cannot renew it. */
 const TTL_SECONDS = 60;
 const EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
 /** The caller for the cleanup after a canceled call, whose errors are ignored. */
-const NOBODY: Caller = { timeoutMs: undefined, isInternal: true, fail: () => undefined };
+const CLEANUP_CALLER: Caller = { timeoutMs: undefined, isInternal: true, fail: () => undefined };
 
-/** Wraps the caller of a lock or election call, so that its errors pass through {@link secondHand}. */
-export function callerOf(output: Caller): Caller {
-  return { timeoutMs: output.timeoutMs, fail: (error) => output.fail(secondHand(error)) };
+/** Wraps the caller of a lock or election call, so that its errors pass through {@link toLockServiceError}. */
+export function wrapLockCaller(output: Caller): Caller {
+  return { timeoutMs: output.timeoutMs, fail: (error) => output.fail(toLockServiceError(error)) };
 }
 
 /** A client's request to join a queue. */
@@ -38,7 +38,7 @@ interface Candidate {
 }
 
 /** The key of a client in a queue. */
-export interface Place {
+export interface QueueEntry {
   /** The name of the lock or election. */
   readonly name: string;
   readonly key: string;
@@ -52,29 +52,29 @@ export interface Place {
  * One call that waits for its turn. The call watches its own key and the preceding key, which costs nothing until either is
  * deleted.
  */
-export class Queueing implements Input<Candidate> {
+export class QueueWaiter implements Input<Candidate> {
   readonly #context: Context;
   readonly #output: Output<never>;
   readonly #caller: Caller;
-  readonly #done: (place: Place, revision: number) => void;
+  readonly #done: (entry: QueueEntry, revision: number) => void;
   /** The queue entry that this call must delete if its client gives up. */
-  #place: Place | undefined;
+  #entry: QueueEntry | undefined;
   #endWait: () => void = () => undefined;
 
   /**
    * @param done called when the key reaches the front of the queue, with the revision of that moment. The key stays there until
    * it is deleted or its lease expires
    */
-  constructor(context: Context, output: Output<never>, done: (place: Place, revision: number) => void) {
+  constructor(context: Context, output: Output<never>, done: (entry: QueueEntry, revision: number) => void) {
     this.#context = context;
     this.#output = output;
-    this.#caller = callerOf(output);
+    this.#caller = wrapLockCaller(output);
     this.#done = done;
   }
 
   take({ name, lease, value = '' }: Candidate): void {
     if (lease !== 0n) return this.#enter(name, lease, value);
-    const grant = { kind: 'leaseGrant', id: newLeaseId(), ttlSeconds: TTL_SECONDS } as const;
+    const grant = { kind: 'leaseGrant', id: generateLeaseId(), ttlSeconds: TTL_SECONDS } as const;
     this.#context.write(grant, this.#caller, ({ id }) => {
       if (!this.#output.isOver) this.#enter(name, id, value);
     });
@@ -83,13 +83,13 @@ export class Queueing implements Input<Candidate> {
   /** Ends the wait, and leaves the queue if the client disconnected before its turn. */
   close(): void {
     this.#endWait();
-    const place = this.#place;
-    this.#place = undefined;
-    if (place === undefined) return;
+    const entry = this.#entry;
+    this.#entry = undefined;
+    if (entry === undefined) return;
     // Another call with the same lease, perhaps at another node, may have taken over the key. That call has then rewritten the
     // key.
-    const isOurs = compareModRevision(place.key, place.enteredRevision);
-    this.#context.write(createTxn([isOurs], [createDelete(place.key)]), NOBODY, () => undefined);
+    const isOurs = compareModRevision(entry.key, entry.enteredRevision);
+    this.#context.write(createTxn([isOurs], [createDelete(entry.key)]), CLEANUP_CALLER, () => undefined);
   }
 
   /** A lease has one entry in a queue, and keeps its position when the client asks again. */
@@ -100,23 +100,23 @@ export class Queueing implements Input<Candidate> {
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];
     const txn = { ...createTxn([compareEmpty(createPrefixRange(`${name}/`))], [put]), failure };
     this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, own] }) => {
-      const row = own?.kind === 'range' ? own.rows[0] : undefined;
-      const createRevision = row?.createRevision ?? revision;
-      const place = { name, key, lease, createRevision, enteredRevision: revision };
+      const keyValue = own?.kind === 'range' ? own.rows[0] : undefined;
+      const createRevision = keyValue?.createRevision ?? revision;
+      const entry = { name, key, lease, createRevision, enteredRevision: revision };
       // An existing key may already hold the lock from an earlier call, so this call must not delete it.
-      if (createRevision === revision) this.#place = place;
+      if (createRevision === revision) this.#entry = entry;
       if (this.#output.isOver) this.close();
-      else if (isFirst) this.#finish(place, revision);
-      else this.#look(place, false);
+      else if (isFirst) this.#finish(entry, revision);
+      else this.#checkPredecessor(entry, false);
     });
   }
 
   /** Finds the preceding key in the queue, and waits until that key or the call's own key is deleted. */
-  #look(place: Place, hasWaited: boolean): void {
-    const own = { ...createRangeQuery(createSingleKeyRange(place.key)), keysOnly: true };
+  #checkPredecessor(entry: QueueEntry, hasWaited: boolean): void {
+    const own = { ...createRangeQuery(createSingleKeyRange(entry.key)), keysOnly: true };
     const ahead = {
-      ...createRangeQuery(createPrefixRange(`${place.name}/`)),
-      maxCreateRevision: place.createRevision - 1,
+      ...createRangeQuery(createPrefixRange(`${entry.name}/`)),
+      maxCreateRevision: entry.createRevision - 1,
       sortTarget: 'createRevision',
       sortOrder: 'descending',
       limit: 1,
@@ -126,20 +126,20 @@ export class Queueing implements Input<Candidate> {
     this.#context.read(createTxn([], [own, ahead]), false, caller, ({ revision, responses }) => {
       if (this.#output.isOver) return;
       const [mine, next] = responses.map((found) => (found.kind === 'range' ? found.rows[0] : undefined));
-      if (mine?.createRevision !== place.createRevision) {
-        this.#place = undefined;
+      if (mine?.createRevision !== entry.createRevision) {
+        this.#entry = undefined;
         return this.#output.fail(EXPIRED);
       }
-      if (next === undefined) return this.#finish(place, hasWaited ? revision : place.enteredRevision);
-      this.#place = place;
-      this.#wait([place.key, next.key], revision, () => this.#look(place, true));
+      if (next === undefined) return this.#finish(entry, hasWaited ? revision : entry.enteredRevision);
+      this.#entry = entry;
+      this.#wait([entry.key, next.key], revision, () => this.#checkPredecessor(entry, true));
     });
   }
 
   /** Completes the call and leaves its key in the store. */
-  #finish(place: Place, revision: number): void {
-    this.#place = undefined;
-    this.#done(place, revision);
+  #finish(entry: QueueEntry, revision: number): void {
+    this.#entry = undefined;
+    this.#done(entry, revision);
   }
 
   /** Calls `then` once one of the keys is deleted after a revision. */
@@ -173,7 +173,7 @@ export class Queueing implements Input<Candidate> {
  * Generates a random lease id. The id is a safe integer, because gateway clients write ids as plain numbers, which are rounded
  * from 2^53 on. The highest bit is set, so that all ids have the same length in hexadecimal.
  */
-export function newLeaseId(): bigint {
+export function generateLeaseId(): bigint {
   const [id = 0n] = crypto.getRandomValues(new BigUint64Array(1));
   return BigInt.asUintN(52, id) | (1n << 52n);
 }

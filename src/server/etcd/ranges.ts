@@ -8,7 +8,7 @@ import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { Caller, Context, Output } from './context.ts';
 import { REJECTIONS } from '../../net/etcd-errors.ts';
 import type { RangeResponse } from '../../net/etcd-messages.ts';
-import { rowOf } from './operations.ts';
+import { toEtcdKeyValue } from './operations.ts';
 
 type Response = TypeOf<typeof RangeResponse>;
 type RangeOutput = Output<Response>;
@@ -19,7 +19,7 @@ const NOTHING = new Uint8Array(0);
 export function readRange(context: Context, query: RangeQuery, isLocal: boolean, output: RangeOutput): void {
   const caller: Caller = {
     timeoutMs: output.timeoutMs,
-    gate: output.gate,
+    admission: output.admission,
     fail(error) {
       if (error === REJECTIONS.rangeTooLarge && isInKeyOrder(query))
         readInPages(context, query, isLocal, output);
@@ -27,7 +27,7 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
     },
   };
   context.read(query, isLocal, caller, ({ revision, rows, more, count }) => {
-    output.send({ header: context.header(revision), kvs: rows.map(rowOf), more, count });
+    output.send({ header: context.header(revision), kvs: rows.map(toEtcdKeyValue), more, count });
     output.finish();
   });
 }
@@ -48,7 +48,7 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
         const limit = Math.min(rowsLeft, PAGE_KEYS_MAX);
         context.read({ kind: 'page', range, revision, limit }, isLocal, output, ({ rows }) => {
           if (output.isOver) return;
-          const kvs = rows.map(rowOf);
+          const kvs = rows.map(toEtcdKeyValue);
           take({ kvs: query.keysOnly ? kvs.map((row) => ({ ...row, value: NOTHING })) : kvs });
           const lastKey = rows.at(-1)?.key;
           const restCount = rowsLeft - rows.length;

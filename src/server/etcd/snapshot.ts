@@ -8,12 +8,12 @@ import type { TypeOf } from '../../lib/codec/schema.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import type { SnapshotResponse } from '../../net/etcd-messages.ts';
 import type { Backup, BackupPart } from '../../net/protocol.ts';
-import { Pass } from '../admission.ts';
+import { Permit } from '../admission.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
-import { failureOf } from './errors.ts';
+import { toEtcdError } from './errors.ts';
 
 /** How long the call waits for the leader, which ensures that the snapshot includes all acknowledged writes. */
-const LEADER_MS = 1000;
+const LEADER_TIMEOUT_MS = 1000;
 /** Once this many bytes are unread, the next part waits for the client. */
 const UNREAD_BYTES_MAX = 1_048_576;
 /** How long a client may leave parts unread. The node must retain old versions during that time. */
@@ -37,7 +37,7 @@ export class Snapshot implements Input<unknown> {
   /** Schedules the next part, or fails the call if the client reads nothing. */
   #timer: NodeJS.Timeout | undefined;
   /** The permit with which the last part waited for memory. */
-  #pass: Pass | undefined;
+  #permit: Permit | undefined;
 
   constructor(context: Context, output: Output<TypeOf<typeof SnapshotResponse>>) {
     this.#context = context;
@@ -49,14 +49,14 @@ export class Snapshot implements Input<unknown> {
     if (this.#hasRequest) return;
     this.#hasRequest = true;
     // Without a leader, the client gets this node's local state, as it would from etcd.
-    const caller: Caller = { timeoutMs: LEADER_MS, fail: () => this.#begin() };
+    const caller: Caller = { timeoutMs: LEADER_TIMEOUT_MS, fail: () => this.#begin() };
     this.#context.read(NEWEST_REVISION, false, caller, () => this.#begin());
   }
 
   close(): void {
     clearTimeout(this.#timer);
     this.#backup?.close();
-    if (this.#pass !== undefined) this.#output.gate.leave(this.#pass);
+    if (this.#permit !== undefined) this.#output.admission.leave(this.#permit);
   }
 
   #begin(): void {
@@ -77,17 +77,17 @@ export class Snapshot implements Input<unknown> {
     const step = backup.next();
     const tookMs = performance.now() - begunMs;
     if (step === undefined) return this.#continue(backup, tookMs);
-    if (step.kind === 'error') return this.#output.fail(failureOf(step));
+    if (step.kind === 'error') return this.#output.fail(toEtcdError(step));
     // A part cannot be read again, so each backup keeps one part while it waits. A node runs only a few backups at once.
     this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_MS).unref();
-    const { gate } = this.#output;
-    const pass: Pass = new Pass(() => {
-      gate.reserve(pass.bytes, pass);
-      gate.leave(pass);
+    const { admission } = this.#output;
+    const permit: Permit = new Permit(() => {
+      admission.reserve(permit.bytes, permit);
+      admission.leave(permit);
       this.#send(backup, step, tookMs);
     }, step.bytes.length);
-    this.#pass = pass;
-    gate.enter(pass);
+    this.#permit = permit;
+    admission.enter(permit);
   }
 
   #send(backup: Backup, { bytes: blob, remainingBytes }: BackupPart, tookMs: number): void {

@@ -77,11 +77,11 @@ import {
 import {
   type ParsedRequest,
   type ParsedWatch,
-  lockOf,
-  operate,
-  getOf,
-  scanOf,
-  watchOf,
+  createLockRequest,
+  createWriteRequest,
+  createGetRequest,
+  createScanRequest,
+  createWatchRequest,
 } from './operations.ts';
 import { parseJson } from '../json-parser.ts';
 import { encodeReply } from './replies.ts';
@@ -100,14 +100,14 @@ const base64: Validator<Uint8Array> = (value, name) => {
 };
 const plain: Validator<Uint8Array> = (value, name) => utf8(anyText(value, name));
 
-function within<T>(
-  shape: Validator<T>,
-  sizeOf: (value: T) => number,
+function limitSize<T>(
+  validator: Validator<T>,
+  getSize: (value: T) => number,
   limit: keyof typeof LIMITS,
 ): Validator<T> {
   return (value, name) => {
-    const found = shape(value, name);
-    const size = sizeOf(found);
+    const found = validator(value, name);
+    const size = getSize(found);
     if (size <= LIMITS[limit]) return found;
     throw new OxideError(
       'too_large',
@@ -122,7 +122,7 @@ const node: Validator<number> = (value, name) => {
   if (isNatural(id) && id >= 1 && id <= LIMITS.nodeIdMax) return id;
   return throwValidationError(value, name, `the number of a node, from 1 to ${LIMITS.nodeIdMax}`);
 };
-const address = within<string>(
+const address = limitSize<string>(
   (value, name) =>
     typeof value === 'string' && /^(?:\[[0-9a-fA-F:.]+\]|[^\s:[\]]+):\d{1,5}$/.test(value)
       ? value
@@ -140,16 +140,21 @@ const session = allowMissing(
   ),
 );
 
-function changeOf(change: Extract<Request, { readonly kind: 'changeMembers' }>['changes'][number]): Request {
+function createMemberChange(
+  change: Extract<Request, { readonly kind: 'changeMembers' }>['changes'][number],
+): Request {
   return { kind: 'changeMembers', changes: [change] };
 }
 
 /** The options that every request accepts. */
-const manner = { encoding: allowMissing(expectEnum('base64')), concurrent: allowMissing(expectBoolean) };
+const commonOptions = {
+  encoding: allowMissing(expectEnum('base64')),
+  concurrent: allowMissing(expectBoolean),
+};
 const serializable = allowMissing(expectBoolean);
 const ttl = expectNatural(1, 1000 * LEASE_TTL_SECONDS_MAX);
 
-function putIn(body: {
+function toPut(body: {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly ttl_ms?: number;
@@ -158,7 +163,7 @@ function putIn(body: {
   return createPut(latin1(body.key), latin1(body.value), lease);
 }
 
-const txId = within(anyText, ({ length }) => length, 'keyBytesMax');
+const txId = limitSize(anyText, ({ length }) => length, 'keyBytesMax');
 const DECISIONS: Readonly<Record<string, Validator<'committed' | 'aborted'>>> = {
   Commit: () => 'committed',
   Abort: () => 'aborted',
@@ -167,87 +172,117 @@ const DECISIONS: Readonly<Record<string, Validator<'committed' | 'aborted'>>> = 
 type Operations = Readonly<Record<string, Validator<Request | ParsedRequest | ParsedWatch>>>;
 
 /** Builds the validators that convert the body of each operation to a request. `data` decodes keys and values. */
-function operationsWith(data: Validator<Uint8Array>, isBase64: boolean): Operations {
-  const key = within(data, ({ length }) => length, 'keyBytesMax');
-  const value = within(data, ({ length }) => length, 'requestBytesMax');
-  const limit = allowMissing(within(expectNatural(1), (rows) => rows, 'scanRowsMax'));
+function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolean): Operations {
+  const key = limitSize(data, ({ length }) => length, 'keyBytesMax');
+  const value = limitSize(data, ({ length }) => length, 'requestBytesMax');
+  const limit = allowMissing(limitSize(expectNatural(1), (rows) => rows, 'scanRowsMax'));
   const writes: Readonly<Record<string, Validator<Put | DeleteRange>>> = {
-    Put: mapValidator(expectFields({ key, value }), putIn),
+    Put: mapValidator(expectFields({ key, value }), toPut),
     Delete: mapValidator(expectFields({ key }), (it) => createDelete(latin1(it.key))),
   };
   return {
-    Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...manner }), (body) =>
-      operate(putIn(body), body.session, isBase64),
+    Set: mapValidator(
+      expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }),
+      (body) => createWriteRequest(toPut(body), body.session, isBase64),
     ),
-    Get: mapValidator(expectFields({ key, serializable, ...manner }), (body) => getOf(body, isBase64)),
-    Delete: mapValidator(expectFields({ key, session, ...manner }), (body) =>
-      operate(createDelete(latin1(body.key)), body.session, isBase64),
+    Get: mapValidator(expectFields({ key, serializable, ...commonOptions }), (body) =>
+      createGetRequest(body, isBase64),
+    ),
+    Delete: mapValidator(expectFields({ key, session, ...commonOptions }), (body) =>
+      createWriteRequest(createDelete(latin1(body.key)), body.session, isBase64),
     ),
     Scan: mapValidator(
-      expectFields({ prefix: key, after: allowMissing(key), limit, serializable, ...manner }),
-      (body) => scanOf({ limit: SCAN_ROWS_DEFAULT, ...body }, isBase64),
+      expectFields({ prefix: key, after: allowMissing(key), limit, serializable, ...commonOptions }),
+      (body) => createScanRequest({ limit: SCAN_ROWS_DEFAULT, ...body }, isBase64),
     ),
     Cas: mapValidator(
-      expectFields({ key, expected: orAbsent(value), value, ttl_ms: allowMissing(ttl), session, ...manner }),
+      expectFields({
+        key,
+        expected: allowNull(value),
+        value,
+        ttl_ms: allowMissing(ttl),
+        session,
+        ...commonOptions,
+      }),
       (body) => {
-        const { key: name, value: wanted, lease } = putIn(body);
+        const { key: name, value: wanted, lease } = toPut(body);
         const expected = body.expected === null ? undefined : latin1(body.expected);
         // A failed comparison reports the current value.
-        return operate({ ...createCas(name, expected, wanted, lease), prevKv: true }, body.session, isBase64);
+        return createWriteRequest(
+          { ...createCas(name, expected, wanted, lease), prevKv: true },
+          body.session,
+          isBase64,
+        );
       },
     ),
-    Txn: transactionOf({ key, value }, isBase64),
+    Txn: createTxnValidator({ key, value }, isBase64),
     BeginTx: mapValidator(
-      expectFields({ tx_id: txId, ops: expectList(taggedOf(writes), TXN_OPERATIONS_MAX - 1), ...manner }),
+      expectFields({
+        tx_id: txId,
+        ops: expectList(createTaggedValidator(writes), TXN_OPERATIONS_MAX - 1),
+        ...commonOptions,
+      }),
       (body) => beginTx(body.tx_id, body.ops),
     ),
-    DecideTx: mapValidator(expectFields({ tx_id: txId, decision: taggedOf(DECISIONS), ...manner }), (body) =>
-      decideTx(body.tx_id, body.decision),
+    DecideTx: mapValidator(
+      expectFields({ tx_id: txId, decision: createTaggedValidator(DECISIONS), ...commonOptions }),
+      (body) => decideTx(body.tx_id, body.decision),
     ),
-    AbortTx: mapValidator(expectFields({ tx_id: txId, ...manner }), (body) => abortTx(body.tx_id)),
+    AbortTx: mapValidator(expectFields({ tx_id: txId, ...commonOptions }), (body) => abortTx(body.tx_id)),
     Lock: mapValidator(
-      expectFields({ name: key, ttl_ms: ttl, token: allowMissing(expectNatural(1)), session, ...manner }),
+      expectFields({
+        name: key,
+        ttl_ms: ttl,
+        token: allowMissing(expectNatural(1)),
+        session,
+        ...commonOptions,
+      }),
       (body) =>
-        lockOf(createLockTxn(latin1(body.name), body.ttl_ms, body.token ?? 0), body.token, body.session),
+        createLockRequest(
+          createLockTxn(latin1(body.name), body.ttl_ms, body.token ?? 0),
+          body.token,
+          body.session,
+        ),
     ),
-    Unlock: mapValidator(expectFields({ name: key, token: expectNatural(1), session, ...manner }), (body) =>
-      lockOf(createUnlockTxn(latin1(body.name), body.token), body.token, body.session),
+    Unlock: mapValidator(
+      expectFields({ name: key, token: expectNatural(1), session, ...commonOptions }),
+      (body) => createLockRequest(createUnlockTxn(latin1(body.name), body.token), body.token, body.session),
     ),
     Watch: mapValidator(
       expectFields({
         prefix: key,
         after: allowMissing(expectNatural(1)),
         previous: allowMissing(expectBoolean),
-        ...manner,
+        ...commonOptions,
       }),
-      (body) => watchOf(body, isBase64),
+      (body) => createWatchRequest(body, isBase64),
     ),
-    ...OTHERS,
+    ...CLUSTER_OPERATIONS,
   };
 }
 
 /** Builds a validator for an externally tagged value, such as `{"Put":{…}}`. */
-function taggedOf<T>(kinds: Readonly<Record<string, Validator<T>>>): Validator<T> {
+function createTaggedValidator<T>(kinds: Readonly<Record<string, Validator<T>>>): Validator<T> {
   return (of, name) => {
-    const { operation, body } = tagged(of);
+    const { operation, body } = splitTag(of);
     const names = Object.keys(kinds)
       .join(', ')
       .replace(/, (\w+)$/, ' or $1');
-    const shape = named(kinds, operation) ?? throwValidationError(operation, name, names);
-    return shape(body, operation);
+    const validator = lookUp(kinds, operation) ?? throwValidationError(operation, name, names);
+    return validator(body, operation);
   };
 }
 
 /** Also accepts null, which stands for an absent key. */
-function orAbsent(value: Validator<Uint8Array>): Validator<Uint8Array | null> {
+function allowNull(value: Validator<Uint8Array>): Validator<Uint8Array | null> {
   return (found, name) => (found === null ? null : value(found, name));
 }
 
-function transactionOf(
+function createTxnValidator(
   { key, value }: Readonly<Record<'key' | 'value', Validator<Uint8Array>>>,
   isBase64: boolean,
 ): Validator<ParsedRequest> {
-  const valued = mapValidator(expectFields({ key, value: orAbsent(value) }), (it) =>
+  const valued = mapValidator(expectFields({ key, value: allowNull(value) }), (it) =>
     compareValue(latin1(it.key), it.value === null ? undefined : latin1(it.value)),
   );
   const held = mapValidator(expectFields({ key, token: expectNatural(1) }), (it) =>
@@ -257,22 +292,22 @@ function transactionOf(
     (isObject(of) && of['token'] !== undefined ? held : valued)(of, name);
   /** Each step has the same form as the request of the same name. */
   const steps: Readonly<Record<string, Validator<TxnStep>>> = {
-    Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), putIn),
+    Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), toPut),
     Get: mapValidator(expectFields({ key }), (it) => createRangeQuery(createSingleKeyRange(latin1(it.key)))),
     Delete: mapValidator(expectFields({ key }), (it) => createDelete(latin1(it.key))),
   };
-  const branch = expectList(taggedOf(steps), TXN_OPERATIONS_MAX);
+  const branch = expectList(createTaggedValidator(steps), TXN_OPERATIONS_MAX);
   const txn = expectFields({
     if: allowMissing(expectList(compare, TXN_OPERATIONS_MAX)),
     // oxlint-disable-next-line no-thenable -- a list is never taken for a promise
     then: branch,
     else: allowMissing(branch),
     session,
-    ...manner,
+    ...commonOptions,
   });
   return mapValidator(txn, (body) => {
     const all = { compares: body.if ?? [], success: body.then, failure: body.else ?? [] };
-    return operate({ kind: 'txn', ...all }, body.session, isBase64);
+    return createWriteRequest({ kind: 'txn', ...all }, body.session, isBase64);
   });
 }
 
@@ -284,21 +319,21 @@ const addition: Validator<Request> = mapValidator(
   ({ server, learner = false }) => {
     const { node_id: id, addr } = server;
     const kind = learner ? 'addLearner' : 'add';
-    return changeOf({ kind, node: id, address: addr });
+    return createMemberChange({ kind, node: id, address: addr });
   },
 );
 
 /** The session and cluster operations. They carry no keys or values, and never wait for other requests. */
-const OTHERS: Operations = {
+const CLUSTER_OPERATIONS: Operations = {
   OpenSession: mapValidator(expectFields({}), () => OPEN_SESSION),
   Status: mapValidator(expectFields({}), () => ({ kind: 'status' })),
   Ready: mapValidator(expectFields({}), () => ({ kind: 'ready' })),
   AddNode: addition,
   PromoteNode: mapValidator(expectFields({ node_id: node }), (it) =>
-    changeOf({ kind: 'promote', node: it.node_id }),
+    createMemberChange({ kind: 'promote', node: it.node_id }),
   ),
   RemoveNode: mapValidator(expectFields({ node_id: node }), (it) =>
-    changeOf({ kind: 'remove', node: it.node_id }),
+    createMemberChange({ kind: 'remove', node: it.node_id }),
   ),
   TransferLeader: mapValidator(expectFields({ node_id: allowMissing(node) }), (it) => ({
     kind: 'transferLeader',
@@ -307,7 +342,10 @@ const OTHERS: Operations = {
   Compact: mapValidator(expectFields({}), () => ({ kind: 'compact' })),
 };
 
-const OPERATIONS = { text: operationsWith(plain, false), base64: operationsWith(base64, true) };
+const OPERATIONS = {
+  text: createOperationValidators(plain, false),
+  base64: createOperationValidators(base64, true),
+};
 
 /**
  * Decodes a request. The result shares no memory with `line`.
@@ -319,41 +357,41 @@ const OPERATIONS = { text: operationsWith(plain, false), base64: operationsWith(
 export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
   const json = decodeUtf8(line);
   if (json === undefined) throw new OxideError('bad_request', 'Cannot read request: it is not UTF-8');
-  const { operation, body } = tagged(parseJson(json));
+  const { operation, body } = splitTag(parseJson(json));
   const { encoding, concurrent } = isObject(body) ? body : {};
   const isBase64 = encoding === 'base64';
-  const shape = named(OPERATIONS[isBase64 ? 'base64' : 'text'], operation);
-  if (shape === undefined)
-    return refuse(
+  const validator = lookUp(OPERATIONS[isBase64 ? 'base64' : 'text'], operation);
+  if (validator === undefined)
+    return reject(
       `unknown operation ${describeValue(operation)}, known are ${Object.keys(OPERATIONS.text).join(', ')}`,
     );
   try {
-    const found = shape(body, operation);
+    const found = validator(body, operation);
     if ('watch' in found) return found;
     const parsed = 'request' in found ? found : { request: found, encode: encodeReply };
-    const isConcurrent = concurrent === true || Object.hasOwn(OTHERS, operation);
+    const isConcurrent = concurrent === true || Object.hasOwn(CLUSTER_OPERATIONS, operation);
     return { isConcurrent, ...parsed };
   } catch (error) {
-    if (error instanceof CorruptionError) return refuse(error.message);
+    if (error instanceof CorruptionError) return reject(error.message);
     throw error;
   }
 }
 
-function named<T>(table: Readonly<Record<string, T>>, name: string): T | undefined {
+function lookUp<T>(table: Readonly<Record<string, T>>, name: string): T | undefined {
   return Object.hasOwn(table, name) ? table[name] : undefined;
 }
 
 /** Splits off the external tag of `{"Get":{…}}`, or of `"Status"` for an operation without fields. */
-function tagged(value: unknown): { readonly operation: string; readonly body: unknown } {
+function splitTag(value: unknown): { readonly operation: string; readonly body: unknown } {
   if (typeof value === 'string') return { operation: value, body: {} };
-  if (!isObject(value)) return refuse('an object with one operation expected');
+  if (!isObject(value)) return reject('an object with one operation expected');
   const [first, ...others] = Object.entries(value);
   if (first === undefined || others.length > 0)
-    return refuse(`one operation expected, found ${Object.keys(value).length}`);
+    return reject(`one operation expected, found ${Object.keys(value).length}`);
   return { operation: first[0], body: first[1] };
 }
 
 /** The message is sanitized because it includes names and values from the client. */
-function refuse(what: string): never {
+function reject(what: string): never {
   throw new OxideError('bad_request', `Cannot read request: ${sanitize(what)}`);
 }

@@ -22,13 +22,13 @@ import {
   createErrorReply,
 } from '../../net/protocol.ts';
 import { getEffect } from '../../net/request-kinds.ts';
-import { CROWDED, type Connection, type ConnectionHost, isAboutNode } from '../connection.ts';
-import { Gates, Pass } from '../admission.ts';
+import { MEMORY_EXHAUSTED, type Connection, type ConnectionHost, isProbeRequest } from '../connection.ts';
+import { ConnectionAdmission, Permit } from '../admission.ts';
 import { FairSocket } from '../turns.ts';
 import { decodeRequest } from './codec.ts';
 import type { ParsedRequest, ParsedWatch } from './operations.ts';
 import { encodeReply } from './replies.ts';
-import { bytesIn } from '../response-bytes.ts';
+import { measureChanges } from '../response-bytes.ts';
 
 /** The position of one request in the order of replies. */
 interface Slot {
@@ -56,7 +56,7 @@ const ESCAPE_EXPANSION = 6;
 export class JsonConnection implements Connection {
   readonly #host: ConnectionHost;
   readonly #socket: Duplex;
-  readonly #gates: Gates;
+  readonly #admission: ConnectionAdmission;
   readonly #lines: LineSplitter;
   readonly #slots: Deque<Slot>;
   /** Requests that wait for those before them. */
@@ -66,7 +66,7 @@ export class JsonConnection implements Connection {
   #phase: Phase = 'write';
   #requestBytes = 0;
   /** Whether the connection is waiting in admission control. */
-  #isAtGate = false;
+  #isAwaitingAdmission = false;
   #input: Input = 'open';
   #peerEnded = false;
   #outputEnded = false;
@@ -81,7 +81,7 @@ export class JsonConnection implements Connection {
   /**
    * Whether changes of the watch are still unwritten. The watch gets no more until then, so a slow reader costs no extra memory.
    */
-  #isTelling = false;
+  #hasUnwrittenChanges = false;
   #flushQueued = false;
   #activeAtMs: number;
   #lineBegunAtMs: number | undefined;
@@ -98,7 +98,7 @@ export class JsonConnection implements Connection {
       destroy: () => this.destroy(),
       expansion: ESCAPE_EXPANSION,
     };
-    this.#gates = new Gates(host.limits, owner, host.budget);
+    this.#admission = new ConnectionAdmission(host.limits, owner, host.budget);
     this.#lines = new LineSplitter(host.limits.lineBytesMax);
     // The extra slots hold the rejection of a malformed line, or the changes and the end of a watch.
     this.#slots = new Deque(host.limits.inFlightMax + 2);
@@ -112,15 +112,15 @@ export class JsonConnection implements Connection {
       this.#destroyed = true;
       this.#hold(0);
       host.budget.release(this.#requestBytes);
-      this.#gates.close();
+      this.#admission.close();
       this.#watch?.cancel();
     });
   }
 
   /** Sends `reply` without a request and closes the connection. The server calls this when it has too many clients. */
-  refuse(reply: Reply): void {
+  reject(reply: Reply): void {
     this.#input = 'refused';
-    this.#answer(reply);
+    this.#respond(reply);
   }
 
   finish(): void {
@@ -142,7 +142,7 @@ export class JsonConnection implements Connection {
     const { limits } = this.#host;
     const nowMs = this.#host.nowMs();
     const inputMs = this.#readInputClock();
-    this.#gates.look();
+    this.#admission.poll();
     if (this.#outputEnded) {
       if (nowMs - this.#endedAtMs > limits.lingerMs) this.destroy();
     } else if (this.#writing) {
@@ -180,49 +180,49 @@ export class JsonConnection implements Connection {
   /** Processes requests while the limits allow, and otherwise pauses the socket. */
   #pump(): void {
     if (this.#destroyed) return;
-    while (this.#input === 'open' && this.#hasRoom()) {
+    while (this.#input === 'open' && this.#canAcceptRequest()) {
       const line = this.#lines.next();
       if (line === undefined) {
-        this.#afterLastLine();
+        this.#checkUnfinishedLine();
         break;
       }
       this.#lineBegunAtMs = undefined;
       this.#handle(line);
       this.#hold(0);
     }
-    if (this.#input === 'open' && !this.#hasRoom()) {
+    if (this.#input === 'open' && !this.#canAcceptRequest()) {
       this.#lineBegunAtMs = undefined; // The client is not late while the server does not read.
       this.#socket.pause();
-      this.#awaitGate();
+      this.#awaitAdmission();
     } else {
       this.#socket.resume();
     }
   }
 
-  #awaitGate(): void {
-    const gate = this.#gates.requests;
-    if (gate.isOpen || this.#isAtGate) return;
-    this.#isAtGate = true;
-    const pass: Pass = new Pass(() => {
-      this.#isAtGate = false;
-      gate.leave(pass);
+  #awaitAdmission(): void {
+    const admission = this.#admission.requests;
+    if (admission.isOpen || this.#isAwaitingAdmission) return;
+    this.#isAwaitingAdmission = true;
+    const permit: Permit = new Permit(() => {
+      this.#isAwaitingAdmission = false;
+      admission.leave(permit);
       // The permit may be granted while a line is being handled.
       queueMicrotask(() => this.#pump());
     });
-    gate.enter(pass);
+    admission.enter(permit);
   }
 
   /** Checks an unfinished line. */
-  #afterLastLine(): void {
+  #checkUnfinishedLine(): void {
     const { limits } = this.#host;
     if (this.#lines.overflowed) {
       const message = `Cannot read request: the line is over lineBytesMax, which is ${limits.lineBytesMax}`;
-      return this.#refuseInput('too_large', message);
+      return this.#rejectInput('too_large', message);
     }
     const rest = this.#lines.unfinished;
-    if (!this.#hold(rest.length)) return this.#refuseInput(CROWDED.code, CROWDED.message);
+    if (!this.#hold(rest.length)) return this.#rejectInput(MEMORY_EXHAUSTED.code, MEMORY_EXHAUSTED.message);
     if (rest.length === 0) this.#lineBegunAtMs = undefined;
-    else if (!mayBeginLine(rest[0])) return this.#fail(foreign(rest));
+    else if (!canBeginLine(rest[0])) return this.#fail(describeUnknownProtocol(rest));
     else this.#lineBegunAtMs ??= this.#readInputClock();
     if (!this.#peerEnded) return;
     // `printf '"Status"' | nc` sends no newline. Accepting the line is safe, because a truncated request does not parse.
@@ -232,19 +232,20 @@ export class JsonConnection implements Connection {
 
   #handle(line: Uint8Array): void {
     if (line.every(isSpace)) return;
-    if (!mayBeginLine(line[0])) return this.#fail(foreign(line));
+    if (!canBeginLine(line[0])) return this.#fail(describeUnknownProtocol(line));
     const parsed = this.#decode(line);
     if (parsed === undefined) return;
     // A line that has already reserved memory is served even if the budget is now full.
-    const mayPass = this.#heldBytes > 0 || ('request' in parsed && isAboutNode(parsed.request));
+    const isExempt = this.#heldBytes > 0 || ('request' in parsed && isProbeRequest(parsed.request));
     const { budget } = this.#host;
-    if (!mayPass && budget.isFull) return this.#answer(CROWDED);
+    if (!isExempt && budget.isFull) return this.#respond(MEMORY_EXHAUSTED);
     if ('watch' in parsed) return this.#awaitWatch(parsed, this.#claim());
     this.#hold(0);
-    const requestBytes = isAboutNode(parsed.request) ? 0 : line.length;
-    if (requestBytes > 0 && !budget.hold(requestBytes, this.#requestBytes)) return this.#answer(CROWDED);
+    const requestBytes = isProbeRequest(parsed.request) ? 0 : line.length;
+    if (requestBytes > 0 && !budget.hold(requestBytes, this.#requestBytes))
+      return this.#respond(MEMORY_EXHAUSTED);
     this.#requestBytes += requestBytes;
-    this.#ask(parsed, this.#claim(requestBytes));
+    this.#submit(parsed, this.#claim(requestBytes));
   }
 
   /** Replaces the reservation for the unfinished line. Returns false if the memory budget is exhausted. */
@@ -261,21 +262,21 @@ export class JsonConnection implements Connection {
     const { service, forward } = this.#host;
     this.#input = 'watching';
     let slot: Slot | undefined = first;
-    const gate = this.#gates.streams;
+    const admission = this.#admission.streams;
     const { after, skip = 0 } = watch;
     let sent: HistoryPosition | undefined = after === undefined ? undefined : { after, skip };
-    let pass: Pass | undefined;
+    let permit: Permit | undefined;
     const onEvent = (event: WatchEvent): void => {
       // The server is closing, so only the first line of the watch is still sent.
       if (slot === undefined && this.#input !== 'watching') return;
-      const bytes = event.kind === 'changes' ? bytesIn(event.changes) : 0;
-      const isDropped = event.kind === 'changes' && !gate.reserve(bytes, pass);
-      if (pass !== undefined) gate.leave(pass);
+      const bytes = event.kind === 'changes' ? measureChanges(event.changes) : 0;
+      const isDropped = event.kind === 'changes' && !admission.reserve(bytes, permit);
+      if (permit !== undefined) admission.leave(permit);
       // The node has no queue, and reads dropped changes again.
-      pass = isDropped ? new Pass(() => queueMicrotask(() => this.#watch?.more(sent)), bytes) : undefined;
-      if (pass !== undefined) return gate.enter(pass);
+      permit = isDropped ? new Permit(() => queueMicrotask(() => this.#watch?.more(sent)), bytes) : undefined;
+      if (permit !== undefined) return admission.enter(permit);
       if (event.kind === 'changes') {
-        this.#isTelling = true;
+        this.#hasUnwrittenChanges = true;
         sent = { after: event.revision, skip: event.skip ?? 0 };
       } else if (event.kind === 'begun') sent ??= { after: event.revision };
       else this.#input = 'ended';
@@ -285,20 +286,20 @@ export class JsonConnection implements Connection {
     const measure = (): number => this.#unsentBytes;
     this.#beginWatch = () => {
       this.#beginWatch = undefined;
-      this.#gates.openStream({
+      this.#admission.openStream({
         get unsentBytes() {
           return measure();
         },
       });
-      if (!this.#destroyed) this.#watch = gate.watch(service, watch, { forward }, onEvent);
+      if (!this.#destroyed) this.#watch = admission.watch(service, watch, { forward }, onEvent);
     };
     this.#submitNext();
   }
 
-  #ask(parsed: ParsedRequest, slot: Slot): void {
+  #submit(parsed: ParsedRequest, slot: Slot): void {
     const { service, forward } = this.#host;
     if (parsed.isConcurrent === true)
-      return this.#gates.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) =>
+      return this.#admission.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) =>
         this.#complete(slot, parsed.encode(reply)),
       );
     this.#waiting.push({ parsed, slot });
@@ -318,7 +319,7 @@ export class JsonConnection implements Connection {
       this.#waiting.shift();
       this.#phase = phase;
       this.#inFlight += 1;
-      this.#gates.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) => {
+      this.#admission.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) => {
         this.#inFlight -= 1;
         this.#complete(slot, parsed.encode(reply));
         this.#submitNext();
@@ -333,8 +334,8 @@ export class JsonConnection implements Connection {
       return decodeRequest(line);
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      if (error.code === 'too_large') this.#answer(createErrorReply(error.code, error.message));
-      else this.#refuseInput(error.code, error.message);
+      if (error.code === 'too_large') this.#respond(createErrorReply(error.code, error.message));
+      else this.#rejectInput(error.code, error.message);
       return undefined;
     }
   }
@@ -348,17 +349,17 @@ export class JsonConnection implements Connection {
   }
 
   #fail(what: string): void {
-    this.#refuseInput('bad_request', `Cannot read request: ${what}`);
+    this.#rejectInput('bad_request', `Cannot read request: ${what}`);
   }
 
   /** Sends the last response of this connection. Nothing after the offending bytes is executed. */
-  #refuseInput(code: ErrorReply['code'], message: string): void {
+  #rejectInput(code: ErrorReply['code'], message: string): void {
     this.#input = 'refused';
-    this.#answer({ kind: 'error', code, message });
+    this.#respond({ kind: 'error', code, message });
   }
 
   /** Sends a reply that does not come from the node. */
-  #answer(reply: Reply): void {
+  #respond(reply: Reply): void {
     this.#complete(this.#claim(), encodeReply(reply));
   }
 
@@ -390,8 +391,8 @@ export class JsonConnection implements Connection {
       if (slot.text !== '') batch += `${slot.text}\n`;
     }
     if (batch === '') {
-      if (this.#input !== 'watching' || !this.#isTelling) return this.#endIfDone();
-      this.#isTelling = false;
+      if (this.#input !== 'watching' || !this.#hasUnwrittenChanges) return this.#endIfDone();
+      this.#hasUnwrittenChanges = false;
       return this.#watch?.more();
     }
     this.#write(batch.length <= WRITE_BYTES_MAX ? batch : Buffer.from(batch));
@@ -429,10 +430,10 @@ export class JsonConnection implements Connection {
     this.#socket.resume();
   }
 
-  #hasRoom(): boolean {
+  #canAcceptRequest(): boolean {
     const isBusy =
       this.#slots.length >= this.#host.limits.inFlightMax || this.#requestBytes >= REQUEST_BYTES_MAX;
-    return !isBusy && this.#gates.requests.isOpen;
+    return !isBusy && this.#admission.requests.isOpen;
   }
 }
 
@@ -444,7 +445,7 @@ function classify(request: Request): Phase {
 /**
  * A line begins with an object, a string or whitespace. Checking the first byte rejects garbage without waiting for a newline.
  */
-function mayBeginLine(byte: number | undefined): boolean {
+function canBeginLine(byte: number | undefined): boolean {
   return byte === 0x7b || byte === 0x22 || isSpace(byte);
 }
 
@@ -453,7 +454,7 @@ function isSpace(byte: number | undefined): boolean {
 }
 
 /** Returns the error message for a client whose protocol the server does not know. */
-function foreign(bytes: Uint8Array): string {
+function describeUnknownProtocol(bytes: Uint8Array): string {
   const begin = Buffer.from(bytes.subarray(0, 16)).toString('latin1');
   if (begin.startsWith('\u0016\u0003')) return 'this port does not use TLS';
   if (begin.startsWith('\u00ef\u00bb\u00bf'))

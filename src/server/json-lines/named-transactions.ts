@@ -13,7 +13,7 @@ import {
   createPut,
   createRangeQuery,
 } from '../../kv/operation.ts';
-import { type ParsedRequest, operate } from './operations.ts';
+import { type ParsedRequest, createWriteRequest } from './operations.ts';
 
 const RECORD_MS = 86_400_000;
 
@@ -23,13 +23,13 @@ type Decision = 'committed' | 'aborted';
  * Decides a transaction, unless it is already decided.
  *
  * @param outcome the decision to record, or undefined to only read the record
- * @param answer builds the response from the recorded decision, which is undefined if there is no record
+ * @param buildResponse builds the response from the recorded decision, which is undefined if there is no record
  */
 function decide(
   id: string,
   outcome: Decision | undefined,
   writes: readonly (Put | DeleteRange)[],
-  answer: (found: Decision | undefined, revision: number) => object,
+  buildResponse: (found: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${textToLatin1(id)}`;
   const record = outcome === undefined ? [] : [createPut(key, outcome, encodeKeyLeaseTtl(RECORD_MS))];
@@ -39,11 +39,13 @@ function decide(
     success: [...writes, ...record],
     failure: [createRangeQuery(createSingleKeyRange(key))],
   } as const;
-  return operate(txn, undefined, false, ({ responses, succeeded, revision }) => {
+  return createWriteRequest(txn, undefined, false, ({ responses, succeeded, revision }) => {
     const [found] = responses;
     const row = !succeeded && found?.kind === 'range' ? found.rows[0] : undefined;
-    if (row === undefined) return JSON.stringify(answer(outcome, revision));
-    return JSON.stringify(answer(latin1(row.value) === 'aborted' ? 'aborted' : 'committed', row.modRevision));
+    if (row === undefined) return JSON.stringify(buildResponse(outcome, revision));
+    return JSON.stringify(
+      buildResponse(latin1(row.value) === 'aborted' ? 'aborted' : 'committed', row.modRevision),
+    );
   });
 }
 
@@ -60,7 +62,7 @@ export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): Par
 /** Implements `DecideTx`, which aborts a transaction before it commits, or confirms that it has committed. */
 export function decideTx(id: string, wanted: Decision): ParsedRequest {
   return decide(id, wanted === 'aborted' ? wanted : undefined, [], (found, index) =>
-    found === wanted ? { status: 'ok', index } : refusalOf(id, found),
+    found === wanted ? { status: 'ok', index } : createRejection(id, found),
   );
 }
 
@@ -69,11 +71,11 @@ export function abortTx(id: string): ParsedRequest {
   return decide(id, undefined, [], (found, revision) =>
     found === 'aborted'
       ? { status: 'ok', tx_id: id, decision: 'abort', decide_index: revision }
-      : refusalOf(id, found),
+      : createRejection(id, found),
   );
 }
 
-function refusalOf(id: string, found: Decision | undefined): object {
+function createRejection(id: string, found: Decision | undefined): object {
   const error = { status: 'error', tx_id: id };
   if (found === undefined) return { ...error, code: 'tx_not_found', message: 'There is no such transaction' };
   return { ...error, code: 'compare_failed', message: `The transaction is ${found}` };

@@ -39,7 +39,7 @@ export interface ParsedWatch {
  *
  * @param encodeTxn encodes the result of a transaction; by default, the result of each step is listed
  */
-export function operate(
+export function createWriteRequest(
   operation: Operation,
   session: CommandSession | undefined,
   isBase64: boolean,
@@ -51,33 +51,33 @@ export function operate(
       if (reply.kind !== 'done') return encodeReply(reply);
       const { index, result } = reply;
       const isCustom = result.kind === 'txn' && encodeTxn !== undefined;
-      return isCustom ? encodeTxn(result, index) : lineOf(result, index, isBase64);
+      return isCustom ? encodeTxn(result, index) : encodeResult(result, index, isBase64);
     },
   };
 }
 
 /** Encodes the result of an operation, or of a step in a transaction. */
-function lineOf(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
-  if (result.kind === 'refused') return refused(createRejectionError(result, 'write'));
+function encodeResult(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
+  if (result.kind === 'refused') return encodeError(createRejectionError(result, 'write'));
   if (result.kind === 'range') return encodeValue(result.rows[0]?.value, isBase64);
   if (result.kind === 'put' && result.isUnmet === true)
     return encodeMismatch(result.previous?.value, isBase64);
   const done = `{"status":"ok","index":${index},"revision":${result.revision}`;
   if (result.kind === 'deleteRange') return `${done},"existed":${result.deleted > 0}}`;
   if (result.kind !== 'txn') return `${done}}`;
-  const results = result.responses.map((response) => lineOf(response, index, isBase64));
+  const results = result.responses.map((response) => encodeResult(response, index, isBase64));
   return `${done},"succeeded":${result.succeeded},"results":[${results.join(',')}]}`;
 }
 
 /**
  * Builds a request whose transaction acquires, renews or releases a lock. `token` is the holder's token, or undefined to acquire.
  */
-export function lockOf(
+export function createLockRequest(
   txn: Txn,
   token: number | undefined,
   session: CommandSession | undefined,
 ): ParsedRequest {
-  return operate(txn, session, false, ({ succeeded, revision }, index) => {
+  return createWriteRequest(txn, session, false, ({ succeeded, revision }, index) => {
     if (succeeded)
       return `{"status":"ok","index":${index},"revision":${revision},"token":${token ?? revision}}`;
     const message =
@@ -88,14 +88,14 @@ export function lockOf(
   });
 }
 
-interface Reading {
+interface ReadOptions {
   /** See `ReadRequest`. */
   readonly serializable?: boolean;
 }
 
-function ask(
+function createReadRequest(
   query: Query,
-  { serializable }: Reading,
+  { serializable }: ReadOptions,
   encode: (result: QueryResult) => string,
 ): ParsedRequest {
   return {
@@ -104,25 +104,30 @@ function ask(
   };
 }
 
-export function getOf(body: Reading & { readonly key: Uint8Array }, isBase64: boolean): ParsedRequest {
-  return ask({ kind: 'row', key: latin1(body.key) }, body, (result) =>
-    result.kind === 'row' ? encodeValue(result.row?.value, isBase64) : refused(createRejectionError(result)),
+export function createGetRequest(
+  body: ReadOptions & { readonly key: Uint8Array },
+  isBase64: boolean,
+): ParsedRequest {
+  return createReadRequest({ kind: 'row', key: latin1(body.key) }, body, (result) =>
+    result.kind === 'row'
+      ? encodeValue(result.row?.value, isBase64)
+      : encodeError(createRejectionError(result)),
   );
 }
 
 /** Builds a request for one page of the key-values that have a prefix and come after a key. */
-export function scanOf(
-  body: Reading & { readonly prefix: Uint8Array; readonly after?: Uint8Array; readonly limit: number },
+export function createScanRequest(
+  body: ReadOptions & { readonly prefix: Uint8Array; readonly after?: Uint8Array; readonly limit: number },
   isBase64: boolean,
 ): ParsedRequest {
   const range = createPrefixRange(latin1(body.prefix), body.after && latin1(body.after));
-  return ask({ kind: 'page', range, revision: 0, limit: body.limit }, body, (result) =>
-    result.kind === 'page' ? encodePage(result, isBase64) : refused(createRejectionError(result)),
+  return createReadRequest({ kind: 'page', range, revision: 0, limit: body.limit }, body, (result) =>
+    result.kind === 'page' ? encodePage(result, isBase64) : encodeError(createRejectionError(result)),
   );
 }
 
 /** Builds a watch that writes one line for each change. */
-export function watchOf(
+export function createWatchRequest(
   body: { readonly prefix: Uint8Array; readonly after?: number; readonly previous?: boolean },
   isBase64: boolean,
 ): ParsedWatch {
@@ -134,9 +139,9 @@ export function watchOf(
         case 'begun':
           return `{"status":"ok","revision":${event.revision}}`;
         case 'changes':
-          return event.changes.map((change) => changeLine(change, isBase64, prevKv)).join('\n');
+          return event.changes.map((change) => encodeChange(change, isBase64, prevKv)).join('\n');
         case 'refused':
-          return refused(createRejectionError(event, 'watch'));
+          return encodeError(createRejectionError(event, 'watch'));
         case 'error':
           return encodeReply(event);
         default:
@@ -147,7 +152,7 @@ export function watchOf(
 }
 
 /** Encodes a change, with the previous value if requested. If the key or a value is not UTF-8, all of them are in base64. */
-function changeLine(change: Change, isBase64: boolean, hasPrevious: boolean): string {
+function encodeChange(change: Change, isBase64: boolean, hasPrevious: boolean): string {
   const { version, previous } = change;
   const { revision, ...facts } = toKeyMetadata(change);
   const data = [fromLatin1(change.key), version === 0 ? undefined : change.value, previous?.value];
@@ -164,6 +169,6 @@ function changeLine(change: Change, isBase64: boolean, hasPrevious: boolean): st
   });
 }
 
-function refused({ code, message }: OxideError): string {
+function encodeError({ code, message }: OxideError): string {
   return encodeReply({ kind: 'error', code, message });
 }

@@ -61,15 +61,15 @@ export function encodeMismatch(actual: Uint8Array | undefined, base64: boolean):
 }
 
 /** Converts a status to its public form, which is in snake_case and has no internal fields. */
-export function documentOf({ raft, ...status }: NodeStatus): Readonly<Record<string, unknown>> {
+export function toStatusDocument({ raft, ...status }: NodeStatus): Readonly<Record<string, unknown>> {
   const { config: _config, isQuiesced: _isQuiesced, role, ...others } = raft;
-  return allSnakeCased({ raft: { ...others, role: snakeCase(role) }, ...status });
+  return convertFieldsToSnakeCase({ raft: { ...others, role: toSnakeCase(role) }, ...status });
 }
 
 /** Converts all field names to snake_case, and undefined to null. */
-function snakeCased(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(snakeCased);
-  return typeof value === 'object' && value !== null ? allSnakeCased(value) : (value ?? null);
+function convertToSnakeCase(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(convertToSnakeCase);
+  return typeof value === 'object' && value !== null ? convertFieldsToSnakeCase(value) : (value ?? null);
 }
 
 /** Builds the status document of the JSON-lines protocol, in which the role of a member is called `standing`. */
@@ -80,13 +80,15 @@ function toJsonLinesStatus(status: NodeStatus): object {
     address,
     client,
   }));
-  return { ...documentOf(status), members };
+  return { ...toStatusDocument(status), members };
 }
 
-function allSnakeCased(object: object): Readonly<Record<string, unknown>> {
-  return Object.fromEntries(Object.entries(object).map(([name, of]) => [snakeCase(name), snakeCased(of)]));
+function convertFieldsToSnakeCase(object: object): Readonly<Record<string, unknown>> {
+  return Object.fromEntries(
+    Object.entries(object).map(([name, of]) => [toSnakeCase(name), convertToSnakeCase(of)]),
+  );
 }
 
-function snakeCase(name: string): string {
+function toSnakeCase(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }

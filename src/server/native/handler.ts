@@ -12,8 +12,8 @@ import {
   type WatchEvent,
   type WatchRequest,
 } from '../../net/protocol.ts';
-import { type Gate, Pass } from '../admission.ts';
-import { bytesIn, selectBatch } from '../response-bytes.ts';
+import { type AdmissionController, Permit } from '../admission.ts';
+import { measureChanges, selectBatch } from '../response-bytes.ts';
 
 interface OpenWatch {
   readonly id: number;
@@ -25,32 +25,32 @@ interface OpenWatch {
   sent: HistoryPosition | undefined;
 }
 
-export interface ClientTalkOptions {
-  /** Is called when there are items to send. See {@link ClientTalk.takeItems}. */
+export interface NativeHandlerOptions {
+  /** Is called when there are items to send. See {@link NativeHandler.takeItems}. */
   readonly onItems: () => void;
   /**
-   * Whether too much output is unread. The client then gets no further changes until {@link ClientTalk.resume}. Default: never.
+   * Whether too much output is unread. The client then gets no further changes until {@link NativeHandler.resume}. Default: never.
    */
   readonly isFull?: () => boolean;
   /** Reserves memory for changes. Default: there is no limit. */
-  readonly gate?: Gate;
+  readonly admission?: AdmissionController;
   /** By default, requests are forwarded to the leader. */
   readonly submit?: SubmitOptions;
 }
 
-export class ClientTalk {
+export class NativeHandler {
   readonly #service: Pick<NodeService, 'submit' | 'watch'>;
-  readonly #options: ClientTalkOptions;
+  readonly #options: NativeHandlerOptions;
   readonly #submit: SubmitOptions;
   readonly #watches: Map<number, OpenWatch> = new Map();
   /** The watches that dropped their last changes because the client reads too slowly, with the size of those changes. */
-  readonly #held: Map<OpenWatch, number> = new Map();
-  /** The watches in `#held` wait for this permit, and those in `#resumed` read their changes again under it. */
-  #pass: Pass | undefined;
+  readonly #paused: Map<OpenWatch, number> = new Map();
+  /** The watches in `#paused` wait for this permit, and those in `#resumed` read their changes again under it. */
+  #permit: Permit | undefined;
   readonly #resumed: Set<OpenWatch> = new Set();
   #items: NodeItem[] = [];
 
-  constructor(service: Pick<NodeService, 'submit' | 'watch'>, options: ClientTalkOptions) {
+  constructor(service: Pick<NodeService, 'submit' | 'watch'>, options: NativeHandlerOptions) {
     this.#service = service;
     this.#options = options;
     this.#submit = options.submit ?? { forward: true };
@@ -74,7 +74,7 @@ export class ClientTalk {
     if (item.kind === 'watch') return this.#open(id, item.watch);
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
-    if (item.kind === 'more') return this.#held.has(watch) ? undefined : watch.source.more();
+    if (item.kind === 'more') return this.#paused.has(watch) ? undefined : watch.source.more();
     this.#forget(watch);
     watch.source.cancel();
   }
@@ -101,48 +101,48 @@ export class ClientTalk {
 
   /** Reserves memory for changes, or drops them and pauses their watch: the node has no queue, and reads them again. */
   #reserve(watch: OpenWatch, changes: readonly Change[]): boolean {
-    const { gate, isFull } = this.#options;
-    if (gate === undefined) return true;
-    const bytes = bytesIn(changes);
-    const pass = this.#resumed.has(watch) ? this.#pass : undefined;
-    const isReserved = isFull?.() !== true && gate.reserve(bytes, pass);
-    if (!isReserved) this.#held.set(watch, bytes);
+    const { admission, isFull } = this.#options;
+    if (admission === undefined) return true;
+    const bytes = measureChanges(changes);
+    const permit = this.#resumed.has(watch) ? this.#permit : undefined;
+    const isReserved = isFull?.() !== true && admission.reserve(bytes, permit);
+    if (!isReserved) this.#paused.set(watch, bytes);
     this.#settle(watch);
     return isReserved;
   }
 
   /** Records that a watch got its next event or has ended, and releases the permit after the last resumed watch. */
   #settle(watch: OpenWatch): void {
-    if (this.#resumed.delete(watch) && this.#resumed.size === 0) this.#leave();
+    if (this.#resumed.delete(watch) && this.#resumed.size === 0) this.#releasePermit();
   }
 
-  #leave(): void {
-    const pass = this.#pass;
-    this.#pass = undefined;
-    if (pass !== undefined) this.#options.gate?.leave(pass);
+  #releasePermit(): void {
+    const permit = this.#permit;
+    this.#permit = undefined;
+    if (permit !== undefined) this.#options.admission?.leave(permit);
   }
 
   #forget(watch: OpenWatch): void {
     this.#watches.delete(watch.id);
-    this.#held.delete(watch);
+    this.#paused.delete(watch);
     this.#settle(watch);
     this.resume();
   }
 
   /** Resumes some of the paused watches, once the client has caught up. Call it again after their next events. */
   resume(): void {
-    if (this.#held.size === 0 || this.#pass !== undefined || this.#options.isFull?.() === true) return;
-    const { watches, bytes } = selectBatch(this.#held);
-    this.#pass = new Pass(() => {
-      for (const watch of watches.filter((each) => this.#held.delete(each))) {
+    if (this.#paused.size === 0 || this.#permit !== undefined || this.#options.isFull?.() === true) return;
+    const { watches, bytes } = selectBatch(this.#paused);
+    this.#permit = new Permit(() => {
+      for (const watch of watches.filter((each) => this.#paused.delete(each))) {
         this.#resumed.add(watch);
         watch.source.more(watch.sent);
       }
       if (this.#resumed.size > 0) return;
-      this.#leave();
+      this.#releasePermit();
       this.resume();
     }, bytes);
-    this.#options.gate?.enter(this.#pass);
+    this.#options.admission?.enter(this.#permit);
   }
 
   enqueue(item: NodeItem): void {
@@ -161,8 +161,8 @@ export class ClientTalk {
   close(): void {
     for (const { source } of this.#watches.values()) source.cancel();
     this.#watches.clear();
-    this.#held.clear();
+    this.#paused.clear();
     this.#resumed.clear();
-    this.#leave();
+    this.#releasePermit();
   }
 }

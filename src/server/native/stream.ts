@@ -20,12 +20,12 @@ import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
 import { MessageSplitter, createTrailers } from '../../net/grpc-frames.ts';
 import type { Http2Stream, StreamListener } from '../../net/http2/connection.ts';
 import { type ErrorReply, type NodeService, createErrorReply } from '../../net/protocol.ts';
-import { Arrival } from '../read-deadline.ts';
-import { ClientTalk } from './handler.ts';
-import { CROWDED, isAboutNode } from '../connection.ts';
+import { ReadDeadline } from '../read-deadline.ts';
+import { NativeHandler } from './handler.ts';
+import { MEMORY_EXHAUSTED, isProbeRequest } from '../connection.ts';
 import type { Client } from '../etcd/call.ts';
-import { Pass } from '../admission.ts';
-import { documentOf } from '../json-lines/replies.ts';
+import { Permit } from '../admission.ts';
+import { toStatusDocument } from '../json-lines/replies.ts';
 
 /** Once this many bytes of responses are unread, watches wait for the client. */
 const UNREAD_BYTES_MAX = 1_048_576;
@@ -36,20 +36,20 @@ const HEAD = encodeFields([
   { name: 'content-type', value: 'application/grpc' },
 ]);
 /** The gRPC status `RESOURCE_EXHAUSTED`. */
-const FAILED = 8;
-const SECOND = createErrorReply('bad_request', 'Only one Talk call is allowed per connection');
+const RESOURCE_EXHAUSTED = 8;
+const DUPLICATE_CALL = createErrorReply('bad_request', 'Only one Talk call is allowed per connection');
 const STOPPING = createErrorReply('unavailable', 'The node is stopping');
 
-export class TalkCall implements StreamListener {
+export class NativeCall implements StreamListener {
   readonly #stream: Http2Stream;
   readonly #client: Client;
-  readonly #talk: ClientTalk;
-  readonly #arrival: Arrival;
+  readonly #handler: NativeHandler;
+  readonly #readDeadline: ReadDeadline;
   readonly #messages = new MessageSplitter(CLIENT_MESSAGE_BYTES_MAX, (message) => this.#receive(message));
   /** The items of the current message, and how many of them were processed. */
   #items: readonly ClientItem[] = [];
   #takenCount = 0;
-  /** The queued messages, each with the reservation to pass to `Gates.release`. */
+  /** The queued messages, each with the reservation to pass to `ConnectionAdmission.release`. */
   readonly #waiting: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(
     Infinity,
   );
@@ -58,7 +58,7 @@ export class TalkCall implements StreamListener {
   /** The part of the unsent bytes that may be events of watches. */
   #eventBytes = 0;
   /** The permit with which the call waits in admission control. */
-  #pass: Pass | undefined;
+  #permit: Permit | undefined;
   #isDue = false;
   /** How many more items may be taken before the call waits for its next turn. */
   #stepItemsLeft = ITEMS_PER_STEP;
@@ -66,43 +66,43 @@ export class TalkCall implements StreamListener {
   #state: 'open' | 'ended' | 'stopping' | 'over' = 'open';
 
   /**
-   * @param valueOf returns the value of a request header
+   * @param getHeader returns the value of a request header
    * @param isSecond whether the connection already has such a call
    */
   constructor(
     stream: Http2Stream,
-    valueOf: (name: string) => string | undefined,
+    getHeader: (name: string) => string | undefined,
     client: Client,
     isSecond: boolean,
   ) {
     const { service, forward } = client.context;
     this.#stream = stream;
     this.#client = client;
-    this.#arrival = new Arrival(client.gates, client.nowMs, false);
-    const { gates } = client;
-    gates.openStream(this);
-    const gated: Pick<NodeService, 'submit' | 'watch'> = {
-      submit: (request, options, done) => gates.requests.submit(service, request, options, done),
-      watch: (request, options, onEvent) => gates.streams.watch(service, request, options, onEvent),
+    this.#readDeadline = new ReadDeadline(client.admission, client.nowMs, false);
+    const { admission } = client;
+    admission.openStream(this);
+    const admittedService: Pick<NodeService, 'submit' | 'watch'> = {
+      submit: (request, options, done) => admission.requests.submit(service, request, options, done),
+      watch: (request, options, onEvent) => admission.streams.watch(service, request, options, onEvent),
     };
-    this.#talk = new ClientTalk(gated, {
-      gate: gates.streams,
+    this.#handler = new NativeHandler(admittedService, {
+      admission: admission.streams,
       onItems: () => this.#flushSoon(),
       isFull: () => stream.unsentBytes >= UNREAD_BYTES_MAX,
       submit: { forward, repeat: true },
     });
     stream.sendHeaders(HEAD);
-    stream.onDrained = () => this.#goOn();
+    stream.onDrained = () => this.#continue();
     const { cluster } = service.facts;
-    if (isSecond) this.#refuse(SECOND);
-    else if (!acceptsCluster(cluster, valueOf))
-      this.#refuse(
+    if (isSecond) this.#reject(DUPLICATE_CALL);
+    else if (!acceptsCluster(cluster, getHeader))
+      this.#reject(
         createErrorReply('other_cluster', `This node belongs to cluster ${describeValue(cluster)}`),
       );
   }
 
   get isIdle(): boolean {
-    return this.#inFlight === 0 && this.#talk.watchCount === 0;
+    return this.#inFlight === 0 && this.#handler.watchCount === 0;
   }
 
   /** The unread bytes that are attributed to watches. The rest count as responses. */
@@ -114,9 +114,9 @@ export class TalkCall implements StreamListener {
   /** Fails the call if the rest of a message does not arrive in time. */
   check(): void {
     // While items wait, the stream is paused, and its flow-control window may end in the middle of a message.
-    if (this.#isBehind) this.#arrival.postpone();
-    if (this.#arrival.isLate) this.#fail('Timed out waiting for the rest of a message');
-    else this.#goOn();
+    if (this.#isBehind) this.#readDeadline.postpone();
+    if (this.#readDeadline.isLate) this.#fail('Timed out waiting for the rest of a message');
+    else this.#continue();
   }
 
   /** Ends the call once its pending requests are answered. */
@@ -127,11 +127,11 @@ export class TalkCall implements StreamListener {
 
   data(chunk: Uint8Array): void {
     if (this.#state === 'over') return;
-    if (!this.#arrival.take(chunk.length)) return this.#fail(CROWDED.message);
+    if (!this.#readDeadline.take(chunk.length)) return this.#fail(MEMORY_EXHAUSTED.message);
     try {
-      if (this.#messages.push(chunk) > 0) this.#arrival.leave(this.#messages.pendingBytes);
+      if (this.#messages.push(chunk) > 0) this.#readDeadline.leave(this.#messages.pendingBytes);
     } catch (error) {
-      this.#failBy(error);
+      this.#failWithError(error);
     }
   }
 
@@ -142,12 +142,12 @@ export class TalkCall implements StreamListener {
 
   close(): void {
     this.#state = 'over';
-    this.#arrival.release();
-    this.#client.gates.closeStream(this);
-    this.#leave();
+    this.#readDeadline.release();
+    this.#client.admission.closeStream(this);
+    this.#releasePermit();
     for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
-      this.#client.gates.release(next.heldBytes);
-    this.#talk.close();
+      this.#client.admission.release(next.heldBytes);
+    this.#handler.close();
   }
 
   /** @param message a view of the receive buffer */
@@ -160,14 +160,14 @@ export class TalkCall implements StreamListener {
       this.#takenCount = 0;
       return this.#work();
     }
-    const heldBytes = this.#client.gates.hold(copy.length);
-    if (heldBytes === undefined) return this.#fail(CROWDED.message);
+    const heldBytes = this.#client.admission.hold(copy.length);
+    if (heldBytes === undefined) return this.#fail(MEMORY_EXHAUSTED.message);
     this.#waiting.push({ message: copy, heldBytes });
   }
 
   /** Processes the client's items while the limits allow. */
   #work(): void {
-    while (this.#stepItemsLeft > 0 && this.#hasRoom) {
+    while (this.#stepItemsLeft > 0 && this.#canAcceptRequest) {
       const item = this.#items[this.#takenCount];
       if (item !== undefined) {
         this.#takenCount += 1;
@@ -178,29 +178,29 @@ export class TalkCall implements StreamListener {
       }
       const next = this.#waiting.shift();
       if (next === undefined) return this.#stream.resume();
-      this.#client.gates.release(next.heldBytes);
+      this.#client.admission.release(next.heldBytes);
       this.#items = decodeClientItems(next.message);
       this.#takenCount = 0;
     }
     if (!this.#isBehind) return;
     this.#stream.pause();
-    const gate = this.#client.gates.requests;
-    if (gate.isOpen || this.#pass !== undefined) return;
-    this.#pass = new Pass(() => {
-      this.#leave();
-      this.#goOn();
+    const admission = this.#client.admission.requests;
+    if (admission.isOpen || this.#permit !== undefined) return;
+    this.#permit = new Permit(() => {
+      this.#releasePermit();
+      this.#continue();
     });
-    gate.enter(this.#pass);
+    admission.enter(this.#permit);
   }
 
-  #leave(): void {
-    const pass = this.#pass;
-    this.#pass = undefined;
-    if (pass !== undefined) this.#client.gates.requests.leave(pass);
+  #releasePermit(): void {
+    const pass = this.#permit;
+    this.#permit = undefined;
+    if (pass !== undefined) this.#client.admission.requests.leave(pass);
   }
 
-  get #hasRoom(): boolean {
-    const { limits, requests } = this.#client.gates;
+  get #canAcceptRequest(): boolean {
+    const { limits, requests } = this.#client.admission;
     return this.#inFlight < limits.inFlightMax && requests.isOpen;
   }
 
@@ -211,18 +211,18 @@ export class TalkCall implements StreamListener {
 
   #take(item: ClientItem): void {
     const { kind, id } = item;
-    const why = this.#refusalOf(item);
+    const why = this.#findRejection(item);
     if (kind === 'request') this.#inFlight += 1;
-    if (why === undefined) this.#talk.take([item]);
-    else if (kind === 'request') this.#talk.enqueue({ kind: 'reply', id, reply: why });
-    else this.#talk.enqueue({ kind: 'event', id, event: why });
+    if (why === undefined) this.#handler.take([item]);
+    else if (kind === 'request') this.#handler.enqueue({ kind: 'reply', id, reply: why });
+    else this.#handler.enqueue({ kind: 'event', id, event: why });
   }
 
-  #refusalOf(item: ClientItem): ErrorReply | undefined {
+  #findRejection(item: ClientItem): ErrorReply | undefined {
     if (item.kind === 'more' || item.kind === 'cancel') return undefined;
     if (this.#state === 'stopping') return STOPPING;
-    const mayPass = item.kind === 'request' && isAboutNode(item.request);
-    return this.#client.gates.budget.isFull && !mayPass ? CROWDED : undefined;
+    const isExempt = item.kind === 'request' && isProbeRequest(item.request);
+    return this.#client.admission.budget.isFull && !isExempt ? MEMORY_EXHAUSTED : undefined;
   }
 
   /** Sends all items of the node's current turn together, at the end of that turn. */
@@ -237,13 +237,13 @@ export class TalkCall implements StreamListener {
 
   #flush(): void {
     if (this.#state === 'over') return;
-    const items = this.#talk.takeItems().map(remoteItem);
+    const items = this.#handler.takeItems().map(toRemoteItem);
     const replies = items.filter(({ kind }) => kind === 'reply');
     this.#send(replies);
     if (replies.length < items.length)
       this.#eventBytes = this.unsentBytes + this.#send(items.filter(({ kind }) => kind === 'event'));
     this.#inFlight -= replies.length;
-    this.#goOn();
+    this.#continue();
   }
 
   /** Sends items, and returns their encoded size in bytes. */
@@ -258,17 +258,17 @@ export class TalkCall implements StreamListener {
 
   #beginStep(): void {
     this.#stepItemsLeft = ITEMS_PER_STEP;
-    this.#goOn();
+    this.#continue();
   }
 
   /** Continues the work after the client has read something or a request was answered. */
-  #goOn(): void {
+  #continue(): void {
     if (this.#state === 'over') return;
-    this.#talk.resume();
+    this.#handler.resume();
     try {
       this.#work();
     } catch (error) {
-      this.#failBy(error);
+      this.#failWithError(error);
     }
     this.#endIfDone();
   }
@@ -279,37 +279,37 @@ export class TalkCall implements StreamListener {
   }
 
   /** Fails the call with an error that the client has caused, and rethrows any other error. */
-  #failBy(error: unknown): void {
+  #failWithError(error: unknown): void {
     if (!(error instanceof OxideError)) throw error;
     this.#fail(error.message);
   }
 
   /** Rejects the call before any of its requests is processed. */
-  #refuse(why: ErrorReply): void {
+  #reject(why: ErrorReply): void {
     this.#finish(createRejectionTrailers(why));
   }
 
   /** Fails the call. Its requests may have taken effect. */
   #fail(why: string): void {
-    this.#finish(createTrailers(FAILED, why));
+    this.#finish(createTrailers(RESOURCE_EXHAUSTED, why));
   }
 
   #finish(fields: readonly HeaderField[]): void {
     if (this.#state === 'over') return;
     this.#state = 'over';
-    this.#talk.close();
+    this.#handler.close();
     this.#stream.end(encodeFields(fields));
   }
 }
 
 /** A status is sent as a JSON document. See {@link RemoteReply}. */
-function remoteItem(item: NodeItem): NodeItem<RemoteReply> {
+function toRemoteItem(item: NodeItem): NodeItem<RemoteReply> {
   if (item.kind === 'event') return item;
   const { id, reply } = item;
   const isStatus = reply.kind === 'status';
   return {
     kind: 'reply',
     id,
-    reply: isStatus ? { kind: 'document', document: documentOf(reply.status) } : reply,
+    reply: isStatus ? { kind: 'document', document: toStatusDocument(reply.status) } : reply,
   };
 }

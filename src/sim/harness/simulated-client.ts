@@ -10,7 +10,7 @@ import { PortLink } from '../../client/port-link.ts';
 import type { StatusDocument } from '../../client/status-document.ts';
 import { at } from '../../lib/assert.ts';
 import { isObject } from '../../lib/validate.ts';
-import { documentOf } from '../../server/json-lines/replies.ts';
+import { toStatusDocument } from '../../server/json-lines/replies.ts';
 import { CALLER } from './globals.ts';
 import { SimProcess } from './process.ts';
 import type { SimulatedStore } from './simulated-store.ts';
@@ -80,7 +80,7 @@ function newClientAt(
       const answer = await client.askStatus();
       if (answer.kind === 'document') return answer.document;
       // The round trip through JSON turns infinite numbers into null, as the network would.
-      const document: unknown = JSON.parse(JSON.stringify(documentOf(answer.status)));
+      const document: unknown = JSON.parse(JSON.stringify(toStatusDocument(answer.status)));
       return isObject(document) ? document : {};
     },
   });

@@ -18,7 +18,7 @@ import {
 import type { Watches } from '../../node/watches.ts';
 import type { Answer } from '../engine/scheduler.ts';
 import type { ClientOptions } from '../../client/api.ts';
-import { ClientTalk } from '../../server/native/handler.ts';
+import { NativeHandler } from '../../server/native/handler.ts';
 import type { VirtualRun } from './virtual-run.ts';
 import { type VirtualTime, betweenSlices } from './virtual-time.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
@@ -255,7 +255,7 @@ export class VirtualClients {
       const frame = FROM_NODE.encode(client.takeItems());
       for (const listener of listeners) listener(frame);
     };
-    const client = new ClientTalk({ submit, watch }, { onItems });
+    const client = new NativeHandler({ submit, watch }, { onItems });
     return {
       postMessage: (frame) => {
         if (program.isConnected) client.take(FROM_CLIENT.decode(frame));

@@ -8,9 +8,9 @@ import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { type CallOutput, type Client, openCall } from '../../../src/server/etcd/call.ts';
 import { Context, isOpenEnded } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/etcd-errors.ts';
-import { errorFor } from '../../../src/server/etcd/errors.ts';
+import { toClientError } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
-import { Gates } from '../../../src/server/admission.ts';
+import { ConnectionAdmission } from '../../../src/server/admission.ts';
 import { often } from '../../support/often.ts';
 import { StoreService } from './store-service.ts';
 
@@ -66,7 +66,7 @@ class Counter implements CallOutput {
   readonly outcome = 'ok';
   readonly timeoutMs = undefined;
   readonly unsentBytes = 0;
-  readonly gate = new Gates(SERVER_LIMITS, READER).requests;
+  readonly admission = new ConnectionAdmission(SERVER_LIMITS, READER).requests;
   isOver = false;
   answers = 0;
   failure: EtcdError | undefined;
@@ -91,7 +91,12 @@ class Counter implements CallOutput {
 
 function newClient(): Client {
   const context = new Context(new StoreService(), true);
-  return { context, gates: new Gates(SERVER_LIMITS, READER), nowMs: () => 0, runInTurn: (task) => task() };
+  return {
+    context,
+    admission: new ConnectionAdmission(SERVER_LIMITS, READER),
+    nowMs: () => 0,
+    runInTurn: (task) => task(),
+  };
 }
 
 test('every method answers every request', () => {
@@ -113,7 +118,7 @@ test('every method answers every request', () => {
       if (random.chance(0.3) && bytes.length > 0) bytes[random.int(0, bytes.length - 1)] = random.int(0, 255);
       call.take(method.request.decode(bytes));
     } catch (error) {
-      output.fail(errorFor(error));
+      output.fail(toClientError(error));
       counts.unreadable += 1;
     }
     call.end();

@@ -8,7 +8,7 @@ import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { Gates, Pass } from '../../../src/server/admission.ts';
+import { ConnectionAdmission, Permit } from '../../../src/server/admission.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
@@ -40,8 +40,8 @@ describe('admission control', () => {
   /**
    * Admission control polls while a request waits. If it were left open, its timer would fire during the tests of other files.
    */
-  function openGates(): Gates {
-    const gates = new Gates(limits, owner);
+  function openGates(): ConnectionAdmission {
+    const gates = new ConnectionAdmission(limits, owner);
     onTestFinished(() => gates.close());
     return gates;
   }
@@ -50,7 +50,7 @@ describe('admission control', () => {
     unsentBytes = 0;
     const gate = openGates().requests;
     const begun: number[] = [];
-    const passes = Array.from({ length: 12 }, (_, i) => new Pass(() => void begun.push(i)));
+    const passes = Array.from({ length: 12 }, (_, i) => new Permit(() => void begun.push(i)));
     for (const pass of passes) gate.enter(pass);
     expect(begun).toEqual([0, 1, 2, 3]);
     // A request that is canceled before it begins is skipped.
@@ -60,17 +60,17 @@ describe('admission control', () => {
     expect([2, 2, 2].map((count) => gate.reserve(count * MIB))).toEqual([true, true, false]);
     for (const i of [2, 3, 4, 6]) gate.leave(passes[i] ?? expect.fail());
     expect(begun).toHaveLength(6);
-    gate.look();
+    gate.poll();
     expect(begun).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
   });
 
   test('does not grow the stack for a long queue of requests that are answered at once', () => {
     unsentBytes = 3 * MIB;
     const gate = openGates().requests;
-    gate.look();
+    gate.poll();
     let count = 0;
     for (let i = 0; i < 20_000; i++) {
-      const pass: Pass = new Pass(() => {
+      const pass: Permit = new Permit(() => {
         count += 1;
         gate.leave(pass);
       });
@@ -78,7 +78,7 @@ describe('admission control', () => {
     }
     expect(count).toBe(0);
     unsentBytes = 0;
-    gate.look();
+    gate.poll();
     expect(count).toBe(20_000);
   });
 

@@ -19,7 +19,7 @@ import { Watches } from '../../../src/node/watches.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { Context, type Output } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/etcd-errors.ts';
-import { Gate } from '../../../src/server/admission.ts';
+import { AdmissionController } from '../../../src/server/admission.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import type { TypeOf } from '../../../src/lib/codec/schema.ts';
 import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/etcd-messages.ts';
@@ -38,7 +38,7 @@ class Store implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
   /** The number of times that changes were delivered to a watch. */
   toldCount = 0;
-  readonly gates: Set<Gate> = new Set();
+  readonly gates: Set<AdmissionController> = new Set();
   readonly #watches: Watches;
 
   constructor() {
@@ -82,7 +82,7 @@ class Store implements NodeService {
   turn(): void {
     this.#watches.advance(0);
     // These tests have no event loop, in which admission control would measure the unsent bytes.
-    for (const gate of this.gates) gate.look();
+    for (const gate of this.gates) gate.poll();
   }
 
   /** Runs turns of the node until no watch receives anything. */
@@ -97,7 +97,7 @@ class Store implements NodeService {
 /** All streams of one client. */
 class Streams {
   readonly clients: Client[] = [];
-  readonly gate = new Gate(
+  readonly gate = new AdmissionController(
     SERVER_LIMITS,
     { unsentBytes: () => this.unsentBytes, destroy: () => expect.fail('It was evicted') },
     new MemoryBudget(SERVER_LIMITS),
@@ -135,7 +135,7 @@ class Client implements Output<Response> {
     return this.failure !== undefined;
   }
 
-  get gate(): Gate {
+  get admission(): AdmissionController {
     return this.#all.gate;
   }
 
@@ -171,7 +171,7 @@ class Client implements Output<Response> {
     const then = this.#whenSent;
     this.#whenSent = undefined;
     then?.();
-    this.gate.look();
+    this.admission.poll();
   }
 
   finish(): void {

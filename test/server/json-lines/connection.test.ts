@@ -8,7 +8,7 @@ import { LIMITS, type Reply } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { JsonConnection } from '../../../src/server/json-lines/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { ServerFigures } from '../../../src/server/counters.ts';
+import { ServerMetrics } from '../../../src/server/counters.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import { TurnScheduler } from '../../../src/server/turns.ts';
 import { FakeService } from '../fake-service.ts';
@@ -317,7 +317,7 @@ test('json lines: a long reply yields the thread between its chunks, however fas
   const socket = new FastReader();
   const host = {
     service,
-    figures: new ServerFigures(),
+    figures: new ServerMetrics(),
     forward: false,
     handshaker: undefined,
     scheduler: new TurnScheduler(),
