@@ -1,6 +1,6 @@
 /**
  * The private protocol between clients and nodes in different processes. Each connection carries one bidirectional streaming gRPC
- * call, `Clients.Talk`. The client sends the name of its cluster in a header, and a node of another cluster rejects the call.
+ * call, `Clients.NativeTestCall`. The client sends the name of its cluster in a header, and a node of another cluster rejects the call.
  */
 import { isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from './http2/frames.ts';

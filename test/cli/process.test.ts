@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
 import { levelIn } from '../../src/demo/lessons/level-link.ts';
-import { FakeService, isOpening } from '../server/fake-service.ts';
+import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
 import { freePorts } from '../support/ports.ts';
 import { runHere } from './fake-context.ts';
 import { BIN, cli, Cli } from './processes.ts';
@@ -56,7 +56,7 @@ describe('without a server', () => {
   test('a write without a response is reported as having an unknown outcome', async () => {
     const service = new FakeService();
     service.deliver = (send, request) => {
-      if (request.kind === 'status' || isOpening(request)) send();
+      if (request.kind === 'status' || isOpenSessionRequest(request)) send();
     };
     const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
     const address = `127.0.0.1:${server.port}`;

@@ -9,7 +9,7 @@ const VALUE = Buffer.from('v');
 /** Creates a node that sends each watch one change, right after the watch's start revision. */
 function withOneChange(): FakeService {
   const service = new FakeService();
-  service.tell = ({ after = 0 }, count) => {
+  service.nextWatchEvent = ({ after = 0 }, count) => {
     const revision = after + 1;
     const row = { key: 'k', createRevision: 1, modRevision: revision, version: 2, lease: 0n, value: VALUE };
     return count === 0 ? { kind: 'changes', revision, changes: [{ ...row, previous: row }] } : undefined;

@@ -16,11 +16,11 @@ class Client {
   readonly service = new StoreService();
   readonly pending: (() => void)[] = [];
   readonly replies: Reply[] = [];
-  readonly gates: ConnectionAdmission;
+  readonly admission: ConnectionAdmission;
   unreadBytes = 0;
 
   constructor(expansion: number) {
-    this.gates = new ConnectionAdmission(SERVER_LIMITS, {
+    this.admission = new ConnectionAdmission(SERVER_LIMITS, {
       unsentBytes: () => this.unreadBytes,
       destroy: () => expect.fail(),
       expansion,
@@ -35,7 +35,7 @@ class Client {
       createTxn([], [createPut('w', ''), createRangeQuery({ start: key, end: `${key}z` })]),
     );
     for (let i = 0; i < count; i++)
-      this.gates.requests.submit(this.service, request, { forward: true }, (reply) => {
+      this.admission.requests.submit(this.service, request, { forward: true }, (reply) => {
         this.replies.push(reply);
         if (key === 'large' && reply.kind === 'done') this.unreadBytes += VALUE_BYTES;
       });
@@ -49,7 +49,7 @@ class Client {
     do {
       this.deliver();
       this.unreadBytes = 0;
-      this.gates.poll();
+      this.admission.poll();
     } while (this.pending.length > 0 || this.unreadBytes > 0);
   }
 }
@@ -72,7 +72,7 @@ test.each([
   client.write('large', largeCount);
   client.readAll();
   expect(client.replies.filter(({ kind }) => kind === 'done')).toHaveLength(smallCount + largeCount);
-  expect(client.gates.budget.usedBytes).toBe(0);
+  expect(client.admission.budget.usedBytes).toBe(0);
 });
 
 test.each([1, 6])('large results after small ones stay within the budget (expansion %i)', (expansion) => {
@@ -86,8 +86,8 @@ test.each([1, 6])('large results after small ones stay within the budget (expans
   expect(keptBytes).toBeGreaterThan(0);
   expect(keptBytes).toBeLessThan(SERVER_LIMITS.clientsBytesMax / 4);
   expect(client.replies.at(-1)).toMatchObject({ kind: 'error', code: 'unknown' });
-  client.gates.close();
-  expect(client.gates.budget.usedBytes).toBe(0);
+  client.admission.close();
+  expect(client.admission.budget.usedBytes).toBe(0);
 });
 
 test.each([1, 60_000])(

@@ -20,7 +20,7 @@ import { ask } from './wire.ts';
 const VALUE_BYTES = 1_000_000;
 
 /** The data that the store must hold: 20 MB under `big/`, a value that takes 6 MB in JSON, and the leader of an election. */
-export const LARGE_ROWS: readonly (readonly [key: string, value: string])[] = [
+export const LARGE_KEY_VALUES: readonly (readonly [key: string, value: string])[] = [
   ['a-zeros', '\0'.repeat(VALUE_BYTES)],
   ...Array.from({ length: 20 }, (_, i) => [`big/${i + 10}`, 'v'.repeat(VALUE_BYTES)] as const),
   ['election/1', 'v'.repeat(VALUE_BYTES)],
@@ -34,17 +34,17 @@ const WATCH = { create_request: { ...LIST, start_revision: 2 } };
 const NATIVE_READ = createRangeQuery({ start: 'big/10', end: 'big/14' });
 const NATIVE_WRITE: Operation = createTxn([], [createPut('w', ''), NATIVE_READ]);
 
-function lines(request: unknown, count: number): Buffer {
+function buildJsonLines(request: unknown, count: number): Buffer {
   return Buffer.from(`${JSON.stringify(request)}\n`.repeat(count));
 }
 
-function http1(path: string, request: unknown, count: number): Buffer {
+function buildHttp1(path: string, request: unknown, count: number): Buffer {
   const body = JSON.stringify(request);
   return Buffer.from(`POST ${path} HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`.repeat(count));
 }
 
 /** Opens `count` streams with the same request. Each gets a flow-control window of `windowBytes`, which is never widened. */
-function http2(path: string, body: Uint8Array | undefined, count: number, windowBytes = 0): Buffer {
+function buildHttp2(path: string, body: Uint8Array | undefined, count: number, windowBytes = 0): Buffer {
   const type = path.includes('.') ? 'application/grpc' : 'application/json';
   const head = { ':method': body ? 'POST' : 'GET', ':scheme': 'http', ':path': path, 'content-type': type };
   const fields = encodeFields(Object.entries(head).map(([name, value]) => ({ name, value })));
@@ -78,8 +78,8 @@ function encodeMessage(path: string, request: unknown): Uint8Array {
   return bytes;
 }
 
-function grpc(path: string, request: unknown, count: number, windowBytes = 0): Buffer {
-  return http2(path, encodeMessage(path, request), count, windowBytes);
+function buildGrpc(path: string, request: unknown, count: number, windowBytes = 0): Buffer {
+  return buildHttp2(path, encodeMessage(path, request), count, windowBytes);
 }
 
 /**
@@ -89,43 +89,53 @@ function grpc(path: string, request: unknown, count: number, windowBytes = 0): B
 function createManyWatches(): Buffer {
   const path = '/etcdserverpb.Watch/Watch';
   const message = encodeMessage(path, { create_request: { key: b('polite') } });
-  return http2(path, Buffer.concat(Array.from({ length: 23_000 }, () => message)), 4, 2 ** 30);
+  return buildHttp2(path, Buffer.concat(Array.from({ length: 23_000 }, () => message)), 4, 2 ** 30);
 }
 
-function talk(createItem: (id: number) => ClientItem): Buffer {
+function buildNativeCall(createItem: (id: number) => ClientItem): Buffer {
   const messages = encodeClientItems(Array.from({ length: 100 }, (_, id) => createItem(id)));
-  return http2(CLIENT_STREAM_PATH, Buffer.concat(messages), 1);
+  return buildHttp2(CLIENT_STREAM_PATH, Buffer.concat(messages), 1);
 }
 
 /** The name of each greedy client, and all the bytes that it sends. */
 export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[] = [
-  ['JSON reads', lines({ Get: { key: 'a-zeros' } }, 256)],
+  ['JSON reads', buildJsonLines({ Get: { key: 'a-zeros' } }, 256)],
   [
     'JSON transactions',
     // oxlint-disable-next-line unicorn/no-thenable -- the protocol has this name
-    lines({ Txn: { then: Array.from({ length: 4 }, () => ({ Get: { key: 'big/10' } })) } }, 256),
+    buildJsonLines({ Txn: { then: Array.from({ length: 4 }, () => ({ Get: { key: 'big/10' } })) } }, 256),
   ],
-  ['JSON compare-and-sets', lines({ Cas: { key: 'a-zeros', expected: 'x', value: 'y' } }, 256)],
-  ['a JSON watch', lines({ Watch: { prefix: '', after: 1 } }, 1)],
-  ['HTTP/1.1 reads', http1('/v3/kv/range', FOUR_ROWS, 100)],
-  ['HTTP/1.1 lists', http1('/v3/kv/range', LIST, 10)],
-  ['an HTTP/1.1 watch', http1('/v3/watch', WATCH, 1)],
-  ['HTTP/2 reads', http2('/v3/kv/range', Buffer.from(JSON.stringify(FOUR_ROWS)), 300)],
-  ['HTTP/2 metrics', http2('/metrics', undefined, 1000)],
-  ['gRPC reads', grpc('/etcdserverpb.KV/Range', FOUR_ROWS, 300)],
-  ['gRPC reads without their last bytes', grpc('/etcdserverpb.KV/Range', ROW, 60, VALUE_BYTES)],
-  ['gRPC lists', grpc('/etcdserverpb.KV/Range', LIST, 2)],
-  ['gRPC transactions', grpc('/etcdserverpb.KV/Txn', WRITE, 300)],
-  ['gRPC watches', grpc('/etcdserverpb.Watch/Watch', WATCH, 100)],
+  ['JSON compare-and-sets', buildJsonLines({ Cas: { key: 'a-zeros', expected: 'x', value: 'y' } }, 256)],
+  ['a JSON watch', buildJsonLines({ Watch: { prefix: '', after: 1 } }, 1)],
+  ['HTTP/1.1 reads', buildHttp1('/v3/kv/range', FOUR_ROWS, 100)],
+  ['HTTP/1.1 lists', buildHttp1('/v3/kv/range', LIST, 10)],
+  ['an HTTP/1.1 watch', buildHttp1('/v3/watch', WATCH, 1)],
+  ['HTTP/2 reads', buildHttp2('/v3/kv/range', Buffer.from(JSON.stringify(FOUR_ROWS)), 300)],
+  ['HTTP/2 metrics', buildHttp2('/metrics', undefined, 1000)],
+  ['gRPC reads', buildGrpc('/etcdserverpb.KV/Range', FOUR_ROWS, 300)],
+  ['gRPC reads without their last bytes', buildGrpc('/etcdserverpb.KV/Range', ROW, 60, VALUE_BYTES)],
+  ['gRPC lists', buildGrpc('/etcdserverpb.KV/Range', LIST, 2)],
+  ['gRPC transactions', buildGrpc('/etcdserverpb.KV/Txn', WRITE, 300)],
+  ['gRPC watches', buildGrpc('/etcdserverpb.Watch/Watch', WATCH, 100)],
   ['thousands of gRPC watches', createManyWatches()],
-  ['gRPC leaders', grpc('/v3electionpb.Election/Leader', { name: b('election') }, 300)],
-  ['gRPC observers', grpc('/v3electionpb.Election/Observe', { name: b('election') }, 300)],
-  ['gRPC snapshots', grpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],
-  ['native reads', talk((id) => ({ kind: 'request', id, request: { kind: 'query', query: NATIVE_READ } }))],
-  ['native transactions', talk((id) => ({ kind: 'request', id, request: createWriteRequest(NATIVE_WRITE) }))],
+  ['gRPC leaders', buildGrpc('/v3electionpb.Election/Leader', { name: b('election') }, 300)],
+  ['gRPC observers', buildGrpc('/v3electionpb.Election/Observe', { name: b('election') }, 300)],
+  ['gRPC snapshots', buildGrpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],
+  [
+    'native reads',
+    buildNativeCall((id) => ({ kind: 'request', id, request: { kind: 'query', query: NATIVE_READ } })),
+  ],
+  [
+    'native transactions',
+    buildNativeCall((id) => ({ kind: 'request', id, request: createWriteRequest(NATIVE_WRITE) })),
+  ],
   [
     'native watches',
-    talk((id) => ({ kind: 'watch', id, watch: { range: createPrefixRange(''), after: 1, prevKv: false } })),
+    buildNativeCall((id) => ({
+      kind: 'watch',
+      id,
+      watch: { range: createPrefixRange(''), after: 1, prevKv: false },
+    })),
   ],
 ];
 

@@ -7,7 +7,7 @@ import { getValueAtPath } from '../../src/lib/validate.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { pick } from '../support/kv-draw.ts';
 import { freePorts } from '../support/ports.ts';
-import { GREEDY_CLIENTS, LARGE_ROWS, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
+import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
 import { ask } from './wire.ts';
 
 const DURATION_MS = process.env['EVERYTHING'] === '1' ? 60_000 : 20_000;
@@ -24,7 +24,7 @@ test('greedy clients cost bounded memory, cause no election, and do not starve o
     clientPorts: { basePort, strict: true },
   });
   const port = basePort + (await cluster.leader()).id - 1;
-  for (const [key, value] of LARGE_ROWS)
+  for (const [key, value] of LARGE_KEY_VALUES)
     expect(await ask(port, `${JSON.stringify({ Set: { key, value } })}\n`)).toEqual([
       expect.stringContaining('"ok"'),
     ]);

@@ -21,7 +21,7 @@ beforeEach(async () => {
 afterEach(() => server.close());
 
 /** Returns the status code and the body. */
-async function fetched(path: string, init: RequestInit = {}): Promise<readonly [number, string]> {
+async function fetchText(path: string, init: RequestInit = {}): Promise<readonly [number, string]> {
   const answer = await fetch(`http://127.0.0.1:${server.port}${path}`, init);
   return [answer.status, await answer.text()];
 }
@@ -57,9 +57,9 @@ describe('health probes', () => {
   const failed = { ...STATUS, storage: 'failed', problems: ['It has stopped: EIO'] } as const;
 
   test('/readyz answers 200, or 503 with the reason', async () => {
-    expect(await fetched('/readyz')).toEqual([200, 'ok\n']);
+    expect(await fetchText('/readyz')).toEqual([200, 'ok\n']);
     service.intercept = () => UNREADY;
-    expect(await fetched('/readyz?verbose')).toEqual([503, 'It knows no leader\n']);
+    expect(await fetchText('/readyz?verbose')).toEqual([503, 'It knows no leader\n']);
     const answer = await untilClosed(server.port, 'GET /readyz HTTP/1.0\r\n\r\n');
     expect(answer).toMatch(/^HTTP\/1\.1 503 Service Unavailable\r\n/);
     expect(answer).toMatch(/\r\n\r\nIt knows no leader\n$/);
@@ -68,9 +68,9 @@ describe('health probes', () => {
 
   test('/livez fails only if the node has stopped permanently', async () => {
     service.intercept = (request) => (request.kind === 'ready' ? UNREADY : undefined);
-    expect(await fetched('/livez')).toEqual([200, 'ok\n']);
+    expect(await fetchText('/livez')).toEqual([200, 'ok\n']);
     service.status = failed;
-    expect(await fetched('/livez')).toEqual([503, 'It has stopped: EIO\n']);
+    expect(await fetchText('/livez')).toEqual([503, 'It has stopped: EIO\n']);
   });
 
   test('HEAD has no body, and a request may come byte by byte', async () => {
@@ -83,16 +83,16 @@ describe('health probes', () => {
   });
 
   test('/version and /health have the same format as in etcd', async () => {
-    expect(await fetched('/version')).toEqual([200, '{"etcdserver":"3.5.21","etcdcluster":"3.5.0"}']);
-    expect(await fetched('/health')).toEqual([200, '{"health":"true","reason":""}']);
+    expect(await fetchText('/version')).toEqual([200, '{"etcdserver":"3.5.21","etcdcluster":"3.5.0"}']);
+    expect(await fetchText('/health')).toEqual([200, '{"health":"true","reason":""}']);
     service.facts = { ...service.facts, leader: 0 };
     service.intercept = () => UNREADY;
-    expect(await fetched('/health')).toEqual([503, '{"health":"false","reason":"RAFT NO LEADER"}']);
+    expect(await fetchText('/health')).toEqual([503, '{"health":"false","reason":"RAFT NO LEADER"}']);
   });
 
   test('/health agrees with /readyz', async () => {
     service.intercept = () => UNREADY;
-    expect(await fetched('/health')).toEqual([503, '{"health":"false","reason":"It knows no leader"}']);
+    expect(await fetchText('/health')).toEqual([503, '{"health":"false","reason":"It knows no leader"}']);
   });
 
   test('a request may have an absolute URL and long header fields', async () => {
@@ -101,7 +101,7 @@ describe('health probes', () => {
   });
 
   test.each(['/', '/readyz/', '/healthz', '/v3/kv/nope', '/constructor'])('%s is not found', async (path) => {
-    expect(await fetched(path)).toEqual([404, 'Not Found\n']);
+    expect(await fetchText(path)).toEqual([404, 'Not Found\n']);
     expect(service.requests).toEqual([]);
   });
 
@@ -120,7 +120,7 @@ describe('health probes', () => {
     const headers = { origin: 'http://127.0.0.1' };
     for (const path of ['/version', '/v3/kv/put', '/readyz']) {
       const method = path.startsWith('/v3') ? 'POST' : 'GET';
-      const [status, body] = await fetched(path, { method, headers });
+      const [status, body] = await fetchText(path, { method, headers });
       expect([status, body]).toEqual([403, expect.stringContaining('web pages may not use this port')]);
     }
     expect(service.requests).toEqual([]);

@@ -4,7 +4,7 @@ import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { IdleTimeout } from '../../src/server/idle-timeout.ts';
 
 /** Checks a client that neither reads nor writes every 10 ms. Returns the first state detected, and its time. */
-function paceOf(writableLengthAt: (nowMs: number) => number, untilMs: number): string | undefined {
+function detectIdleState(writableLengthAt: (nowMs: number) => number, untilMs: number): string | undefined {
   let nowMs = 0;
   const limits = { ...SERVER_LIMITS, writeStallMs: 100, idleMs: 500 };
   const socket = { bytesRead: 0, bytesWritten: 0, writableLength: 0 };
@@ -19,13 +19,13 @@ function paceOf(writableLengthAt: (nowMs: number) => number, untilMs: number): s
 }
 
 test('a client is stalled some time after output has begun to wait for it', () => {
-  expect(paceOf((nowMs) => (nowMs < 400 ? 0 : 7), 1000)).toBe('stalled at 510');
+  expect(detectIdleState((nowMs) => (nowMs < 400 ? 0 : 7), 1000)).toBe('stalled at 510');
 });
 
 test('a response that was just written does not count as a stall, even after a long silence', () => {
-  expect(paceOf((nowMs) => (nowMs === 400 ? 7 : 0), 490)).toBeUndefined();
+  expect(detectIdleState((nowMs) => (nowMs === 400 ? 7 : 0), 490)).toBeUndefined();
 });
 
 test('a client is silent when there is no traffic in either direction', () => {
-  expect(paceOf(() => 0, 1000)).toBe('silent at 510');
+  expect(detectIdleState(() => 0, 1000)).toBe('silent at 510');
 });

@@ -7,7 +7,7 @@ import { createPut } from '../../src/kv/operation.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
-import { GREEDY_CLIENTS, LARGE_ROWS, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
+import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
 
 const MIB = 1_048_576;
 const BUDGET_BYTES = 32 * MIB;
@@ -18,7 +18,7 @@ const sockets: Socket[] = [];
 
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   service = new StoreService();
-  for (const [key, value] of LARGE_ROWS) service.apply(createPut(key, value));
+  for (const [key, value] of LARGE_KEY_VALUES) service.apply(createPut(key, value));
   // As in a node, many requests are in flight before the first one is answered.
   service.deliver = (send) => void setImmediate(send);
   const all = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };

@@ -5,7 +5,7 @@ import { createPut } from '../../src/kv/operation.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
-import { LARGE_ROWS } from './greedy-clients.ts';
+import { LARGE_KEY_VALUES } from './greedy-clients.ts';
 import { open } from './wire.ts';
 
 const MIB = 1_048_576;
@@ -17,7 +17,7 @@ const sockets: Socket[] = [];
 
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   service = new StoreService();
-  for (const [key, value] of LARGE_ROWS) service.apply(createPut(key, value));
+  for (const [key, value] of LARGE_KEY_VALUES) service.apply(createPut(key, value));
   // As in a node, many requests are in flight before the first one is answered.
   service.deliver = (send) => void setImmediate(send);
   const all = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };

@@ -23,7 +23,7 @@ beforeEach(async () => {
 afterEach(() => server.close());
 
 /** Fetches the metrics, checks that every line is well-formed, and returns the samples by name and labels. */
-async function samples(): Promise<ReadonlyMap<string, number>> {
+async function fetchSamples(): Promise<ReadonlyMap<string, number>> {
   const answer = await fetch(`http://127.0.0.1:${server.port}/metrics`);
   expect(answer.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8');
   const found = new Map<string, number>();
@@ -44,7 +44,7 @@ async function samples(): Promise<ReadonlyMap<string, number>> {
 }
 
 test('/metrics reports the values of status under the metric names of etcd', async () => {
-  const page = await samples();
+  const page = await fetchSamples();
   const expected = {
     etcd_server_has_leader: 1,
     etcd_server_is_leader: 0,
@@ -68,7 +68,7 @@ test('/metrics reports the values of status under the metric names of etcd', asy
   };
   expect(Object.fromEntries(page)).toMatchObject(expected);
   service.status = { ...service.status, leader: undefined, freeBytes: undefined };
-  const other = await samples();
+  const other = await fetchSamples();
   expect([other.get('etcd_server_has_leader'), other.has('oxide_kv_disk_free_bytes')]).toEqual([0, false]);
 });
 
@@ -98,7 +98,7 @@ const WANTED = [
 ];
 
 test('all metrics that the dashboard and alerts of etcd use exist from the start', async () => {
-  const page = await samples();
+  const page = await fetchSamples();
   expect(WANTED.filter((key) => !page.has(key))).toEqual([]);
   for (const path of METHODS.keys()) {
     const [, name, method] = path.split('/');
@@ -116,8 +116,8 @@ test('all metrics that the dashboard and alerts of etcd use exist from the start
 });
 
 /** Counts the open watches as etcd's dashboard does. */
-async function openWatches(): Promise<number> {
-  const calls = [...(await samples())].filter(([key]) => key.includes('etcdserverpb.Watch'));
+async function countOpenWatches(): Promise<number> {
+  const calls = [...(await fetchSamples())].filter(([key]) => key.includes('etcdserverpb.Watch'));
   return calls.reduce((sum, [key, count]) => sum + (key.includes('started') ? count : -count), 0);
 }
 
@@ -127,9 +127,9 @@ test('open watches are counted as started minus handled calls', async () => {
     'POST /v3/watch HTTP/1.1\r\nContent-Length: 33\r\n\r\n{"create_request":{"key":"YQ=="}}',
   );
   await watch.waitLines(7);
-  expect(await openWatches()).toBe(1);
+  expect(await countOpenWatches()).toBe(1);
   watch.socket.destroy();
-  await expect.poll(openWatches).toBe(0);
+  await expect.poll(countOpenWatches).toBe(0);
 });
 
 test('requests are counted by kind and outcome in every protocol, and calls by method and code', async () => {
@@ -140,7 +140,7 @@ test('requests are counted by kind and outcome in every protocol, and calls by m
   const put = await fetch(`http://127.0.0.1:${server.port}/v3/kv/put`, { method: 'POST', body });
   expect(put.status).not.toBe(200);
   const labels = 'grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put"';
-  const page = Object.fromEntries(await samples());
+  const page = Object.fromEntries(await fetchSamples());
   expect(page).toMatchObject({
     'oxide_kv_requests_total{kind="query",outcome="ok"}': 1,
     'oxide_kv_requests_total{kind="write",outcome="ok"}': 1,
@@ -156,7 +156,7 @@ test('requests are counted by kind and outcome in every protocol, and calls by m
 test('traffic is reported by client address, even after the client has disconnected', async () => {
   const line = `{"Set":{"key":"a","value":"${'x'.repeat(100_000)}"}}\n`;
   await ask(server.port, line);
-  const page = await samples();
+  const page = await fetchSamples();
   expect(page.get('oxide_kv_client_received_bytes_total{client="127.0.0.1"}')).toBeGreaterThan(100_000);
   expect(page.get('etcd_network_client_grpc_received_bytes_total')).toBeGreaterThan(100_000);
   expect(page.get('oxide_kv_client_connections{client="127.0.0.1"}')).toBeGreaterThan(0);

@@ -38,7 +38,7 @@ async function serve(tls: Certificates | undefined, service = new FakeService())
 }
 
 /** Sets a key and gets it. */
-async function visit(port: number, options: ConnectOptions): Promise<string | undefined> {
+async function setAndGet(port: number, options: ConnectOptions): Promise<string | undefined> {
   const client = await connect(`127.0.0.1:${port}`, { timeoutMs: 5000, ...options });
   try {
     await client.set('a', '1');
@@ -48,7 +48,7 @@ async function visit(port: number, options: ConnectOptions): Promise<string | un
   }
 }
 
-function fetched(port: number, path: string): Promise<string> {
+function fetchText(port: number, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const request = get({ host: '127.0.0.1', port, path, ca: AUTHORITY, agent: false }, (answer) => {
       let text = `${answer.statusCode} `;
@@ -59,7 +59,7 @@ function fetched(port: number, path: string): Promise<string> {
   });
 }
 
-function fetchedByHttp2(port: number, path: string): Promise<string> {
+function fetchTextOverHttp2(port: number, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const session = connectHttp2(`https://127.0.0.1:${port}`, { ca: AUTHORITY });
     session.on('error', reject);
@@ -77,10 +77,10 @@ function fetchedByHttp2(port: number, path: string): Promise<string> {
 describe('over TLS', () => {
   test('a client can use any protocol', async () => {
     const port = await serve(NODE);
-    expect(await visit(port, { ca: AUTHORITY })).toBe('1');
-    expect(await fetched(port, '/readyz')).toBe('200 ok\n');
-    expect(await fetchedByHttp2(port, '/readyz')).toBe('200 ok\n');
-    expect(await fetched(port, '/metrics')).toMatch(
+    expect(await setAndGet(port, { ca: AUTHORITY })).toBe('1');
+    expect(await fetchText(port, '/readyz')).toBe('200 ok\n');
+    expect(await fetchTextOverHttp2(port, '/readyz')).toBe('200 ok\n');
+    expect(await fetchText(port, '/metrics')).toMatch(
       /^oxide_kv_client_received_bytes_total\{client="127\.0\.0\.1"\} [1-9]/m,
     );
   });
@@ -111,7 +111,8 @@ describe('over TLS', () => {
       lease: 0n,
       value: Buffer.from('v'),
     };
-    service.tell = (_, count) => (count === 0 ? { kind: 'changes', revision: 5, changes: [row] } : undefined);
+    service.nextWatchEvent = (_, count) =>
+      count === 0 ? { kind: 'changes', revision: 5, changes: [row] } : undefined;
     const client = await connect(`127.0.0.1:${await serve(NODE, service)}`, { ca: AUTHORITY });
     const changes = client.watch('k', { after: 4 })[Symbol.asyncIterator]();
     expect(await changes.next()).toMatchObject({ value: { revision: 5, value: Buffer.from('v') } });
@@ -135,7 +136,7 @@ describe('plain text at a TLS port', () => {
     call.send({ key: 'YQ==' });
     expect(await call.outcome).toMatchObject({ code: 9, message: expect.stringMatching(WORD) });
     client.socket.destroy();
-    await expect(visit(port, {})).rejects.toThrow(WORD);
+    await expect(setAndGet(port, {})).rejects.toThrow(WORD);
     expect(service.requests).toEqual([]);
   });
 });
@@ -149,7 +150,7 @@ describe('a client rejects', () => {
   ])('%s, at once and with a clear message', async (_, tls, ca, words) => {
     const port = await serve(tls);
     const begunMs = performance.now();
-    await expect(visit(port, { ca, timeoutMs: 60_000 })).rejects.toThrow(words);
+    await expect(setAndGet(port, { ca, timeoutMs: 60_000 })).rejects.toThrow(words);
     expect(performance.now() - begunMs).toBeLessThan(30_000);
   });
 });
@@ -158,13 +159,13 @@ describe('a server that requires client certificates', () => {
   test('serves only clients whose certificate its authority has signed', async () => {
     const service = new FakeService();
     const port = await serve({ ...NODE, ca: AUTHORITY }, service);
-    await expect(visit(port, { ca: AUTHORITY })).rejects.toThrow('it requires a client certificate');
+    await expect(setAndGet(port, { ca: AUTHORITY })).rejects.toThrow('it requires a client certificate');
     for (const other of [STRANGER, EXPIRED])
-      await expect(visit(port, { ca: AUTHORITY, ...other, wait: false })).rejects.toThrow(
+      await expect(setAndGet(port, { ca: AUTHORITY, ...other, wait: false })).rejects.toThrow(
         'does it accept the certificate of this client?',
       );
     expect(service.requests).toEqual([]);
-    expect(await visit(port, { ca: AUTHORITY, ...ELSEWHERE })).toBe('1');
+    expect(await setAndGet(port, { ca: AUTHORITY, ...ELSEWHERE })).toBe('1');
   });
 });
 
@@ -202,7 +203,7 @@ test('a handshake that does not finish times out after lineMs', async () => {
 });
 
 /** Sends `text` and reads no response. Returns the milliseconds until the server closes the connection. */
-async function closedAfter(port: number, text: string): Promise<number> {
+async function measureTimeUntilClose(port: number, text: string): Promise<number> {
   const socket = connectSecurely({ host: '127.0.0.1', port, ca: AUTHORITY });
   socket.on('error', () => undefined);
   await once(socket, 'secureConnect');
@@ -215,7 +216,7 @@ async function closedAfter(port: number, text: string): Promise<number> {
 
 describe('the limits of the server apply over TLS', () => {
   test('a client that sends nothing is closed after idleMs', async () => {
-    expect(await closedAfter(await serve(NODE), '')).toBeGreaterThan(1900);
+    expect(await measureTimeUntilClose(await serve(NODE), '')).toBeGreaterThan(1900);
   });
 
   test('a client that reads nothing is closed after writeStallMs, in every protocol', async () => {
@@ -223,11 +224,11 @@ describe('the limits of the server apply over TLS', () => {
     service.data.set('k', new Uint8Array(1_500_000));
     const port = await serve(NODE, service);
     const line = '{"Get":{"key":"aw==","encoding":"base64"}}\n';
-    expect(await closedAfter(port, line.repeat(20))).toBeGreaterThan(450);
+    expect(await measureTimeUntilClose(port, line.repeat(20))).toBeGreaterThan(450);
     const body = '{"key":"aw=="}';
     const head = `POST /v3/kv/range HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n`;
     service.intercept = () => found(new Uint8Array(1_500_000), 1);
-    expect(await closedAfter(port, `${head}${body}`.repeat(20))).toBeGreaterThan(450);
+    expect(await measureTimeUntilClose(port, `${head}${body}`.repeat(20))).toBeGreaterThan(450);
   });
 });
 
@@ -258,7 +259,7 @@ test.each([
 });
 
 /** Returns the bytes of a TLS ClientHello. */
-async function clientHello(): Promise<Buffer> {
+async function captureClientHello(): Promise<Buffer> {
   const server = createServer((socket) => socket.on('error', () => undefined)).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const address = server.address();
@@ -274,7 +275,7 @@ async function clientHello(): Promise<Buffer> {
 
 test('corrupted and abandoned handshakes do not affect other clients', async () => {
   const random = new Random('handshakes');
-  const hello = await clientHello();
+  const hello = await captureClientHello();
   const port = await serve({ ...NODE, ca: AUTHORITY });
   for (let i = 0; i < 400; i++) {
     const bytes = Buffer.from(
@@ -298,5 +299,5 @@ test('corrupted and abandoned handshakes do not affect other clients', async () 
     socket.destroy();
   }
   await expect.poll(() => servers.at(-1)?.connections).toBe(0);
-  expect(await visit(port, { ca: AUTHORITY, ...NODE })).toBe('1');
+  expect(await setAndGet(port, { ca: AUTHORITY, ...NODE })).toBe('1');
 });

@@ -46,9 +46,9 @@ const HTTP1 = 'HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n';
  * The start of a request, data that may follow endlessly, and the expected response. Without a response, the connection is
  * closed.
  */
-type Beginning = readonly [what: string, begin: string, rest: string, answer: RegExp | undefined];
+type PartialRequest = readonly [what: string, begin: string, rest: string, answer: RegExp | undefined];
 
-const BEGINNINGS: readonly Beginning[] = [
+const PARTIAL_REQUESTS: readonly PartialRequest[] = [
   ['a line of JSON', '{"Set"', ' ', undefined],
   ['the head of HTTP/1.1', 'POST /v3/kv/put HTTP/1.1\r\n', 'x', undefined],
   ['a body by HTTP/1.1', `POST /v3/kv/put ${HTTP1}6\r\n{"key"\r\n`, '1\r\n \r\n', /408 Request Timeout/],
@@ -84,7 +84,7 @@ const BEGINNINGS: readonly Beginning[] = [
   ],
 ];
 
-async function isGivenUp(wire: Wire, answer: RegExp | undefined): Promise<void> {
+async function expectTimeout(wire: Wire, answer: RegExp | undefined): Promise<void> {
   if (answer === undefined) await wire.closed;
   else await expect.poll(wire.text).toMatch(answer);
 }
@@ -92,23 +92,23 @@ async function isGivenUp(wire: Wire, answer: RegExp | undefined): Promise<void> 
 describe('the read deadline', () => {
   beforeEach(() => openServer({ lineMs: 200, lingerMs: 100 }));
 
-  test.each(BEGINNINGS)('%s that is not completed times out', async (_, begin, _rest, answer) => {
+  test.each(PARTIAL_REQUESTS)('%s that is not completed times out', async (_, begin, _rest, answer) => {
     const wire = await open(server.port);
     const begunMs = performance.now();
     wire.socket.write(begin, 'latin1');
-    await isGivenUp(wire, answer);
+    await expectTimeout(wire, answer);
     expect(performance.now() - begunMs).toBeGreaterThan(150);
     expect(service.requests).toEqual([]);
     wire.socket.destroy();
   });
 
-  test.each(BEGINNINGS.filter(([, , rest]) => rest !== ''))(
+  test.each(PARTIAL_REQUESTS.filter(([, , rest]) => rest !== ''))(
     '%s that only trickles in also times out',
     async (_, begin, rest, answer) => {
       const wire = await open(server.port);
       wire.socket.write(begin, 'latin1');
       const drip = setInterval(() => wire.socket.write(rest, 'latin1'), 50);
-      await isGivenUp(wire, answer);
+      await expectTimeout(wire, answer);
       clearInterval(drip);
       expect(service.requests).toEqual([]);
       wire.socket.destroy();
@@ -134,7 +134,7 @@ describe('the memory budget of all clients', () => {
   beforeEach(() => openServer({ clientsBytesMax: 420_000, lingerMs: 100 }));
 
   /** Opens clients that have sent a part of their requests, cycling through the protocols. */
-  async function halfSent(count: number): Promise<readonly Wire[]> {
+  async function sendPartialRequests(count: number): Promise<readonly Wire[]> {
     const begins = [
       `{"Set":{"key":"k","value":"${PIECE}`,
       `POST /v3/kv/put HTTP/1.1\r\nContent-Length: 16021\r\n\r\n{"key":"YQ==","x":"${PIECE}`,
@@ -157,7 +157,7 @@ describe('the memory budget of all clients', () => {
   test('rejects new requests in every protocol when it is full, and lets partial requests finish', async () => {
     const client = new GrpcClient(server.port);
     const early = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
-    const wires = await halfSent(18);
+    const wires = await sendPartialRequests(18);
     await expect.poll(putByHttp).toBe(503);
     expect(await client.call('/etcdserverpb.KV/Put', put)).toMatchObject({
       code: 8,
@@ -181,7 +181,7 @@ describe('the memory budget of all clients', () => {
   });
 
   test('is freed when its clients disconnect', async () => {
-    const wires = await halfSent(18);
+    const wires = await sendPartialRequests(18);
     await expect.poll(putByHttp).toBe(503);
     for (const wire of wires) wire.socket.destroy();
     await expect.poll(putByHttp).toBe(200);

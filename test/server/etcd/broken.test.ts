@@ -40,7 +40,7 @@ const STEPS = ['request_range', 'request_put', 'request_delete_range', 'request_
 /**
  * Generates the fields of all request types, with random values of the right type. A message ignores the fields that it lacks.
  */
-function anything(random: Random, depth = 0): Record<string, unknown> {
+function generateFields(random: Random, depth = 0): Record<string, unknown> {
   const found: Record<string, unknown> = { key: random.pick(KEYS) };
   const add = (names: readonly string[], value: () => unknown): void => {
     for (const name of names) if (random.chance(0.4)) found[name] = value();
@@ -51,7 +51,7 @@ function anything(random: Random, depth = 0): Record<string, unknown> {
   add(NAMES, () => random.int(0, 6));
   add(['peerURLs'], () => [random.pick(['', 'http://127.0.0.1:8003', 'https://127.0.0.1:8004'])]);
   if (depth > 2) return found;
-  const nested = (): unknown => anything(random, depth + 1);
+  const nested = (): unknown => generateFields(random, depth + 1);
   add(['compare', 'success', 'failure'], () => Array.from({ length: random.int(0, 3) }, nested));
   if (depth === 0) add(['create_request', 'cancel_request', 'progress_request', 'leader'], nested);
   else found[random.pick(STEPS)] = nested();
@@ -89,7 +89,7 @@ class Counter implements CallOutput {
   }
 }
 
-function newClient(): Client {
+function createClient(): Client {
   const context = new Context(new StoreService(), true);
   return {
     context,
@@ -102,15 +102,15 @@ function newClient(): Client {
 test('every method answers every request', () => {
   const random = new Random('requests');
   const methods = [...METHODS];
-  let client = newClient();
+  let client = createClient();
   const counts = { answered: 0, refused: 0, unreadable: 0 };
   for (let i = often(15_000); i > 0; i--) {
     // Start with a new store, because a long history would only slow the test down.
-    if (i % 500 === 0) client = newClient();
+    if (i % 500 === 0) client = createClient();
     const [path, method] = random.pick(methods);
     const output = new Counter();
     const call = openCall(method, client, output);
-    const json = anything(random);
+    const json = generateFields(random);
     try {
       const request = method.request.fromJson(json);
       const bytes = method.request.encode(isObject(request) ? request : {}).slice();

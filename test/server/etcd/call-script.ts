@@ -17,10 +17,10 @@
 import { assert, defined } from '../../../src/lib/assert.ts';
 import { CODES } from '../../../src/net/etcd-errors.ts';
 import type { Call, GrpcClient, Outcome } from './grpc-client.ts';
-import { BYTES, Marks, ask, base64, fieldsOf, pathOf } from './marks.ts';
+import { BYTES, Placeholders, callMethod, base64, asFields, findMethodPath } from './marks.ts';
 
 const STREAMS: ReadonlySet<string> = new Set(['Watch', 'LeaseKeepAlive', 'Observe']);
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 /** The HTTP/2 error code with which a client cancels a stream. */
 const CANCEL = 8;
 
@@ -29,7 +29,7 @@ export class CallScript {
   readonly #client: GrpcClient;
   readonly #streams: Map<string, { readonly call: Call; heard: number }> = new Map();
   readonly #begun: Map<string, Call> = new Map();
-  readonly #marks = new Marks();
+  readonly #marks = new Placeholders();
   #lastStream = '';
 
   constructor(client: GrpcClient) {
@@ -44,25 +44,27 @@ export class CallScript {
   /** Runs one command, and returns the formatted response. */
   async run(command: string): Promise<string> {
     const [verb = '', ...rest] = command.split(' ');
-    if (verb === 'hear') return await this.#hear(Number(rest[0]), rest[1] === 'events');
+    if (verb === 'hear') return await this.#receive(Number(rest[0]), rest[1] === 'events');
     if (verb === 'head') {
       const [method = ''] = rest;
-      return this.#revisionIn(await ask(this.#client, method, this.#requestIn(rest.slice(1).join(' '))));
+      return this.#formatRevision(
+        await callMethod(this.#client, method, this.#parseRequest(rest.slice(1).join(' '))),
+      );
     }
     const begin = command.indexOf('{');
-    const request = begin < 0 ? undefined : this.#requestIn(command.slice(begin));
+    const request = begin < 0 ? undefined : this.#parseRequest(command.slice(begin));
     const [name = '', method = ''] = rest;
     if (verb === 'begin') {
-      const call = this.#client.open(pathOf(method));
+      const call = this.#client.open(findMethodPath(method));
       call.send(request);
       call.stream.end();
       this.#begun.set(name, call);
       return '';
     }
     if (verb === 'until') return await this.#until(Number(name), request);
-    if (verb === 'end') return this.#ended(await this.#callNamed(name).outcome);
+    if (verb === 'end') return this.#formatOutcome(await this.#getCall(name).outcome);
     if (verb === 'cancel') {
-      this.#callNamed(name).stream.reset(CANCEL);
+      this.#getCall(name).stream.reset(CANCEL);
       return '';
     }
     if (STREAMS.has(verb)) {
@@ -71,21 +73,21 @@ export class CallScript {
     }
     const fields = command.slice(0, begin).trim().split(' ').slice(1);
     const more = Object.fromEntries(fields.map((field) => field.split('=')));
-    return this.#ended(await this.#client.call(pathOf(verb), request, more));
+    return this.#formatOutcome(await this.#client.call(findMethodPath(verb), request, more));
   }
 
-  #callNamed(name: string): Call {
+  #getCall(name: string): Call {
     return defined(this.#begun.get(name), `call named ${name}`);
   }
 
-  #ended({ answers, code = 0, message }: Outcome): string {
-    return code === 0 ? this.#told(answers[0]) : told(code, message);
+  #formatOutcome({ answers, code = 0, message }: Outcome): string {
+    return code === 0 ? this.#formatResponse(answers[0]) : formatError(code, message);
   }
 
   async #until(count: number, range: unknown): Promise<string> {
-    const endMs = performance.now() + PATIENCE_MS;
+    const endMs = performance.now() + TIMEOUT_MS;
     for (;;) {
-      const { count: found = 0 } = fieldsOf(await ask(this.#client, 'Range', range));
+      const { count: found = 0 } = asFields(await callMethod(this.#client, 'Range', range));
       if (Number(found) === count) return '';
       assert(performance.now() < endMs, `There are ${String(found)} keys`);
     }
@@ -98,22 +100,22 @@ export class CallScript {
   }
 
   #send(method: string, request: unknown): void {
-    const stream = this.#streams.get(method) ?? { call: this.#client.open(pathOf(method)), heard: 0 };
+    const stream = this.#streams.get(method) ?? { call: this.#client.open(findMethodPath(method)), heard: 0 };
     this.#streams.set(method, stream);
     this.#lastStream = method;
     stream.call.send(request);
   }
 
-  async #hear(count: number, areEvents: boolean): Promise<string> {
+  async #receive(count: number, areEvents: boolean): Promise<string> {
     const stream = defined(this.#streams.get(this.#lastStream), 'stream');
-    const endMs = performance.now() + PATIENCE_MS;
+    const endMs = performance.now() + TIMEOUT_MS;
     const next = (): readonly unknown[] => stream.call.answers.slice(stream.heard);
-    const events = (): readonly unknown[] => next().flatMap((answer) => fieldsOf(answer)['events'] ?? []);
+    const events = (): readonly unknown[] => next().flatMap((response) => asFields(response)['events'] ?? []);
     while ((areEvents ? events() : next()).length < count) {
       assert(
         performance.now() < endMs,
         `Only this came: ${next()
-          .map((answer) => this.#told(answer))
+          .map((response) => this.#formatResponse(response))
           .join('\n')}`,
       );
       await new Promise((resolve) => void setTimeout(resolve, 1));
@@ -121,39 +123,39 @@ export class CallScript {
     const heard = areEvents ? next() : next().slice(0, count);
     const lines = areEvents
       ? events().map((event) => this.#marks.text(event))
-      : heard.map((answer) => this.#told(answer));
-    const areFragments = areEvents && heard.some((answer) => fieldsOf(answer)['fragment'] === true);
+      : heard.map((response) => this.#formatResponse(response));
+    const areFragments = areEvents && heard.some((response) => asFields(response)['fragment'] === true);
     stream.heard += heard.length;
     return [...(areFragments ? ['in fragments'] : []), ...lines].join('\n');
   }
 
   /** Parses a request as a script writes it. */
-  #requestIn(text: string): unknown {
+  #parseRequest(text: string): unknown {
     const json = text.replaceAll(/([{,] ?)(\w+):/g, '$1"$2":').replaceAll(/([:[] ?)([@L]\d+)/g, '$1"$2"');
     return JSON.parse(json, (name, value: unknown) => {
       if (typeof value !== 'string') return value;
       if (BYTES.has(name))
         return base64(value.replace(/^(.)\*(\d+)$/, (_, char: string, count) => char.repeat(Number(count))));
-      return String(this.#marks.valueOf(value) ?? value);
+      return String(this.#marks.resolve(value) ?? value);
     });
   }
 
   /** Formats a response as a script shows it. */
-  #told(answer: unknown): string {
-    const { header: _, ...rest } = fieldsOf(answer);
-    return `${this.#revisionIn(answer)} ${this.#marks.text(rest)}`;
+  #formatResponse(response: unknown): string {
+    const { header: _, ...rest } = asFields(response);
+    return `${this.#formatRevision(response)} ${this.#marks.text(rest)}`;
   }
 
-  #revisionIn(answer: unknown): string {
-    const { header } = fieldsOf(answer);
+  #formatRevision(response: unknown): string {
+    const { header } = asFields(response);
     return header === undefined
       ? 'no header'
-      : this.#marks.revision(Number(fieldsOf(header)['revision'] ?? 0));
+      : this.#marks.revision(Number(asFields(header)['revision'] ?? 0));
   }
 }
 
 /** Formats an error. The text of `unimplemented` is omitted, because clients do not compare it. */
-function told(code: number, message: string): string {
+function formatError(code: number, message: string): string {
   const [name = String(code)] = Object.entries(CODES).find(([, { grpc }]) => grpc === code) ?? [];
   return name === 'unimplemented' ? name : `${name}: ${message}`;
 }

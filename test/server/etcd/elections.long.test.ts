@@ -20,10 +20,10 @@ import { requirePrograms } from '../../support/requirements.ts';
 
 const CLIENTS = 9;
 const ROUNDS = 6;
-const PATIENCE_MS = 15_000;
+const TIMEOUT_MS = 15_000;
 
 /** A client that fails over to the next node when one does not respond. */
-class Wanderer {
+class FailoverClient {
   readonly #clients: readonly Client[];
   #next: number;
 
@@ -42,7 +42,7 @@ class Wanderer {
       const answer = method.response.decode(bytes);
       return method.response.toJson(isObject(answer) ? answer : {});
     };
-    const endMs = performance.now() + PATIENCE_MS;
+    const endMs = performance.now() + TIMEOUT_MS;
     for (;;) {
       const client = at(this.#clients, this.#next % this.#clients.length);
       const [error, answer] = await new Promise<readonly [unknown, unknown]>((resolve) => {
@@ -66,7 +66,7 @@ test('only one client at a time holds a lock, at any node and while the leader d
   const holders: number[] = [];
   let holder: number | undefined;
   const work = async (id: number): Promise<void> => {
-    const client = new Wanderer(addresses, id);
+    const client = new FailoverClient(addresses, id);
     const lease = 100 + id;
     await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: lease, TTL: 60 });
     for (let round = 0; round < ROUNDS; round++) {

@@ -162,7 +162,7 @@ describe('a client that waits for a lock', () => {
 });
 
 /** Returns the values that an observer has received. */
-function values({ answers }: Call): readonly string[] {
+function listValues({ answers }: Call): readonly string[] {
   return answers.map((answer) =>
     Buffer.from(String(getValueAtPath(answer, 'kv', 'value')), 'base64').toString(),
   );
@@ -174,14 +174,14 @@ describe('an observer of an election', () => {
     call.send({ name: b('l') });
     await until(() => service.requests.length === 1);
     for (const value of ['one', 'two', 'three']) service.apply(createPut('l/7', value, 7n));
-    await until(() => values(call).at(-1) === 'three');
+    await until(() => listValues(call).at(-1) === 'three');
     service.apply(createPut('l/8', 'next', 8n));
     service.apply(createPut('l/7', 'four', 7n));
     service.apply(createPut('l/7', 'five', 7n));
-    await until(() => values(call).at(-1) === 'five');
+    await until(() => listValues(call).at(-1) === 'five');
     service.apply({ kind: 'leaseRevoke', id: 7n });
-    await until(() => values(call).at(-1) === 'next');
-    expect(values(call).slice(-4)).toEqual(['three', 'four', 'five', 'next']);
+    await until(() => listValues(call).at(-1) === 'next');
+    expect(listValues(call).slice(-4)).toEqual(['three', 'four', 'five', 'next']);
   });
 
   test('uses little memory while it does not read, and gets the newest value when it resumes', async () => {
@@ -195,7 +195,7 @@ describe('an observer of an election', () => {
       await tick();
     }
     call.stream.resume();
-    await until(() => values(call).at(-1)?.startsWith('39') === true);
+    await until(() => listValues(call).at(-1)?.startsWith('39') === true);
     expect(call.answers.length).toBeLessThan(10);
   });
 });

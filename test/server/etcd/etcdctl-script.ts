@@ -23,15 +23,15 @@ import { Cli, type Finished } from '../../cli/processes.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
 import { play } from '../../support/words.ts';
 import { GrpcClient } from './grpc-client.ts';
-import { Marks, ask, base64, fieldsOf } from './marks.ts';
+import { Placeholders, callMethod, base64, asFields } from './marks.ts';
 
 const ENV = { ETCDCTL_API: '3' };
 /** The reason why the scripts cannot run on this machine, or undefined if they can. */
-export const ETCDCTL_PROBLEM: string | undefined = problem();
+export const ETCDCTL_PROBLEM: string | undefined = findEtcdctlProblem();
 if (ETCDCTL_PROBLEM !== undefined)
   process.stderr.write(`Tests with etcdctl are left out: ${ETCDCTL_PROBLEM}\n`);
 
-function problem(): string | undefined {
+function findEtcdctlProblem(): string | undefined {
   const { stdout } = spawnSync('etcdctl', ['version'], { encoding: 'utf8', env: { ...process.env, ...ENV } });
   const [, version] = /^etcdctl version: (\S+)/.exec(stdout ?? '') ?? [];
   if (version?.startsWith('3.4.') === true) return undefined;
@@ -40,10 +40,10 @@ function problem(): string | undefined {
   return `${found}. "micromamba create -n etcd -c conda-forge etcd" has 3.4, and so has Debian 12 as "etcd-client"`;
 }
 
-/** Defines a test for every script in a folder. `portsOf` returns the ports of the nodes, beginning with the default node. */
-export function testEtcdctl(folder: URL, portsOf: () => Promise<readonly number[]>): void {
+/** Defines a test for every script in a folder. `getPorts` returns the ports of the nodes, beginning with the default node. */
+export function testEtcdctl(folder: URL, getPorts: () => Promise<readonly number[]>): void {
   testScripts(folder, async (source) => {
-    const script = new EtcdctlScript(await portsOf());
+    const script = new EtcdctlScript(await getPorts());
     try {
       return await play(
         source,
@@ -56,7 +56,7 @@ export function testEtcdctl(folder: URL, portsOf: () => Promise<readonly number[
   });
 }
 
-const PATIENCE_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 const SECTIONS = /^(.*)\|(.*)\|(.*)$/s;
 const WORDS = /"(?:[^"\\]|\\.)*"|\S+/g;
 
@@ -64,7 +64,7 @@ const WORDS = /"(?:[^"\\]|\\.)*"|\S+/g;
 export class EtcdctlScript {
   readonly #ports: readonly number[];
   readonly #client: GrpcClient;
-  readonly #marks = new Marks();
+  readonly #marks = new Placeholders();
   readonly #background: Map<string, Cli> = new Map();
   /** These member ids are in hexadecimal, as `etcdctl` prints them. */
   #leader = '';
@@ -79,11 +79,11 @@ export class EtcdctlScript {
   /** Resets the store for the next block of the script. */
   async begin(): Promise<void> {
     await this.#marks.begin(this.#client);
-    const { leader } = fieldsOf(await ask(this.#client, 'Status'));
-    const { members } = fieldsOf(await ask(this.#client, 'MemberList'));
+    const { leader } = asFields(await callMethod(this.#client, 'Status'));
+    const { members } = asFields(await callMethod(this.#client, 'MemberList'));
     assert(Array.isArray(members), 'A list of members');
-    const follower = members.map((member) => fieldsOf(member)['ID']).find((id) => id !== leader);
-    [this.#leader, this.#follower] = [hexadecimal(leader), hexadecimal(follower)];
+    const follower = members.map((member) => asFields(member)['ID']).find((id) => id !== leader);
+    [this.#leader, this.#follower] = [toHex(leader), toHex(follower)];
   }
 
   /** Runs one command, and returns its output. */
@@ -97,23 +97,23 @@ export class EtcdctlScript {
         this.#background.set(name, this.#start(rest));
         return '';
       case 'say':
-        this.#named(name).child.stdin.write(`${this.#valueOf(rest)}\n`);
+        this.#getCommand(name).child.stdin.write(`${this.#expandPlaceholders(rest)}\n`);
         return '';
       case 'until':
-        await this.#named(name).printed(new RegExp(rest), PATIENCE_MS);
+        await this.#getCommand(name).printed(new RegExp(rest), TIMEOUT_MS);
         return '';
       case 'seen':
-        return this.#shown(this.#named(name));
+        return this.#formatOutput(this.#getCommand(name));
       case 'end':
-        return this.#shown(await this.#named(name).stop('SIGINT'));
+        return this.#formatOutput(await this.#getCommand(name).stop('SIGINT'));
       case 'stop':
-        await this.#named(name).stop('SIGINT');
+        await this.#getCommand(name).stop('SIGINT');
         return '';
       case 'wait':
         return await this.#wait(new RegExp(name), rest);
       default: {
         const finished = await this.#finish(command);
-        const shown = this.#shown(finished);
+        const shown = this.#formatOutput(finished);
         return finished.end === 0 ? shown : `${shown}\nexit ${finished.end}`;
       }
     }
@@ -128,13 +128,13 @@ export class EtcdctlScript {
   async #set(pairs: readonly string[]): Promise<string> {
     for (const pair of pairs) {
       const [key = '', value = ''] = pair.split('=').map(base64);
-      await ask(this.#client, 'Put', { key, value });
+      await callMethod(this.#client, 'Put', { key, value });
     }
     return '';
   }
 
   async #wait(pattern: RegExp, command: string): Promise<string> {
-    const endMs = performance.now() + PATIENCE_MS;
+    const endMs = performance.now() + TIMEOUT_MS;
     for (;;) {
       const { out, err } = await this.#finish(command);
       if (pattern.test(out)) return '';
@@ -145,18 +145,18 @@ export class EtcdctlScript {
   async #finish(command: string): Promise<Finished> {
     const [words = '', input = ''] = command.split(/ <(.*)/s);
     const process = this.#start(words);
-    process.child.stdin.end(inputOf(this.#valueOf(input)));
+    process.child.stdin.end(expandInput(this.#expandPlaceholders(input)));
     return await process.finished;
   }
 
-  #named(name: string): Cli {
+  #getCommand(name: string): Cli {
     return defined(this.#background.get(name), `command called ${name}`);
   }
 
   #start(words: string): Cli {
     const [, node = '1', command = words] = /^on (\d) (.*)$/s.exec(words) ?? [];
     const args = [...command.matchAll(WORDS)].map(([word]) =>
-      this.#valueOf(word.startsWith('"') ? String(JSON.parse(word)) : word),
+      this.#expandPlaceholders(word.startsWith('"') ? String(JSON.parse(word)) : word),
     );
     const place = args.includes('--endpoints') ? [] : ['--endpoints', this.#endpoint(node)];
     return new Cli([...place, '--command-timeout=10s', ...args], {
@@ -170,10 +170,10 @@ export class EtcdctlScript {
   }
 
   /** Replaces the placeholders in a text by their values. `etcdctl` expects lease ids in hexadecimal. */
-  #valueOf(text: string): string {
+  #expandPlaceholders(text: string): string {
     return text
       .replaceAll(/(?<=^|[ =/"])([@L]\d+)(?=$|[ ;|"])/g, (mark) =>
-        defined(this.#marks.valueOf(mark), mark).toString(mark.startsWith('L') ? 16 : 10),
+        defined(this.#marks.resolve(mark), mark).toString(mark.startsWith('L') ? 16 : 10),
       )
       .replaceAll(/(?<=^|,)~(\d)/g, (_, node: string) => this.#endpoint(node))
       .replace(/^LEADER$/, this.#leader)
@@ -181,17 +181,17 @@ export class EtcdctlScript {
   }
 
   /** Formats the output of a command, without its log lines. */
-  #shown({ out, err }: Pick<Finished, 'out' | 'err'>): string {
+  #formatOutput({ out, err }: Pick<Finished, 'out' | 'err'>): string {
     const problems = err.split('\n').filter((line) => !line.startsWith('{'));
     return [...out.split('\n'), ...problems]
       .filter((line) => line !== '')
-      .map((line) => this.#line(line))
+      .map((line) => this.#formatLine(line))
       .filter((line) => line !== '')
       .join('\n');
   }
 
   /** Formats a line of JSON. Watch responses are shown event by event, because their batching is not deterministic. */
-  #message(line: string): string {
+  #formatJson(line: string): string {
     const message: unknown = JSON.parse(line.replaceAll(/([:[,])(-?\d{16,})/g, '$1"$2"'));
     const events = typeof message === 'object' && message !== null && 'Events' in message && message.Events;
     return Array.isArray(events)
@@ -199,8 +199,8 @@ export class EtcdctlScript {
       : this.#marks.text(message);
   }
 
-  #line(line: string): string {
-    if (/^[[{]/.test(line)) return this.#message(line);
+  #formatLine(line: string): string {
+    if (/^[[{]/.test(line)) return this.#formatJson(line);
     if (/^"(?:ClusterID|MemberID|RaftTerm)"/.test(line)) return '';
     return line
       .replaceAll(/(?<=^Leadership .*(?:from|to) )\w+/g, (id) =>
@@ -221,21 +221,23 @@ export class EtcdctlScript {
   }
 }
 
-function hexadecimal(id: unknown): string {
+function toHex(id: unknown): string {
   return BigInt(String(id)).toString(16);
 }
 
 /**
  * Expands standard input, which is a repeated letter or the three sections of a transaction. `put k# v *9` stands for nine puts.
  */
-function inputOf(text: string): string {
+function expandInput(text: string): string {
   const long = text.replaceAll(/\b(\w)\*(\d+)/g, (_, char: string, count) => char.repeat(Number(count)));
   const sections = SECTIONS.exec(long)?.slice(1);
   if (sections === undefined) return long;
-  return sections.map((section) => [...section.split('; ').flatMap(repeated), '\n'].join('')).join('');
+  return sections
+    .map((section) => [...section.split('; ').flatMap(expandRepetition), '\n'].join(''))
+    .join('');
 }
 
-function repeated(step: string): readonly string[] {
+function expandRepetition(step: string): readonly string[] {
   const [, one = step, count = '1'] = /^(.*) \*(\d+)$/.exec(step) ?? [];
   return step === ''
     ? []

@@ -41,7 +41,7 @@ function fail(): void {
   service.intercept = () => ({ kind: 'status', status: { ...STATUS, storage: 'failed' } });
 }
 
-async function heard(call: Call, count: number): Promise<readonly unknown[]> {
+async function waitForStatuses(call: Call, count: number): Promise<readonly unknown[]> {
   while (call.answers.length < count) await new Promise((resolve) => void setImmediate(resolve));
   return call.answers;
 }
@@ -64,21 +64,21 @@ test('an unknown service is reported by both Check and Watch', async () => {
   expect(await client.call(CHECK, { service: 'x' })).toMatchObject({ code: 5, message: 'unknown service' });
   const call = client.open(WATCH);
   call.send({ service: 'x' });
-  expect(await heard(call, 1)).toEqual([{ status: 'SERVICE_UNKNOWN' }]);
+  expect(await waitForStatuses(call, 1)).toEqual([{ status: 'SERVICE_UNKNOWN' }]);
 });
 
 test('watchers receive each change once, and share one check of the node', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   const calls = Array.from({ length: 3 }, () => client.open(WATCH));
   for (const call of calls) call.send({});
-  for (const call of calls) expect(await heard(call, 1)).toEqual([{ status: 'SERVING' }]);
+  for (const call of calls) expect(await waitForStatuses(call, 1)).toEqual([{ status: 'SERVING' }]);
   const before = service.requests.length;
   vi.advanceTimersByTime(2000);
   expect(service.requests).toHaveLength(before + 2);
   lag();
   vi.advanceTimersByTime(2000);
   for (const call of calls)
-    expect(await heard(call, 2)).toEqual([{ status: 'SERVING' }, { status: 'NOT_SERVING' }]);
+    expect(await waitForStatuses(call, 2)).toEqual([{ status: 'SERVING' }, { status: 'NOT_SERVING' }]);
   client.close();
   while (server.connections > 0) await new Promise((resolve) => void setImmediate(resolve));
   const after = service.requests.length;

@@ -40,54 +40,54 @@ describe('admission control', () => {
   /**
    * Admission control polls while a request waits. If it were left open, its timer would fire during the tests of other files.
    */
-  function openGates(): ConnectionAdmission {
-    const gates = new ConnectionAdmission(limits, owner);
-    onTestFinished(() => gates.close());
-    return gates;
+  function createAdmission(): ConnectionAdmission {
+    const admission = new ConnectionAdmission(limits, owner);
+    onTestFinished(() => admission.close());
+    return admission;
   }
 
   test('admits requests in order while the client reads', () => {
     unsentBytes = 0;
-    const gate = openGates().requests;
+    const controller = createAdmission().requests;
     const begun: number[] = [];
-    const passes = Array.from({ length: 12 }, (_, i) => new Permit(() => void begun.push(i)));
-    for (const pass of passes) gate.enter(pass);
+    const permits = Array.from({ length: 12 }, (_, i) => new Permit(() => void begun.push(i)));
+    for (const permit of permits) controller.enter(permit);
     expect(begun).toEqual([0, 1, 2, 3]);
     // A request that is canceled before it begins is skipped.
-    for (const i of [5, 0, 1]) gate.leave(passes[i] ?? expect.fail());
+    for (const i of [5, 0, 1]) controller.leave(permits[i] ?? expect.fail());
     expect(begun).toEqual([0, 1, 2, 3, 4, 6]);
     // The client does not read.
-    expect([2, 2, 2].map((count) => gate.reserve(count * MIB))).toEqual([true, true, false]);
-    for (const i of [2, 3, 4, 6]) gate.leave(passes[i] ?? expect.fail());
+    expect([2, 2, 2].map((count) => controller.reserve(count * MIB))).toEqual([true, true, false]);
+    for (const i of [2, 3, 4, 6]) controller.leave(permits[i] ?? expect.fail());
     expect(begun).toHaveLength(6);
-    gate.poll();
+    controller.poll();
     expect(begun).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
   });
 
   test('does not grow the stack for a long queue of requests that are answered at once', () => {
     unsentBytes = 3 * MIB;
-    const gate = openGates().requests;
-    gate.poll();
+    const controller = createAdmission().requests;
+    controller.poll();
     let count = 0;
     for (let i = 0; i < 20_000; i++) {
-      const pass: Permit = new Permit(() => {
+      const permit: Permit = new Permit(() => {
         count += 1;
-        gate.leave(pass);
+        controller.leave(permit);
       });
-      gate.enter(pass);
+      controller.enter(permit);
     }
     expect(count).toBe(0);
     unsentBytes = 0;
-    gate.poll();
+    controller.poll();
     expect(count).toBe(20_000);
   });
 
   test('holds chunks of requests up to a limit, including small chunks', () => {
-    const gates = openGates();
-    const heldBytes = gates.hold(700) ?? expect.fail();
-    expect(gates.hold(100)).toBeUndefined();
-    gates.release(heldBytes);
-    expect(gates.hold(100)).toBeDefined();
+    const admission = createAdmission();
+    const heldBytes = admission.hold(700) ?? expect.fail();
+    expect(admission.hold(100)).toBeUndefined();
+    admission.release(heldBytes);
+    expect(admission.hold(100)).toBeDefined();
   });
 
   test('counts the memory overhead of tiny chunks', () => {
@@ -103,7 +103,7 @@ describe('admission control', () => {
     collect();
     const pieceBytes = (process.memoryUsage().heapUsed - before) / count;
     expect(splitter.pendingBytes).toBe(count + 5);
-    expect(openGates().hold(1)).toBeGreaterThan(pieceBytes);
+    expect(createAdmission().hold(1)).toBeGreaterThan(pieceBytes);
   });
 });
 

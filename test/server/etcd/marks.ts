@@ -17,19 +17,19 @@ const EVERYTHING = { key: 'AA==', range_end: 'AA==' };
 
 type Fields = Readonly<Record<string, unknown>>;
 
-export class Marks {
+export class Placeholders {
   readonly #leases: bigint[] = [];
   readonly #hashes: string[] = [];
   #first = 0;
 
   /** Deletes all keys and leases of a cluster that nobody else uses, and counts revisions from there. */
   async begin(client: GrpcClient): Promise<void> {
-    const { leases = [] } = fieldsOf(await ask(client, 'LeaseLeases'));
+    const { leases = [] } = asFields(await callMethod(client, 'LeaseLeases'));
     assert(Array.isArray(leases), 'A list of leases');
     // Errors are ignored, because a lease may expire meanwhile.
-    await Promise.all(leases.map((lease) => client.call(pathOf('LeaseRevoke'), lease)));
-    const { header } = fieldsOf(await ask(client, 'DeleteRange', EVERYTHING));
-    this.#first = Number(fieldsOf(header)['revision']);
+    await Promise.all(leases.map((lease) => client.call(findMethodPath('LeaseRevoke'), lease)));
+    const { header } = asFields(await callMethod(client, 'DeleteRange', EVERYTHING));
+    this.#first = Number(asFields(header)['revision']);
     this.#leases.length = 0;
     this.#hashes.length = 0;
   }
@@ -55,7 +55,7 @@ export class Marks {
     }
     if (/rev(?:ision)?$/i.test(name)) return this.revision(Number(value));
     if (LEASES.has(name)) return this.lease(BigInt(String(value)));
-    if (name === 'hash') return this.#hash(String(value));
+    if (name === 'hash') return this.#formatHash(String(value));
     if (VARYING.test(name) || /^\d+\.\d+\.\d+$/.test(String(value))) return '~';
     if (typeof value !== 'string') return String(value);
     if (!BYTES.has(name)) return /^-?\d+$/.test(value) ? value : JSON.stringify(value);
@@ -63,13 +63,13 @@ export class Marks {
     return JSON.stringify(text.replace(/^(.)\1{99,}$/s, (all, char: string) => `${char}*${all.length}`));
   }
 
-  #hash(hash: string): string {
+  #formatHash(hash: string): string {
     if (!this.#hashes.includes(hash)) this.#hashes.push(hash);
     return `H${this.#hashes.indexOf(hash) + 1}`;
   }
 
   /** Returns the number that a placeholder stands for, or undefined for any other text. */
-  valueOf(mark: string): bigint | undefined {
+  resolve(mark: string): bigint | undefined {
     const [, kind, number = ''] = /^([@L])(\d+)$/.exec(mark) ?? [];
     if (kind === undefined) return undefined;
     return kind === '@' ? BigInt(this.#first + Number(number)) : at(this.#leases, Number(number) - 1);
@@ -77,18 +77,22 @@ export class Marks {
 }
 
 /** Returns `/etcdserverpb.KV/Put` for `Put`. A full path is returned unchanged. */
-export function pathOf(method: string): string {
+export function findMethodPath(method: string): string {
   return [...METHODS.keys()].find((path) => path.endsWith(`/${method}`)) ?? method;
 }
 
 /** Makes a call that must succeed, and returns its response in the form of etcd's JSON gateway. */
-export async function ask(client: GrpcClient, method: string, request: unknown = {}): Promise<unknown> {
-  const { answers, code = 0, message } = await client.call(pathOf(method), request);
+export async function callMethod(
+  client: GrpcClient,
+  method: string,
+  request: unknown = {},
+): Promise<unknown> {
+  const { answers, code = 0, message } = await client.call(findMethodPath(method), request);
   assert(code === 0, message);
   return at(answers, 0);
 }
 
-export function fieldsOf(message: unknown): Fields {
+export function asFields(message: unknown): Fields {
   assert(typeof message === 'object' && message !== null, 'A message');
   return { ...message };
 }

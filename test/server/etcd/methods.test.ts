@@ -9,7 +9,7 @@ import { GATEWAY, METHODS } from '../../../src/server/etcd/methods.ts';
 import { STATUS } from '../fake-service.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
-import { ask } from './marks.ts';
+import { callMethod } from './marks.ts';
 
 let service: StoreService;
 let server: NodeServer;
@@ -47,12 +47,15 @@ const A = { key: b('a'), create_revision: '2', mod_revision: '2', version: '1', 
 const B = { key: b('b'), create_revision: '3', mod_revision: '3', version: '1', value: b('2'), lease: '7' };
 
 /** Returns the path of a gRPC method. The package defaults to `etcdserverpb`. */
-const pathOf = (name: string): string => (name.includes('.') ? `/${name}` : `/etcdserverpb.${name}`);
+const toGrpcPath = (name: string): string => (name.includes('.') ? `/${name}` : `/etcdserverpb.${name}`);
 
 type Case = readonly [grpc: string, gateway: string, request: unknown, answer: unknown];
 
 /** Builds the cases for methods that always fail. */
-function refused(paths: readonly (readonly [grpc: string, gateway: string])[], ...error: unknown[]): Case[] {
+function createFailingCases(
+  paths: readonly (readonly [grpc: string, gateway: string])[],
+  ...error: unknown[]
+): Case[] {
   return paths.map((path) => [...path, {}, error]);
 }
 
@@ -229,7 +232,7 @@ const CALLS: readonly Case[] = [
   ],
   ['Auth/UserList', '/auth/user/list', {}, { header: header() }],
   ['Auth/RoleList', '/auth/role/list', {}, { header: header() }],
-  ...refused(
+  ...createFailingCases(
     [
       ['Auth/UserAdd', '/auth/user/add'],
       ['Auth/RoleAdd', '/auth/role/add'],
@@ -237,7 +240,7 @@ const CALLS: readonly Case[] = [
     12,
     expect.stringContaining('has no users'),
   ),
-  ...refused(
+  ...createFailingCases(
     [
       ['Auth/UserGet', '/auth/user/get'],
       ['Auth/UserDelete', '/auth/user/delete'],
@@ -248,7 +251,7 @@ const CALLS: readonly Case[] = [
     9,
     'etcdserver: user name not found',
   ),
-  ...refused(
+  ...createFailingCases(
     [
       ['Auth/RoleGet', '/auth/role/get'],
       ['Auth/RoleDelete', '/auth/role/delete'],
@@ -263,7 +266,7 @@ const CALLS: readonly Case[] = [
 describe('unary methods', () => {
   test.each(CALLS)('%s over gRPC (/v3%s) responds to %j', async (path, _, request, expected) => {
     const isError = Array.isArray(expected);
-    const { answers, code, message } = await client.call(pathOf(path), request);
+    const { answers, code, message } = await client.call(toGrpcPath(path), request);
     expect(isError ? [code, message] : [code, answers]).toEqual(isError ? expected : [0, [expected]]);
   });
 
@@ -284,7 +287,7 @@ describe('unary methods', () => {
   );
 
   test('the cases cover every unary method', () => {
-    const isTried = (path: string): boolean => CALLS.some(([grpc]) => path === pathOf(grpc));
+    const isTried = (path: string): boolean => CALLS.some(([grpc]) => path === toGrpcPath(grpc));
     const untried = [...METHODS].filter(([path, { isStream }]) => !isStream && !isTried(path));
     // The health check is not part of the gateway, and has its own tests.
     expect(untried.map(([path]) => path)).toEqual(['/grpc.health.v1.Health/Check']);
@@ -407,8 +410,8 @@ describe('calls', () => {
     async (role) => {
       const members = [{ id: STATUS.raft.id, role, address: '', client: '' }];
       service.intercept = () => ({ kind: 'status', status: { ...STATUS, members } });
-      expect(await ask(client, 'Status')).toMatchObject({ isLearner: true });
-      expect(await ask(client, 'MemberList')).toMatchObject({ members: [{ isLearner: true }] });
+      expect(await callMethod(client, 'Status')).toMatchObject({ isLearner: true });
+      expect(await callMethod(client, 'MemberList')).toMatchObject({ members: [{ isLearner: true }] });
     },
   );
 

@@ -9,7 +9,7 @@ import { runHere } from '../../cli/fake-context.ts';
 import { Cli } from '../../cli/processes.ts';
 import { freePorts } from '../../support/ports.ts';
 import { GrpcClient } from './grpc-client.ts';
-import { ask, base64 as b, fieldsOf } from './marks.ts';
+import { callMethod, base64 as b, asFields } from './marks.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
 const needsEtcd = requirePrograms('etcd', 'etcdctl');
@@ -20,7 +20,7 @@ const COMPACTED = 60;
 /** Writes deletions, transactions and leases, with a compaction halfway. Returns the last revision. */
 async function write(client: GrpcClient): Promise<number> {
   const random = new Random('restore');
-  for (const ID of [11, 12]) await ask(client, 'LeaseGrant', { ID, TTL: 900 });
+  for (const ID of [11, 12]) await callMethod(client, 'LeaseGrant', { ID, TTL: 900 });
   for (let i = 0; i < 120; i++) {
     const key = b(String(random.int(0, 50)));
     const lease = i % 7 === 0 ? 11 + (i % 2) : 0;
@@ -29,27 +29,29 @@ async function write(client: GrpcClient): Promise<number> {
       { request_delete_range: { key: b(`a${i - 3}`) } },
       { request_put: { key: b(`a${i}`), value: b('\xff\0') } },
     ];
-    await ask(client, 'Txn', { success: steps.slice(0, random.int(1, 3)) });
+    await callMethod(client, 'Txn', { success: steps.slice(0, random.int(1, 3)) });
   }
-  await ask(client, 'Compact', { revision: COMPACTED });
-  await ask(client, 'DeleteRange', { key: b('1') });
-  return Number(fieldsOf(fieldsOf(await ask(client, 'Range', EVERYTHING))['header'])['revision']);
+  await callMethod(client, 'Compact', { revision: COMPACTED });
+  await callMethod(client, 'DeleteRange', { key: b('1') });
+  return Number(asFields(asFields(await callMethod(client, 'Range', EVERYTHING))['header'])['revision']);
 }
 
 /** Reads all data and history, without the fields that differ between clusters. */
-async function contentsOf(client: GrpcClient, newest: number): Promise<readonly unknown[]> {
+async function readContents(client: GrpcClient, newest: number): Promise<readonly unknown[]> {
   const answers: unknown[] = [];
   const note = async (method: string, request: object): Promise<void> => {
-    const { header: _, ...answer } = fieldsOf(await ask(client, method, request));
+    const { header: _, ...answer } = asFields(await callMethod(client, method, request));
     answers.push([method, request, answer]);
   };
   for (const revision of [COMPACTED, COMPACTED + 1, 90, 0]) await note('Range', { ...EVERYTHING, revision });
   for (const revision of [COMPACTED + 1, 90, newest]) await note('HashKV', { revision });
-  const { leases } = fieldsOf(await ask(client, 'LeaseLeases'));
+  const { leases } = asFields(await callMethod(client, 'LeaseLeases'));
   // etcd lists leases in a different order.
-  answers.push(Array.isArray(leases) && new Set(leases.map((lease) => fieldsOf(lease)['ID'])));
+  answers.push(Array.isArray(leases) && new Set(leases.map((lease) => asFields(lease)['ID'])));
   for (const ID of [11, 12]) {
-    const { grantedTTL, TTL, keys } = fieldsOf(await ask(client, 'LeaseTimeToLive', { ID, keys: true }));
+    const { grantedTTL, TTL, keys } = asFields(
+      await callMethod(client, 'LeaseTimeToLive', { ID, keys: true }),
+    );
     answers.push([grantedTTL, Number(TTL) > 800, Array.isArray(keys) && new Set(keys)]);
   }
   return answers;
@@ -87,8 +89,8 @@ test.each(['memory', 'lsm'] as const)(
     const etcd = new Cli(words, { program: 'etcd' });
     await etcd.printed(/serving client traffic/, 10_000);
     const restored = new GrpcClient(port);
-    const expected = await contentsOf(client, newest);
-    for (const [i, answer] of (await contentsOf(restored, newest)).entries())
+    const expected = await readContents(client, newest);
+    for (const [i, answer] of (await readContents(restored, newest)).entries())
       expect(answer).toEqual(expected[i]);
     for (const each of [client, restored]) each.close();
     await Promise.all([etcd.stop('SIGKILL'), cluster.stop()]);
@@ -110,7 +112,7 @@ test('a store is restored from the database file of a dead etcd', needsEtcd, asy
   await etcd.printed(/serving client traffic/, 10_000);
   const before = new GrpcClient(port);
   await write(before);
-  const { kvs } = fieldsOf(await ask(before, 'Range', EVERYTHING));
+  const { kvs } = asFields(await callMethod(before, 'Range', EVERYTHING));
   before.close();
   await etcd.stop('SIGTERM');
 
@@ -125,9 +127,9 @@ test('a store is restored from the database file of a dead etcd', needsEtcd, asy
   expect([code, err]).toEqual([0, expect.stringContaining('the file has no checksum')]);
   const cluster = await Cluster.start({ nodes: 3, clientPorts: true, dataDir });
   const after = new GrpcClient(Number(cluster.nodes[0]?.client?.split(':').at(-1)));
-  const found = fieldsOf(await ask(after, 'Range', EVERYTHING));
+  const found = asFields(await callMethod(after, 'Range', EVERYTHING));
   expect(found['kvs']).toEqual(kvs);
-  expect(Number(fieldsOf(found['header'])['revision'])).toBeLessThan(1e14);
+  expect(Number(asFields(found['header'])['revision'])).toBeLessThan(1e14);
   after.close();
   await cluster.stop();
   rmSync(folder, { recursive: true, force: true });

@@ -61,7 +61,7 @@ afterEach(async () => {
   await server.close();
 });
 
-function blobsOf(answers: readonly unknown[]): readonly Buffer[] {
+function extractBlobs(answers: readonly unknown[]): readonly Buffer[] {
   return answers.map((answer) => Buffer.from(String(isObject(answer) && answer['blob']), 'base64'));
 }
 
@@ -71,7 +71,7 @@ test('sends all parts, the remaining size after each, and the hash of the whole'
   const { code, answers } = await client.call(PATH, {});
   expect(code).toBe(0);
   expect(answers).toMatchObject([{ remaining_bytes: '200000' }, { remaining_bytes: '100000' }, {}, {}]);
-  const blobs = blobsOf(answers);
+  const blobs = extractBlobs(answers);
   const hash = createHash('sha256');
   for (const blob of blobs.slice(0, -1)) hash.update(blob);
   expect(blobs.at(-1)).toEqual(hash.digest());
@@ -97,7 +97,7 @@ test('a backup that fails halfway ends with the error and without a hash', async
   await serve(backup);
   const outcome = await client.call(PATH, {});
   expect(outcome).toMatchObject({ code: 14, message: 'etcdserver: It was replaced' });
-  expect(blobsOf(outcome.answers).map(({ length }) => length)).toEqual([PIECE.length, PIECE.length]);
+  expect(extractBlobs(outcome.answers).map(({ length }) => length)).toEqual([PIECE.length, PIECE.length]);
   expect(backup.isClosed).toBe(true);
 });
 

@@ -37,8 +37,8 @@ type Create = Partial<TypeOf<typeof WatchCreateRequest>>;
 class Store implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
   /** The number of times that changes were delivered to a watch. */
-  toldCount = 0;
-  readonly gates: Set<AdmissionController> = new Set();
+  deliveryCount = 0;
+  readonly controllers: Set<AdmissionController> = new Set();
   readonly #watches: Watches;
 
   constructor() {
@@ -61,7 +61,7 @@ class Store implements NodeService {
 
   watch(request: NodeWatchRequest, _options: unknown, hear: (event: WatchEvent) => void): Watch {
     const counted = (event: WatchEvent): void => {
-      if (event.kind === 'changes') this.toldCount += 1;
+      if (event.kind === 'changes') this.deliveryCount += 1;
       hear(event);
     };
     return this.#watches.open(request, counted, () => expect.fail('It knows how far it is'));
@@ -82,13 +82,13 @@ class Store implements NodeService {
   turn(): void {
     this.#watches.advance(0);
     // These tests have no event loop, in which admission control would measure the unsent bytes.
-    for (const gate of this.gates) gate.poll();
+    for (const admission of this.controllers) admission.poll();
   }
 
   /** Runs turns of the node until no watch receives anything. */
   run(): void {
-    for (let before = -1; before !== this.toldCount;) {
-      before = this.toldCount;
+    for (let before = -1; before !== this.deliveryCount;) {
+      before = this.deliveryCount;
       this.turn();
     }
   }
@@ -97,7 +97,7 @@ class Store implements NodeService {
 /** All streams of one client. */
 class Streams {
   readonly clients: Client[] = [];
-  readonly gate = new AdmissionController(
+  readonly admission = new AdmissionController(
     SERVER_LIMITS,
     { unsentBytes: () => this.unsentBytes, destroy: () => expect.fail('It was evicted') },
     new MemoryBudget(SERVER_LIMITS),
@@ -126,7 +126,7 @@ class Client implements Output<Response> {
 
   constructor(service: NodeService, all: Streams = new Streams()) {
     all.clients.push(this);
-    if (service instanceof Store) service.gates.add(all.gate);
+    if (service instanceof Store) service.controllers.add(all.admission);
     this.#all = all;
     this.stream = new WatchStream(new Context(service, true), this);
   }
@@ -136,7 +136,7 @@ class Client implements Output<Response> {
   }
 
   get admission(): AdmissionController {
-    return this.#all.gate;
+    return this.#all.admission;
   }
 
   ask(request: Partial<TypeOf<typeof WatchRequest>>): void {
@@ -183,7 +183,7 @@ class Client implements Output<Response> {
   }
 
   /** Returns `key@revision` for each event that a watch has received. */
-  heard(id: number): readonly string[] {
+  listEvents(id: number): readonly string[] {
     return this.answers
       .filter(({ watch_id }) => watch_id === id)
       .flatMap(({ events }) => events.map((event) => `${event?.kv?.key}@${event?.kv?.mod_revision}`));
@@ -194,7 +194,10 @@ class Client implements Output<Response> {
  * Finds the responses that report progress beyond the events sent so far. `wanted` lists the expected `key@revision` of each
  * watch.
  */
-function lies({ answers }: Client, wanted: ReadonlyMap<number, readonly string[]>): readonly string[] {
+function findPrematureProgress(
+  { answers }: Client,
+  wanted: ReadonlyMap<number, readonly string[]>,
+): readonly string[] {
   const heard = new Map<number, number>();
   return answers.flatMap(({ watch_id: id, header, events, created, canceled }) => {
     if (created) heard.set(id, 0);
@@ -259,7 +262,7 @@ test('each watch receives exactly the changes that it asked for, however slowly 
       ]),
     );
     for (const [id, all] of wanted) {
-      const heard = client.heard(id);
+      const heard = client.listEvents(id);
       const end = client.answers.find(({ watch_id, canceled }) => watch_id === id && canceled);
       if (end !== undefined) {
         expect(end.compact_revision, `seed ${seed}`).toBeGreaterThan(0);
@@ -270,7 +273,7 @@ test('each watch receives exactly the changes that it asked for, however slowly 
       );
       counts.heard += heard.length;
     }
-    expect(lies(client, wanted), `seed ${seed}`).toEqual([]);
+    expect(findPrematureProgress(client, wanted), `seed ${seed}`).toEqual([]);
     counts.waits += client.waits;
     counts.progress += client.answers.filter(({ watch_id }) => watch_id === -1).length;
   }
@@ -295,19 +298,19 @@ describe('a client that reads nothing', () => {
       store.put(`k${i}`, 100_000);
       store.run();
     }
-    expect(quick.heard(0)).toHaveLength(50);
+    expect(quick.listEvents(0)).toHaveLength(50);
     expect(client.mostUnsentBytes).toBeLessThan(1.2 * MIB);
     // Each watch has received one more batch of changes than it could send.
-    expect(store.toldCount).toBeLessThan(50 + 20 + 20);
+    expect(store.deliveryCount).toBeLessThan(50 + 20 + 20);
     // After the client reads a little, the server reads no more from the store than the client may leave unread.
-    const before = store.toldCount;
+    const before = store.deliveryCount;
     client.read();
     store.run();
-    expect(store.toldCount - before).toBeLessThan(20);
+    expect(store.deliveryCount - before).toBeLessThan(20);
     client.slowness = 0;
     client.read();
     store.run();
-    for (let id = 0; id < 20; id++) expect(client.heard(id)).toEqual(quick.heard(0));
+    for (let id = 0; id < 20; id++) expect(client.listEvents(id)).toEqual(quick.listEvents(0));
   });
 
   test('costs no more with many streams, and receives everything once it reads', () => {
@@ -323,17 +326,17 @@ describe('a client that reads nothing', () => {
       mostUnsentBytes = Math.max(mostUnsentBytes, all.unsentBytes);
     };
     for (let i = 0; i < 5; i++) write(`k${i}`);
-    const before = store.toldCount;
+    const before = store.deliveryCount;
     store.run();
-    expect(store.toldCount).toBe(before);
-    for (let round = 0; clients.some((client) => client.heard(0).length < 5); round++) {
+    expect(store.deliveryCount).toBe(before);
+    for (let round = 0; clients.some((client) => client.listEvents(0).length < 5); round++) {
       expect(round).toBeLessThan(500);
       for (const client of clients) client.read();
       store.run();
       mostUnsentBytes = Math.max(mostUnsentBytes, all.unsentBytes);
     }
     expect(mostUnsentBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + 20 * MIB);
-    for (const client of clients) expect(client.heard(0)).toEqual(clients[0]?.heard(0));
+    for (const client of clients) expect(client.listEvents(0)).toEqual(clients[0]?.listEvents(0));
   });
 
   test('cannot send requests without limit', () => {
@@ -347,7 +350,7 @@ describe('a client that reads nothing', () => {
 });
 
 /** Deletes 20 values of 1 MiB in one revision, while watches ask for the previous values. */
-function deleteMuch(create: Create): {
+function deleteLargeValues(create: Create): {
   readonly answers: readonly Response[];
   readonly other: readonly string[];
 } {
@@ -360,12 +363,12 @@ function deleteMuch(create: Create): {
   store.put('last');
   store.run();
   const answers = client.answers.filter(({ watch_id, events }) => watch_id === 0 && events.length > 0);
-  return { answers, other: client.heard(1) };
+  return { answers, other: client.listEvents(1) };
 }
 
 describe('a revision that exceeds the usual size of a response', () => {
   test('arrives in one response', () => {
-    const { answers, other } = deleteMuch({});
+    const { answers, other } = deleteLargeValues({});
     expect(answers.map(({ header, events }) => [header?.revision, events.length])).toEqual([
       [22, 20],
       [23, 1],
@@ -374,7 +377,7 @@ describe('a revision that exceeds the usual size of a response', () => {
   });
 
   test('arrives in fragments if the client accepts them', () => {
-    const { answers } = deleteMuch({ fragment: true });
+    const { answers } = deleteLargeValues({ fragment: true });
     const fragments = answers.map(({ header, events, fragment }) => [
       header?.revision,
       events.length,
@@ -392,7 +395,7 @@ describe('a revision that exceeds the usual size of a response', () => {
  * Returns the events that a Go program would see for each watch. While etcd's client reassembles fragments, it drops the
  * responses of other watches, and it forgets the fragments if a watch is created or canceled in between.
  */
-function heardInGo(answers: readonly Response[]): ReadonlyMap<number, readonly string[]> {
+function receiveLikeGoClient(answers: readonly Response[]): ReadonlyMap<number, readonly string[]> {
   const heard = new Map<number, string[]>();
   let open: { readonly id: number; readonly events: string[] } | undefined;
   for (const { watch_id: id, events, created, canceled, fragment } of answers) {
@@ -435,7 +438,7 @@ test('no other response comes between the fragments of a revision', async () => 
     }
     const deleted = Array.from({ length: 20 }, (_, i) => `big/${i + 10}@${begin}`);
     const put = Array.from({ length: end() - begin }, (_, i) => `small@${begin + 1 + i}`);
-    const heard = heardInGo(client.answers);
+    const heard = receiveLikeGoClient(client.answers);
     for (let id = 0; id < 4; id++)
       expect(heard.get(id), `seed ${seed}, watch ${id}`).toEqual([...deleted, ...put]);
     counts.fragments += client.answers.filter(({ fragment }) => fragment).length;
@@ -490,6 +493,6 @@ test.each([
   client.create({ key: 'a', start_revision: row.start });
   store.put('a');
   store.run();
-  expect(client.heard(0)).toEqual(row.heard);
+  expect(client.listEvents(0)).toEqual(row.heard);
   expect(client.answers.find(({ canceled }) => canceled)?.compact_revision).toBe(row.cancelledAt);
 });

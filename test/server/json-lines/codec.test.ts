@@ -9,7 +9,7 @@ import { JSON_DEPTH_MAX, JSON_VALUES_MAX, parseJson } from '../../../src/server/
 import { often } from '../../support/often.ts';
 
 /** Returns the error for `text` as "code: message", or undefined if the request is accepted. */
-function refusal(text: string): string | undefined {
+function findRejection(text: string): string | undefined {
   try {
     decodeRequest(utf8(text));
     return undefined;
@@ -21,7 +21,7 @@ function refusal(text: string): string | undefined {
 
 const key = (bytes: number): string => `{"Get":{"key":"${'k'.repeat(bytes)}"}}`;
 const prefix = (bytes: number): string => `{"Scan":{"prefix":"${'é'.repeat(bytes / 2)}"}}`;
-const setOf = (bytes: number): string => `{"Set":{"key":"","value":"${'v'.repeat(bytes)}"}}`;
+const buildSet = (bytes: number): string => `{"Set":{"key":"","value":"${'v'.repeat(bytes)}"}}`;
 const limit = (rows: number): string => `{"Scan":{"prefix":"","limit":${rows}}}`;
 const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
 
@@ -133,7 +133,7 @@ describe('decodeRequest() rejects', () => {
     ['{"Unlock":{"name":"a"}}', 'token is missing, expected a whole number, 1 or more'],
     ['{"Watch":{"prefix":"a","after":0}}', 'after is 0, expected a whole number, 1 or more'],
   ])('%s', (text, why) => {
-    expect(refusal(text)).toContain(`bad_request: Cannot read request: ${why}`);
+    expect(findRejection(text)).toContain(`bad_request: Cannot read request: ${why}`);
   });
 
   test.each([
@@ -165,22 +165,26 @@ describe('decodeRequest() rejects', () => {
     [nested(500_000), 'nested deeper than 32'],
     [`[${'1,'.repeat(JSON_VALUES_MAX)}1]`, 'more than 1024 values'],
   ])('%.80s', (text, why) => {
-    expect(refusal(text)).toContain('bad_request: Cannot parse JSON: ');
-    expect(refusal(text)).toContain(why);
+    expect(findRejection(text)).toContain('bad_request: Cannot parse JSON: ');
+    expect(findRejection(text)).toContain(why);
   });
 
   test('a key, prefix, value or scan limit that is one over its maximum, but not one at the maximum', () => {
     const { keyBytesMax, requestBytesMax, scanRowsMax } = LIMITS;
-    expect(refusal(key(keyBytesMax))).toBeUndefined();
-    expect(refusal(prefix(keyBytesMax))).toBeUndefined();
-    expect(refusal(setOf(requestBytesMax))).toBeUndefined();
-    expect(refusal(limit(scanRowsMax))).toBeUndefined();
-    expect(refusal(key(keyBytesMax + 1))).toBe(
+    expect(findRejection(key(keyBytesMax))).toBeUndefined();
+    expect(findRejection(prefix(keyBytesMax))).toBeUndefined();
+    expect(findRejection(buildSet(requestBytesMax))).toBeUndefined();
+    expect(findRejection(limit(scanRowsMax))).toBeUndefined();
+    expect(findRejection(key(keyBytesMax + 1))).toBe(
       'too_large: Cannot accept request: key is 65537, keyBytesMax is 65536',
     );
-    expect(refusal(prefix(keyBytesMax + 2))).toContain('too_large: Cannot accept request: prefix is 65538');
-    expect(refusal(setOf(requestBytesMax + 1))).toContain('value is 1572865, requestBytesMax is 1572864');
-    expect(refusal(limit(scanRowsMax + 1))).toContain('limit is 10001, scanRowsMax is 10000');
+    expect(findRejection(prefix(keyBytesMax + 2))).toContain(
+      'too_large: Cannot accept request: prefix is 65538',
+    );
+    expect(findRejection(buildSet(requestBytesMax + 1))).toContain(
+      'value is 1572865, requestBytesMax is 1572864',
+    );
+    expect(findRejection(limit(scanRowsMax + 1))).toContain('limit is 10001, scanRowsMax is 10000');
   });
 
   test('invalid UTF-8 at every position of a request', () => {

@@ -35,12 +35,12 @@ const b = (text: string): string => Buffer.from(text).toString('base64');
 const line = (value: unknown): string => `${JSON.stringify(value)}\n`;
 
 /** Sends `requests` on one connection in one write, and returns the responses. */
-const say = (...requests: readonly unknown[]): Promise<readonly string[]> =>
+const sendRequests = (...requests: readonly unknown[]): Promise<readonly string[]> =>
   ask(server.port, requests.map(line).join(''), requests.length);
 
 describe('json lines: requests and replies', () => {
   test('Set returns ok with its index', async () => {
-    expect(await say({ Set: { key: 'hello', value: 'world' } })).toEqual([
+    expect(await sendRequests({ Set: { key: 'hello', value: 'world' } })).toEqual([
       '{"status":"ok","index":1,"revision":2}',
     ]);
     expect(service.data.get('hello')).toEqual(utf8('world'));
@@ -48,7 +48,7 @@ describe('json lines: requests and replies', () => {
 
   test('Get returns the value, or not_found', async () => {
     service.data.set('hello', utf8('wörld'));
-    expect(await say({ Get: { key: 'hello' } }, { Get: { key: 'nobody' } })).toEqual([
+    expect(await sendRequests({ Get: { key: 'hello' } }, { Get: { key: 'nobody' } })).toEqual([
       '{"status":"ok","data":"wörld"}',
       '{"status":"not_found"}',
     ]);
@@ -56,12 +56,12 @@ describe('json lines: requests and replies', () => {
 
   test('Get distinguishes an empty value from an absent one', async () => {
     service.data.set('empty', utf8(''));
-    expect(await say({ Get: { key: 'empty' } })).toEqual(['{"status":"ok","data":""}']);
+    expect(await sendRequests({ Get: { key: 'empty' } })).toEqual(['{"status":"ok","data":""}']);
   });
 
   test('Delete reports whether the key existed', async () => {
     service.data.set('a', utf8('1'));
-    expect(await say({ Delete: { key: 'a' } }, { Delete: { key: 'a' } })).toEqual([
+    expect(await sendRequests({ Delete: { key: 'a' } }, { Delete: { key: 'a' } })).toEqual([
       '{"status":"ok","index":1,"revision":2,"existed":true}',
       '{"status":"ok","index":2,"revision":3,"existed":false}',
     ]);
@@ -70,7 +70,7 @@ describe('json lines: requests and replies', () => {
   test('Scan returns key-values in order, and whether there are more', async () => {
     for (const key of ['h2', 'h1', 'x', 'h3']) service.data.set(key, utf8(`v${key}`));
     expect(
-      await say(
+      await sendRequests(
         { Scan: { prefix: 'h', limit: 2 } },
         { Scan: { prefix: 'h', after: 'h2' } },
         { Scan: { prefix: 'x' } },
@@ -86,7 +86,7 @@ describe('json lines: requests and replies', () => {
   });
 
   test('Cas writes if the value is the expected one, where null means absent', async () => {
-    const replies = await say(
+    const replies = await sendRequests(
       { Cas: { key: 'k', expected: null, value: '1' } },
       { Cas: { key: 'k', expected: '1', value: '2' } },
     );
@@ -99,7 +99,7 @@ describe('json lines: requests and replies', () => {
 
   test('Cas returns compare_failed with the actual value if that differs', async () => {
     service.data.set('k', utf8('1'));
-    const replies = await say(
+    const replies = await sendRequests(
       { Cas: { key: 'k', expected: '0', value: '2' } },
       { Cas: { key: 'absent', expected: '0', value: '2' } },
     );
@@ -160,10 +160,10 @@ describe('json lines: requests and replies', () => {
   });
 
   test('a session in a write reaches the node, and a retry gets the first response', async () => {
-    const [opened] = await say('OpenSession');
+    const [opened] = await sendRequests('OpenSession');
     expect(opened).toBe('{"status":"ok","session":1}');
     const write = { Set: { key: 'a', value: '1', session: { id: 1, seq: 3, acked_below: 2 } } };
-    expect(await say(write, write)).toEqual([
+    expect(await sendRequests(write, write)).toEqual([
       '{"status":"ok","index":2,"revision":3}',
       '{"status":"ok","index":2,"revision":3}',
     ]);
@@ -173,7 +173,7 @@ describe('json lines: requests and replies', () => {
   });
 
   test('an unknown session gets session_expired', async () => {
-    const [reply] = await say({ Delete: { key: 'a', session: { id: 9, seq: 1, acked_below: 1 } } });
+    const [reply] = await sendRequests({ Delete: { key: 'a', session: { id: 9, seq: 1, acked_below: 1 } } });
     expect(reply).toBe('{"status":"error","code":"session_expired","message":"no such session"}');
   });
 });
@@ -188,14 +188,16 @@ describe('json lines: errors of the node', () => {
 
   test('a follower that does not forward names the leader', async () => {
     service.intercept = () => notLeader;
-    expect(await say({ Get: { key: 'a' } })).toEqual([
+    expect(await sendRequests({ Get: { key: 'a' } })).toEqual([
       '{"error":"x","code":"not_leader","leader":{"id":2,"client":"127.0.0.1:9002"}}',
     ]);
   });
 
   test('a follower that knows no leader reports null', async () => {
     service.intercept = () => ({ kind: 'error', code: 'not_leader', message: 'x' });
-    expect(await say({ Get: { key: 'a' } })).toEqual(['{"error":"x","code":"not_leader","leader":null}']);
+    expect(await sendRequests({ Get: { key: 'a' } })).toEqual([
+      '{"error":"x","code":"not_leader","leader":null}',
+    ]);
   });
 
   test.each([
@@ -212,7 +214,7 @@ describe('json lines: errors of the node', () => {
       decodeWriteOperation(request)?.operation.kind === 'put'
         ? { kind: 'error', code, message: 'why "so"' }
         : undefined;
-    expect(await say({ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } })).toEqual([
+    expect(await sendRequests({ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } })).toEqual([
       `{"status":"error","code":"${code}","message":"why \\"so\\""}`,
       '{"status":"not_found"}',
     ]);
@@ -232,7 +234,7 @@ describe('json lines: bytes', () => {
 
   test('the base64 encoding applies to every field of the request and the reply', async () => {
     const encoding = 'base64';
-    const replies = await say(
+    const replies = await sendRequests(
       { Set: { key: base64, value: base64, encoding } },
       { Get: { key: base64, encoding } },
       { Cas: { key: base64, expected: base64, value: b('2'), encoding } },
@@ -252,7 +254,7 @@ describe('json lines: bytes', () => {
 
   test('a value that is not UTF-8 is returned as base64 and marked as such', async () => {
     service.data.set('k', raw);
-    expect(await say({ Get: { key: 'k' } })).toEqual([
+    expect(await sendRequests({ Get: { key: 'k' } })).toEqual([
       `{"status":"ok","data":"${base64}","encoding":"base64"}`,
     ]);
   });
@@ -260,7 +262,7 @@ describe('json lines: bytes', () => {
   test('a scan with one key-value that is not UTF-8 is returned entirely as base64', async () => {
     service.data.set('a', utf8('1'));
     service.data.set('b', raw);
-    expect(await say({ Scan: { prefix: '', limit: 9 } })).toEqual([
+    expect(await sendRequests({ Scan: { prefix: '', limit: 9 } })).toEqual([
       `{"status":"ok","revision":2,"data":[{"key":"YQ==","value":"MQ==","revision":2,"created":2,"version":1},{"key":"Yg==","value":"${base64}","revision":2,"created":2,"version":1}],"more":false,"encoding":"base64"}`,
     ]);
   });
@@ -268,7 +270,7 @@ describe('json lines: bytes', () => {
   test.each(['YQ', 'YQ=', 'YR==', 'Y Q==', 'YQ==\n', '-_8=', 'é'])(
     '%j is not canonical base64',
     async (key) => {
-      const [reply] = await say({ Get: { key, encoding: 'base64' } });
+      const [reply] = await sendRequests({ Get: { key, encoding: 'base64' } });
       expect(reply).toContain('expected canonical base64');
     },
   );
@@ -276,7 +278,7 @@ describe('json lines: bytes', () => {
   test.each(['__proto__', 'constructor', 'toString', '', '\u0000', '😀', '10', '\ufeff', '\u2028', '"\\\n'])(
     'the key %j is a key like any other',
     async (key) => {
-      const replies = await say(
+      const replies = await sendRequests(
         { Set: { key, value: key } },
         { Get: { key } },
         { Scan: { prefix: key, limit: 1 } },

@@ -48,7 +48,7 @@ let cleanMib = 0;
  * Returns how much the process has grown since the last collection. It collects garbage only if the growth is large, because a
  * collection takes longer than most of these tests: all files of a worker share one heap.
  */
-function grownMib(): number {
+function measureGrowthMib(): number {
   const grown = heldMib() - cleanMib;
   return grown < GROWTH_MIB_MAX / 4 ? grown : usedMib() - cleanMib;
 }
@@ -79,7 +79,7 @@ afterEach(async ({ task }) => {
   expect(service.data.has('smuggled')).toBe(false);
   await server.close();
   expect(server.connections).toBe(0);
-  const growthMib = grownMib();
+  const growthMib = measureGrowthMib();
   report.push(`${growthMib.toFixed(1).padStart(7)} MiB  ${task.name}`);
   expect(growthMib).toBeLessThan(GROWTH_MIB_MAX);
 });
@@ -106,9 +106,9 @@ async function flood({ socket, closed }: Wire, piece: Uint8Array, bytesMax: numb
 }
 
 /** Builds a valid request of the given size, plus a newline. */
-const padded = (bytes: number): string => `"Status"${' '.repeat(bytes - 8)}\n`;
+const buildPaddedRequest = (bytes: number): string => `"Status"${' '.repeat(bytes - 8)}\n`;
 
-const codeOf = (answer: string): unknown => {
+const parseErrorCode = (answer: string): unknown => {
   const reply: unknown = JSON.parse(answer.split('\n').at(-2) ?? '{}');
   return typeof reply === 'object' && reply !== null && 'code' in reply ? reply.code : undefined;
 };
@@ -116,9 +116,9 @@ const codeOf = (answer: string): unknown => {
 describe('hostile: lines', () => {
   test('a line at the limit is accepted, and one byte more gets too_large and closes the connection', async () => {
     await openServer({ lineMs: 60_000 });
-    const [reply] = await ask(server.port, padded(LIMITS.lineBytesMax));
+    const [reply] = await ask(server.port, buildPaddedRequest(LIMITS.lineBytesMax));
     expect(reply).toContain('"status":"ok"');
-    const answer = await untilClosed(server.port, padded(LIMITS.lineBytesMax + 1) + SET);
+    const answer = await untilClosed(server.port, buildPaddedRequest(LIMITS.lineBytesMax + 1) + SET);
     expect(answer).toBe(
       `{"status":"error","code":"too_large","message":"Cannot read request: the line is over lineBytesMax, which is ${LIMITS.lineBytesMax}"}\n`,
     );
@@ -144,7 +144,7 @@ describe('hostile: lines', () => {
     const written = await flood(wire, Buffer.alloc(65_536, '{'), 256 * MIB);
     expect(written).toBeLessThan(256 * MIB);
     expect(performance.now() - started).toBeLessThan(10_000);
-    expect(codeOf(await wire.closed)).toBe('too_large');
+    expect(parseErrorCode(await wire.closed)).toBe('too_large');
   });
 
   test('an endless line that arrives byte by byte is cut off at the limit', async () => {
@@ -157,7 +157,7 @@ describe('hostile: lines', () => {
       wire.socket.write(one);
       if (sent % 8 === 0) await tick();
     }
-    expect(codeOf(await wire.closed)).toBe('too_large');
+    expect(parseErrorCode(await wire.closed)).toBe('too_large');
     expect(sent).toBeGreaterThan(20_000);
   });
 
@@ -183,7 +183,7 @@ describe('hostile: lines', () => {
     ['a polluting name', '{"Set":{"key":"a","value":"1","__proto__":{"polluted":1}}}'],
   ])('%s: bad_request, and the connection closes', async (_name, text) => {
     const answer = await untilClosed(server.port, `${text}\n${SET}`);
-    expect(codeOf(answer)).toBe('bad_request');
+    expect(parseErrorCode(answer)).toBe('bad_request');
     expect(answer.split('\n')).toHaveLength(2);
     expect(answer.length).toBeLessThan(500);
     expect(Object.keys(Object.prototype)).toEqual([]);
@@ -199,7 +199,7 @@ describe('hostile: lines', () => {
         return untilClosed(server.port, broken);
       }),
     );
-    expect(answers.map(codeOf)).toEqual(answers.map(() => 'bad_request'));
+    expect(answers.map(parseErrorCode)).toEqual(answers.map(() => 'bad_request'));
     expect(service.requests).toEqual([]);
   });
 
@@ -263,7 +263,7 @@ describe('hostile: other protocols', () => {
     ['*1\r\n$4\r\nPING\r\n', 'a line begins with'],
   ])('%j is rejected with a specific message', async (text, why) => {
     const answer = await untilClosed(server.port, text + SET);
-    expect(codeOf(answer)).toBe('bad_request');
+    expect(parseErrorCode(answer)).toBe('bad_request');
     expect(answer).toContain(why);
     expect(service.requests).toEqual([]);
   });

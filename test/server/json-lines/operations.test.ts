@@ -16,7 +16,7 @@ beforeAll(async () => {
 afterAll(() => cluster.stop());
 
 /** Sends requests one at a time, and returns the responses. A request is JSON text, or a value to serialize. */
-async function say(...requests: readonly unknown[]): Promise<readonly unknown[]> {
+async function sendRequests(...requests: readonly unknown[]): Promise<readonly unknown[]> {
   const answers: unknown[] = [];
   for (const request of requests) {
     const text = typeof request === 'string' ? request.replaceAll('\n', '') : JSON.stringify(request);
@@ -31,9 +31,9 @@ const ok = { status: 'ok', index, revision: expect.any(Number) };
 
 test('Set with ttl_ms makes the key expire', async () => {
   const set = { Set: { key: 'brief', value: '1', ttl_ms: 100 } };
-  expect(await say(set, { Get: { key: 'brief' } })).toEqual([ok, { status: 'ok', data: '1' }]);
+  expect(await sendRequests(set, { Get: { key: 'brief' } })).toEqual([ok, { status: 'ok', data: '1' }]);
   const gone = { status: 'not_found' };
-  await expect.poll(() => say({ Get: { key: 'brief' } })).toEqual([gone]);
+  await expect.poll(() => sendRequests({ Get: { key: 'brief' } })).toEqual([gone]);
 });
 
 test('Cas with ttl_ms makes the key expire, and without it the key keeps its TTL', async () => {
@@ -41,7 +41,7 @@ test('Cas with ttl_ms makes the key expire, and without it the key keeps its TTL
   const failed = { status: 'error', code: 'compare_failed', message: expect.any(String) };
   const inBase64 = { key: btoa(key), expected: btoa('0'), value: btoa('2'), ttl_ms, encoding: 'base64' };
   expect(
-    await say(
+    await sendRequests(
       { Cas: { key, expected: null, value: '1', ttl_ms } },
       { Cas: { key, expected: null, value: '2', ttl_ms } },
       { Cas: inBase64 },
@@ -50,12 +50,12 @@ test('Cas with ttl_ms makes the key expire, and without it the key keeps its TTL
     ),
   ).toEqual([ok, { ...failed, actual: '1' }, { ...failed, actual: btoa('1'), encoding: 'base64' }, ok, ok]);
   const gone = [{ status: 'not_found' }];
-  await expect.poll(() => say({ Get: { key } })).toEqual(gone);
+  await expect.poll(() => sendRequests({ Get: { key } })).toEqual(gone);
 });
 
 test('a serializable Get or Scan returns the same as a linearizable one', async () => {
   const row = { key: 'old', value: '1', revision: index, created: index, version: 1 };
-  const [set, ...found] = await say(
+  const [set, ...found] = await sendRequests(
     { Set: { key: 'old', value: '1' } },
     { Get: { key: 'old', serializable: true } },
     { Get: { key: 'oldest', serializable: true } },
@@ -75,28 +75,28 @@ test('Txn runs one of its branches, and reports each step like a single request'
   const txn = `{"Txn":{"if":[{"key":"a","value":null},{"key":"b","value":"1"}],
     "then":[{"Set":{"key":"a","value":"2","ttl_ms":60000}},{"Get":{"key":"b"}},{"Delete":{"key":"b"}}],
     "else":[{"Get":{"key":"a"}},{"Get":{"key":"b"}}]}}`;
-  expect(await say({ Set: { key: 'b', value: '1' } }, txn, txn)).toEqual([
+  expect(await sendRequests({ Set: { key: 'b', value: '1' } }, txn, txn)).toEqual([
     ok,
     { ...ok, succeeded: true, results: [ok, { status: 'ok', data: '1' }, { ...ok, existed: true }] },
     { ...ok, succeeded: false, results: [{ status: 'ok', data: '2' }, { status: 'not_found' }] },
   ]);
   const twice = '{"Txn":{"then":[{"Set":{"key":"c","value":"1"}},{"Set":{"key":"c","value":"2"}}]}}';
   const message = 'Cannot write: the store says duplicateKey';
-  expect(await say(twice)).toEqual([{ status: 'error', code: 'bad_request', message }]);
+  expect(await sendRequests(twice)).toEqual([{ status: 'error', code: 'bad_request', message }]);
 });
 
 test('Txn works in base64 and in a session', async () => {
-  const [opened] = await say('"OpenSession"');
+  const [opened] = await sendRequests('"OpenSession"');
   const session = `{"id":${Object(opened).session},"seq":1,"acked_below":1}`;
   const txn = `{"Txn":{"then":[{"Set":{"key":"/w==","value":"AA=="}}],"session":${session},"encoding":"base64"}}`;
-  const [first, second] = await say(txn, txn);
+  const [first, second] = await sendRequests(txn, txn);
   expect(first).toEqual({ ...ok, succeeded: true, results: [ok] });
   expect(second).toEqual(first);
 });
 
 test('Lock admits one holder, whose token renews and releases it, and is shared with the JS API', async () => {
   const lock = { name: 'job', ttl_ms: 60_000 };
-  const [held, refused] = await say({ Lock: lock }, { Lock: lock });
+  const [held, refused] = await sendRequests({ Lock: lock }, { Lock: lock });
   const { token } = Object(held);
   expect(held).toEqual({ ...ok, token: index });
   expect(refused).toEqual({
@@ -106,15 +106,17 @@ test('Lock admits one holder, whose token renews and releases it, and is shared 
   });
   // oxlint-disable-next-line no-thenable -- a list, which nobody takes for a promise
   const write = { if: [{ key: 'job', token }], then: [{ Set: { key: 'by holder', value: '1' } }] };
-  expect(await say({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: true }]);
+  expect(await sendRequests({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: true }]);
   const waiting = cluster.client().lock('job', (_signal, next) => next);
-  expect(await say({ Lock: { ...lock, token } }, { Unlock: { name: 'job', token: token + 1 } })).toEqual([
+  expect(
+    await sendRequests({ Lock: { ...lock, token } }, { Unlock: { name: 'job', token: token + 1 } }),
+  ).toEqual([
     { ...ok, token },
     { status: 'error', code: 'compare_failed', message: 'The lock is not held with this token any more' },
   ]);
-  expect(await say({ Unlock: { name: 'job', token } })).toEqual([{ ...ok, token }]);
+  expect(await sendRequests({ Unlock: { name: 'job', token } })).toEqual([{ ...ok, token }]);
   expect(await waiting).toBeGreaterThan(token);
-  expect(await say({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: false, results: [] }]);
+  expect(await sendRequests({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: false, results: [] }]);
 });
 
 test('Watch sends one line per change, even after a half-close, and starts at the given revision', async () => {
@@ -155,7 +157,7 @@ test('Watch fetches no more than its client reads, and disconnects a client that
   const service = new FakeService();
   const value = new Uint8Array(2 ** 20).fill(0x61);
   const row = { key: 'a', createRevision: 1, version: 1, lease: 0n, value };
-  service.tell = (_request, revision) => ({
+  service.nextWatchEvent = (_request, revision) => ({
     kind: 'changes',
     revision,
     changes: [{ ...row, modRevision: revision }],

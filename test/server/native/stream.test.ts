@@ -40,12 +40,12 @@ class Wire {
     this.#http2 = new Http2Connection(this.socket, { role: 'client' });
   }
 
-  call(cluster?: string): Talk {
-    return new Talk(this.#http2, cluster);
+  call(cluster?: string): NativeTestCall {
+    return new NativeTestCall(this.#http2, cluster);
   }
 }
 
-class Talk {
+class NativeTestCall {
   readonly stream: Http2Stream;
   readonly heard: NodeItem<RemoteReply>[] = [];
   readonly fields: HeaderField[] = [];
@@ -82,7 +82,7 @@ class Talk {
   }
 
   /** Returns the events that a watch has received. */
-  eventsOf(id: number): readonly WatchEvent[] {
+  listEvents(id: number): readonly WatchEvent[] {
     return this.heard.flatMap((item) => (item.kind === 'event' && item.id === id ? [item.event] : []));
   }
 
