@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { machine, print, progress, readArguments } from '../live/report.ts';
+import { machine, print, printProgress, readArguments } from '../live/report.ts';
 import { loadCluster, timeRestarts } from './load-cluster.ts';
 import { loadEngine } from './load-engine.ts';
 import type { ResidentReport } from './resident.ts';
@@ -40,16 +40,16 @@ try {
   const options = { ...settings, directory };
   switch (args.text('what')) {
     case 'engine':
-      report(loadEngine(options, progress));
+      report(loadEngine(options, printProgress));
       break;
     case 'cluster':
-      report(await loadCluster(options, progress));
+      report(await loadCluster(options, printProgress));
       break;
     case 'restart':
-      print({ machine: machine(), settings, ...(await timeRestarts(options, progress)) }, args.json);
+      print({ machine: machine(), settings, ...(await timeRestarts(options, printProgress)) }, args.json);
       break;
     default:
-      progress('--what needs engine, cluster or restart');
+      printProgress('--what needs engine, cluster or restart');
       process.exitCode = 64;
   }
 } finally {
@@ -59,6 +59,6 @@ try {
 function report(result: ResidentReport & { readonly boundMiB: number }): void {
   print({ machine: machine(), settings, ...result }, args.json);
   if (result.residentMiBMax <= result.boundMiB) return;
-  progress(`The process had ${result.residentMiBMax} MiB, more than ${result.boundMiB}`);
+  printProgress(`The process had ${result.residentMiBMax} MiB, more than ${result.boundMiB}`);
   process.exitCode = 1;
 }

@@ -1,9 +1,9 @@
 /** Runs each of the long fault tests in test/live for a few seconds, to check that they work and that nothing is lost. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { failover } from '../live/failover-campaign.ts';
-import { members } from '../live/members-campaign.ts';
-import { quiet } from '../live/quiet-campaign.ts';
+import { measureFailover } from '../live/failover-campaign.ts';
+import { measureMemberChanges } from '../live/members-campaign.ts';
+import { countElections } from '../live/quiet-campaign.ts';
 import type { Mode } from '../live/targets.ts';
 import { type TortureResult, torture } from '../live/torture-campaign.ts';
 import { crashRepeatedly } from './crash-loop.ts';
@@ -47,7 +47,7 @@ describe('short runs of the live tests', () => {
   }, 120_000);
 
   test('failover: a client writes again soon after its leader has died', async () => {
-    const result = await failover({ rounds: 3, nodes: 3, inflight: 16, seed }, print);
+    const result = await measureFailover({ rounds: 3, nodes: 3, inflight: 16, seed }, print);
     print(`failover, seed ${seed}: ${JSON.stringify(result.failoverMs)}`);
     expect(result.violations).toEqual([]);
     // The target is 600 ms on an idle machine, but other tests run at the same time.
@@ -56,7 +56,7 @@ describe('short runs of the live tests', () => {
 
   test('members: nodes are added, removed and replaced under load, and nothing is lost', async () => {
     const shape = { rounds: 1, nodes: 3, inflight: 16, snapshotEntries: 500 };
-    const result = await members({ ...shape, seed }, print);
+    const result = await measureMemberChanges({ ...shape, seed }, print);
     print(`members, seed ${seed}: longest gaps ${JSON.stringify(result.gapMs)}`);
     expect(result.violations).toEqual([]);
     expect(result.nodes).toHaveLength(3);
@@ -67,7 +67,7 @@ describe('short runs of the live tests', () => {
   }, 120_000);
 
   test('quiet: runs its three phases without needless elections', async () => {
-    const result = await quiet({ seconds: 6, nodes: 3, inflight: 64, seed }, print);
+    const result = await countElections({ seconds: 6, nodes: 3, inflight: 64, seed }, print);
     expect(result.phases.map((phase) => phase.name)).toEqual(['idle', 'full load', 'freezing followers']);
     expect(result.violations).toEqual([]);
     expect(result.phases.map((phase) => phase.acknowledged > 0)).toEqual([false, true, true]);

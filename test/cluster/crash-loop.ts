@@ -3,7 +3,7 @@ import { expect } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { Random } from '../../src/lib/random.ts';
 import { Ledger } from '../live/ledger.ts';
-import { Writers, audit } from '../live/writers.ts';
+import { Writers, checkLedger } from '../live/writers.ts';
 import { awaitConvergence, sleep } from './support.ts';
 
 /**
@@ -30,7 +30,7 @@ export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Pro
   await writers.stop();
   expect(writers.violations).toEqual([]);
   for (const { id } of cluster.nodes) {
-    expect(await audit(cluster.client({ node: id }), ledger)).toEqual([]);
+    expect(await checkLedger(cluster.client({ node: id }), ledger)).toEqual([]);
   }
   await awaitConvergence(cluster);
   const { acknowledged, unknown } = ledger.totals;

@@ -3,7 +3,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { Ledger } from '../live/ledger.ts';
-import { Writers, audit } from '../live/writers.ts';
+import { Writers, checkLedger } from '../live/writers.ts';
 import {
   getStatus,
   awaitConvergence,
@@ -46,11 +46,11 @@ describe('ClusterNode.crash()', () => {
       await sleep(50);
       await Promise.all(cluster.nodes.map((node) => node.crash()));
       await Promise.all(cluster.nodes.map((node) => node.restart()));
-      expect(await audit(client, ledger)).toEqual([]);
+      expect(await checkLedger(client, ledger)).toEqual([]);
     }
     await writers.stop();
     expect(writers.violations).toEqual([]);
-    expect(await audit(client, ledger)).toEqual([]);
+    expect(await checkLedger(client, ledger)).toEqual([]);
     expect(ledger.totals.acknowledged).toBeGreaterThan(10);
   });
 

@@ -5,7 +5,7 @@ import { NetworkFaults } from '../../src/cluster/network-faults.ts';
 import { Random } from '../../src/lib/random.ts';
 import { LinkTable } from '../../src/net/faults.ts';
 import { Ledger } from '../live/ledger.ts';
-import { Writers, audit } from '../live/writers.ts';
+import { Writers, checkLedger } from '../live/writers.ts';
 import {
   getStatus,
   catchErrorCode,
@@ -41,14 +41,14 @@ describe('ClusterNode.freeze()', () => {
     expect(cluster.view().term).toBeGreaterThan(term);
     // The old leader gets a read before it knows that it is deposed, and must not serve it from its stale state.
     const stale = cluster.client({ node: old.id });
-    const reading = audit(stale, ledger);
+    const reading = checkLedger(stale, ledger);
     old.thaw();
     expect(await reading).toEqual([]);
     await until('the old leader follows', () => getStatus(cluster, old.id)?.raft.role === 'follower');
-    expect(await audit(stale, ledger)).toEqual([]);
+    expect(await checkLedger(stale, ledger)).toEqual([]);
     await writers.stop();
     expect(writers.violations).toEqual([]);
-    expect(await audit(cluster.client(), ledger)).toEqual([]);
+    expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
   });
 
   test('of a follower causes no election', async () => {
@@ -162,7 +162,7 @@ describe('Cluster.link()', () => {
     const elections = cluster.view().term - term;
     cluster.heal();
     expect(writers.violations).toEqual([]);
-    expect(await audit(cluster.client(), ledger)).toEqual([]);
+    expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
     const { acknowledged } = ledger.totals;
     process.stdout.write(`30 % loss: ${acknowledged} writes in 1.5 s, ${elections} elections\n`);
     expect(acknowledged).toBeGreaterThan(10);
@@ -208,7 +208,7 @@ describe('Cluster.link()', () => {
     expect(tookMs).toBeGreaterThanOrEqual(38);
     expect(writers.violations).toEqual([]);
     cluster.heal();
-    expect(await audit(client, ledger)).toEqual([]);
+    expect(await checkLedger(client, ledger)).toEqual([]);
   });
 
   test('rejects faults that are out of range', async () => {

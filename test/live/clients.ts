@@ -65,9 +65,9 @@ export class HistoryClients {
     while (!this.#isStopping) {
       const group = this.#recorder.choose(random);
       writeCount += 1;
-      const asked = draw(group, random, `${process}.${writeCount}`);
+      const asked = generateAction(group, random, `${process}.${writeCount}`);
       const run = (): Promise<Action> => perform(client, group, asked);
-      const outcome = await this.#recorder.record(group, { process, asked, run, outcomeOf });
+      const outcome = await this.#recorder.record(group, { process, asked, run, classifyError });
       if (outcome === 'ok' && isWrite(asked)) this.#acknowledged();
       // A process in a history has one operation at a time. This one never finished, so the client continues as a new process.
       if (outcome === 'unknown') process = this.#newProcess();
@@ -88,13 +88,13 @@ export async function readGroup(
   client: ClusterClient,
   process: number,
 ): Promise<void> {
-  const asked = scanOf(group);
+  const asked = createScan(group);
   const run = (): Promise<Action> => perform(client, group, asked);
-  await recorder.record(group, { process, asked, run, outcomeOf });
+  await recorder.record(group, { process, asked, run, classifyError });
 }
 
 /** Generates the next operation of a client. `value` must be unique in the history. */
-function draw(group: Group, random: Random, value: string): Action {
+function generateAction(group: Group, random: Random, value: string): Action {
   const key = at(group.keys, random.int(0, group.keys.length - 1));
   let number = random.int(0, 99);
   for (const [kind, share] of MIX) {
@@ -115,16 +115,16 @@ function draw(group: Group, random: Random, value: string): Action {
         return unreachable(kind);
     }
   }
-  return scanOf(group);
+  return createScan(group);
 }
 
-function scanOf(group: Group): Action {
+function createScan(group: Group): Action {
   return { kind: 'txn', steps: group.keys.map((key) => ({ kind: 'get', key, value: undefined })) };
 }
 
 /** Runs an action, and returns it with its results. */
 async function perform(client: ClusterClient, group: Group, asked: Action): Promise<Action> {
-  const done = await answered(client, group, asked);
+  const done = await execute(client, group, asked);
   const steps = done.kind === 'txn' ? done.steps : [done];
   for (const step of steps) {
     if (step.kind === 'delete') group.seen.set(step.key, undefined);
@@ -133,11 +133,11 @@ async function perform(client: ClusterClient, group: Group, asked: Action): Prom
   return done;
 }
 
-async function answered(client: ClusterClient, group: Group, asked: Action): Promise<Action> {
+async function execute(client: ClusterClient, group: Group, asked: Action): Promise<Action> {
   switch (asked.kind) {
     case 'get': {
       const bytes = await client.get(asked.key);
-      return { ...asked, value: bytes === undefined ? undefined : read(bytes) };
+      return { ...asked, value: bytes === undefined ? undefined : decodeText(bytes) };
     }
     case 'set':
       await client.set(asked.key, asked.value);
@@ -148,7 +148,7 @@ async function answered(client: ClusterClient, group: Group, asked: Action): Pro
       return { ...asked, swapped: await client.cas(asked.key, asked.expected, asked.value) };
     case 'txn': {
       const rows = await client.scan(group.prefix);
-      const found = new Map(rows.map((row) => [read(row.key), read(row.value)]));
+      const found = new Map(rows.map((row) => [decodeText(row.key), decodeText(row.value)]));
       // Unexpected keys go to the checker as well.
       const keys = new Set([...group.keys, ...found.keys()]);
       return {
@@ -166,12 +166,12 @@ function isWrite(action: Action): boolean {
 }
 
 /** No client writes invalid UTF-8, so the checker will report such a value. */
-function read(bytes: Uint8Array): string {
+function decodeText(bytes: Uint8Array): string {
   return decodeUtf8(bytes) ?? `bytes ${Buffer.from(bytes).toString('hex')}`;
 }
 
 /** Every error code except `unknown` and `closed` guarantees that the operation had no effect. */
-function outcomeOf(error: unknown): 'unknown' | 'fail' {
+function classifyError(error: unknown): 'unknown' | 'fail' {
   if (!(error instanceof OxideError)) throw error;
   return error.code === 'unknown' || error.code === 'closed' ? 'unknown' : 'fail';
 }

@@ -3,7 +3,7 @@ import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
 import { type Summary, summarize } from './report.ts';
-import { Writers, audit } from './writers.ts';
+import { Writers, checkLedger } from './writers.ts';
 
 export interface FailoverOptions {
   readonly rounds: number;
@@ -25,23 +25,23 @@ export interface FailoverResult {
 }
 
 /** The pause between two rounds, so that a round does not measure the effects of the previous one. */
-const CALM_MS = 500;
+const PAUSE_MS = 500;
 /** A node that is at most this many entries behind the leader counts as caught up. */
 const BEHIND_MAX = 1000;
 const CATCH_UP_MS_MAX = 20_000;
 const SLOW_MS = 1000;
 const EVENTS_MAX = 40;
 
-/** Runs all rounds. `tell` receives a line after each round, and the events of slow rounds. */
-export async function failover(
+/** Runs all rounds. `log` receives a line after each round, and the events of slow rounds. */
+export async function measureFailover(
   options: FailoverOptions,
-  tell: (line: string) => void,
+  log: (line: string) => void,
 ): Promise<FailoverResult> {
   const cluster = await Cluster.start({ nodes: options.nodes, seed: options.seed });
   const ledger = new Ledger();
   const failoversMs: number[] = [];
   const terminatesMs: number[] = [];
-  const events = recentEvents(cluster);
+  const events = trackRecentEvents(cluster);
   try {
     await cluster.leader();
     const clients = [cluster.client()];
@@ -50,14 +50,12 @@ export async function failover(
       const { failoverMs, terminateMs } = await crashLeader(cluster, writers);
       failoversMs.push(failoverMs);
       terminatesMs.push(terminateMs);
-      tell(
-        `round ${round}: ${Math.round(failoverMs)} ms, of which terminating ${Math.round(terminateMs)} ms`,
-      );
-      if (failoverMs > SLOW_MS) for (const line of events()) tell(`  ${line}`);
+      log(`round ${round}: ${Math.round(failoverMs)} ms, of which terminating ${Math.round(terminateMs)} ms`);
+      if (failoverMs > SLOW_MS) for (const line of events()) log(`  ${line}`);
     }
     await writers.stop();
     const reader = cluster.client();
-    const violations = [...writers.violations, ...(await audit(reader, ledger))];
+    const violations = [...writers.violations, ...(await checkLedger(reader, ledger))];
     return {
       rounds: options.rounds,
       failoverMs: summarize(failoversMs),
@@ -75,7 +73,7 @@ async function crashLeader(
   writers: Writers,
 ): Promise<{ readonly failoverMs: number; readonly terminateMs: number }> {
   await writers.nextAcknowledgement();
-  await sleep(CALM_MS);
+  await sleep(PAUSE_MS);
   const leader = await cluster.leader();
   const startedMs = performance.now();
   await leader.crash();
@@ -84,12 +82,12 @@ async function crashLeader(
   await writers.nextAcknowledgement();
   const failoverMs = performance.now() - startedMs;
   await leader.restart();
-  await caughtUp(cluster, leader.id);
+  await waitForCatchUp(cluster, leader.id);
   return { failoverMs, terminateMs };
 }
 
 /** Resolves when the node has caught up with the leader. */
-async function caughtUp(cluster: ClusterHandle, id: number): Promise<void> {
+async function waitForCatchUp(cluster: ClusterHandle, id: number): Promise<void> {
   const untilMs = performance.now() + CATCH_UP_MS_MAX;
   for (;;) {
     const { nodes, leader } = cluster.view();
@@ -105,7 +103,7 @@ async function caughtUp(cluster: ClusterHandle, id: number): Promise<void> {
 }
 
 /** Keeps the last events about roles, terms and threads, as lines. */
-function recentEvents(cluster: ClusterHandle): () => readonly string[] {
+function trackRecentEvents(cluster: ClusterHandle): () => readonly string[] {
   let lines: string[] = [];
   cluster.onEvent(({ atMs, node, level, text }) => {
     if (level <= 1) lines = [...lines, `${Math.round(atMs)} ms n${node} ${text}`].slice(-EVENTS_MAX);

@@ -9,8 +9,8 @@ const HARD_STEPS_MAX = 20_000_000;
 /** The most groups that are deferred to the end of the run. */
 const HARD_GROUPS_MAX = 1000;
 
-export class HistoryJudge {
-  readonly #hard: Operation[][] = [];
+export class HistoryChecker {
+  readonly #deferred: Operation[][] = [];
   #checked = 0;
   #undecided = 0;
 
@@ -24,26 +24,26 @@ export class HistoryJudge {
     return this.#undecided;
   }
 
-  /** Checks a complete group, and returns its violations. A hard group is deferred to {@link HistoryJudge.judgeHard}. */
-  judge(group: Group): readonly string[] {
+  /** Checks a complete group, and returns its violations. A hard group is deferred to {@link HistoryChecker.checkDeferred}. */
+  check(group: Group): readonly string[] {
     const verdict = judgeHistory(group.operations, { stepsMax: QUICK_STEPS_MAX });
-    if (verdict.kind !== 'undecided') return this.#decided(group.operations, verdict);
-    if (this.#hard.length < HARD_GROUPS_MAX) this.#hard.push(group.operations);
+    if (verdict.kind !== 'undecided') return this.#recordVerdict(group.operations, verdict);
+    if (this.#deferred.length < HARD_GROUPS_MAX) this.#deferred.push(group.operations);
     else this.#undecided += 1;
     return [];
   }
 
   /** Checks the deferred groups with a higher step limit, and returns their violations. */
-  judgeHard(isOver: () => boolean): readonly string[] {
-    return this.#hard.splice(0).flatMap((operations) => {
+  checkDeferred(isOver: () => boolean): readonly string[] {
+    return this.#deferred.splice(0).flatMap((operations) => {
       const verdict = judgeHistory(operations, { stepsMax: HARD_STEPS_MAX, isOver });
-      if (verdict.kind !== 'undecided') return this.#decided(operations, verdict);
+      if (verdict.kind !== 'undecided') return this.#recordVerdict(operations, verdict);
       this.#undecided += 1;
       return [];
     });
   }
 
-  #decided(
+  #recordVerdict(
     operations: readonly Operation[],
     verdict: Exclude<Verdict, { readonly kind: 'undecided' }>,
   ): readonly string[] {

@@ -1,6 +1,6 @@
 /** The ledger distinguishes the values that a store may hold from those that it must not. */
 import { describe, expect, test } from 'vitest';
-import { Ledger, valueOf } from './ledger.ts';
+import { Ledger, buildValue } from './ledger.ts';
 
 describe('checking a read against the ledger', () => {
   test('reports lost, invented and rejected writes, and accepts writes that may have taken effect', () => {
@@ -9,16 +9,16 @@ describe('checking a read against the ledger', () => {
       ledger.settle('k', ledger.begin('k'), outcome);
     }
     const judge = (seq: number): string | undefined =>
-      ledger.judge('k', valueOf('k', seq), ledger.floor('k'));
+      ledger.checkRead('k', buildValue('k', seq), ledger.floor('k'));
     expect(judge(2)).toBeUndefined();
     expect(judge(3)).toBeUndefined();
     expect(judge(1)).toBe('k holds write 1, write 2 was acknowledged');
     expect(judge(4)).toBe('k holds write 4, which was refused as without effect');
     expect(judge(5)).toBe('k holds write 5, only 4 were tried');
-    expect(ledger.judge('k', undefined, 2)).toBe('k is absent, write 2 was acknowledged');
-    expect(ledger.judge('k', 'x', 0)).toBe('k holds "x", which nobody wrote there');
-    expect(ledger.judge('other', undefined, 0)).toBeUndefined();
-    expect(ledger.certain('k')).toBeUndefined();
+    expect(ledger.checkRead('k', undefined, 2)).toBe('k is absent, write 2 was acknowledged');
+    expect(ledger.checkRead('k', 'x', 0)).toBe('k holds "x", which nobody wrote there');
+    expect(ledger.checkRead('other', undefined, 0)).toBeUndefined();
+    expect(ledger.getCertainWrite('k')).toBeUndefined();
     expect(ledger.totals).toEqual({ acknowledged: 2, unknown: 1, refused: 1 });
   });
 });

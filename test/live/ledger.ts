@@ -52,7 +52,7 @@ export class Ledger {
   }
 
   /** Returns the number of the last write, if the store certainly holds that write. */
-  certain(key: string): number | undefined {
+  getCertainWrite(key: string): number | undefined {
     const history = this.#histories.get(key);
     if (history === undefined || history.floor !== history.outcomes.length) return undefined;
     return history.floor;
@@ -70,7 +70,7 @@ export class Ledger {
    * @param floor the result of {@link Ledger.floor} when the read started
    * @returns a description of the violation, or undefined if the read is valid
    */
-  judge(key: string, value: string | undefined, floor: number): string | undefined {
+  checkRead(key: string, value: string | undefined, floor: number): string | undefined {
     const outcomes = this.#histories.get(key)?.outcomes ?? [];
     if (value === undefined)
       return floor > 0 ? `${key} is absent, write ${floor} was acknowledged` : undefined;
@@ -85,11 +85,11 @@ export class Ledger {
 }
 
 /** Builds the value of write `seq`. It is unique in the whole store, and padded to a realistic size. */
-export function valueOf(key: string, seq: number): string {
+export function buildValue(key: string, seq: number): string {
   return `${key}#${seq}#${'x'.repeat(32 + (seq % 64))}`;
 }
 
 function readValue(key: string, value: string): number | undefined {
   const seq = Number(/^[^#]*#(\d+)#/.exec(value)?.[1]);
-  return Number.isSafeInteger(seq) && value === valueOf(key, seq) ? seq : undefined;
+  return Number.isSafeInteger(seq) && value === buildValue(key, seq) ? seq : undefined;
 }

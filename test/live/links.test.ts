@@ -1,22 +1,30 @@
 /** Tests which links each kind of partition cuts. */
 import { describe, expect, test } from 'vitest';
-import { type Link, allLinks, bridge, deaf, halves, isolation, mute } from './links.ts';
+import {
+  type Link,
+  allLinks,
+  listBridgeLinks,
+  listIncomingLinks,
+  listLinksBetweenHalves,
+  listIsolatingLinks,
+  listOutgoingLinks,
+} from './links.ts';
 
 const names = (links: readonly Link[]): readonly string[] => links.map(({ from, to }) => `${from}>${to}`);
 
 describe('partitions of three nodes', () => {
   test.each([
     ['allLinks', allLinks(3), ['0>1', '0>2', '1>0', '1>2', '2>0', '2>1']],
-    ['isolation', isolation(0, 3), ['0>1', '0>2', '1>0', '2>0']],
-    ['mute', mute(1, 3), ['1>0', '1>2']],
-    ['deaf', deaf(1, 3), ['0>1', '2>1']],
-    ['halves', halves(new Set([0, 2]), 3), ['0>1', '1>0', '1>2', '2>1']],
-    ['bridge', bridge(2, 3), ['0>1', '1>0']],
+    ['isolation', listIsolatingLinks(0, 3), ['0>1', '0>2', '1>0', '2>0']],
+    ['mute', listOutgoingLinks(1, 3), ['1>0', '1>2']],
+    ['deaf', listIncomingLinks(1, 3), ['0>1', '2>1']],
+    ['halves', listLinksBetweenHalves(new Set([0, 2]), 3), ['0>1', '1>0', '1>2', '2>1']],
+    ['bridge', listBridgeLinks(2, 3), ['0>1', '1>0']],
   ])('%s', (_, links, expected) => {
     expect(names(links)).toEqual(expected);
   });
 
   test('a bridge partition splits five nodes into two pairs that cannot reach each other', () => {
-    expect(names(bridge(2, 5))).toEqual(['0>3', '0>4', '1>3', '1>4', '3>0', '3>1', '4>0', '4>1']);
+    expect(names(listBridgeLinks(2, 5))).toEqual(['0>3', '0>4', '1>3', '1>4', '3>0', '3>1', '4>0', '4>1']);
   });
 });

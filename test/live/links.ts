@@ -15,30 +15,30 @@ export function allLinks(nodeCount: number): readonly Link[] {
 }
 
 /** Returns all links to and from the node. */
-export function isolation(node: number, nodeCount: number): readonly Link[] {
+export function listIsolatingLinks(node: number, nodeCount: number): readonly Link[] {
   return allLinks(nodeCount).filter(({ from, to }) => from === node || to === node);
 }
 
 /** Returns the outgoing links of the node. */
-export function mute(node: number, nodeCount: number): readonly Link[] {
+export function listOutgoingLinks(node: number, nodeCount: number): readonly Link[] {
   return allLinks(nodeCount).filter(({ from }) => from === node);
 }
 
 /** Returns the incoming links of the node. */
-export function deaf(node: number, nodeCount: number): readonly Link[] {
+export function listIncomingLinks(node: number, nodeCount: number): readonly Link[] {
   return allLinks(nodeCount).filter(({ to }) => to === node);
 }
 
 /** Returns the links between the nodes in `half` and the other nodes. */
-export function halves(half: ReadonlySet<number>, nodeCount: number): readonly Link[] {
+export function listLinksBetweenHalves(half: ReadonlySet<number>, nodeCount: number): readonly Link[] {
   return allLinks(nodeCount).filter(({ from, to }) => half.has(from) !== half.has(to));
 }
 
 /** Returns the links to cut so that two halves cannot reach each other, while `node` stays connected to both. */
-export function bridge(node: number, nodeCount: number): readonly Link[] {
+export function listBridgeLinks(node: number, nodeCount: number): readonly Link[] {
   const others = Array.from({ length: nodeCount }, (_, i) => i).filter((i) => i !== node);
   const left = new Set(others.slice(0, others.length >> 1));
-  return halves(left, nodeCount).filter(({ from, to }) => from !== node && to !== node);
+  return listLinksBetweenHalves(left, nodeCount).filter(({ from, to }) => from !== node && to !== node);
 }
 
 /** A proxy for every link of a cluster. */
@@ -55,13 +55,13 @@ export class Mesh {
   static async listen(ports: readonly number[], random: Random): Promise<Mesh> {
     const opening = allLinks(ports.length).map(async (link): Promise<[string, LinkProxy]> => {
       const port = defined(ports[link.to], 'the port of a node');
-      return [nameOf(link), await LinkProxy.listen(port, random.fork(nameOf(link)))];
+      return [formatLink(link), await LinkProxy.listen(port, random.fork(formatLink(link)))];
     });
     return new Mesh(new Map(await Promise.all(opening)), ports.length);
   }
 
   /** Returns the port that `link.from` dials to reach `link.to`. */
-  portOf(link: Link): number {
+  getPort(link: Link): number {
     return this.#proxy(link).port;
   }
 
@@ -86,10 +86,10 @@ export class Mesh {
   }
 
   #proxy(link: Link): LinkProxy {
-    return defined(this.#proxies.get(nameOf(link)), 'the proxy of a link');
+    return defined(this.#proxies.get(formatLink(link)), 'the proxy of a link');
   }
 }
 
-function nameOf({ from, to }: Link): string {
+function formatLink({ from, to }: Link): string {
   return `${from}>${to}`;
 }

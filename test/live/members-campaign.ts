@@ -6,7 +6,7 @@ import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
 import { type Summary, summarize } from './report.ts';
-import { Writers, audit } from './writers.ts';
+import { Writers, checkLedger } from './writers.ts';
 
 export interface MembersOptions {
   /** How often the whole sequence of changes runs. */
@@ -45,10 +45,13 @@ export interface MembersResult {
 
 const ELECTION_MS = 250;
 /** The pause before and after each change. It is included in the measurement of gaps. */
-const CALM_MS = 400;
+const PAUSE_MS = 400;
 
-/** Runs all rounds. `tell` receives a line after each change. */
-export async function members(options: MembersOptions, tell: (line: string) => void): Promise<MembersResult> {
+/** Runs all rounds. `log` receives a line after each change. */
+export async function measureMemberChanges(
+  options: MembersOptions,
+  log: (line: string) => void,
+): Promise<MembersResult> {
   const { nodes, seed, snapshotEntries, inflight } = options;
   const cluster = await Cluster.start({ nodes, seed, snapshotEntries, electionMs: ELECTION_MS });
   const ledger = new Ledger();
@@ -66,15 +69,15 @@ export async function members(options: MembersOptions, tell: (line: string) => v
     await writers.nextAcknowledgement();
     const changes: MeasuredChange[] = [];
     for (let round = 0; round < options.rounds; round++) {
-      for (const step of programme(cluster)) {
-        const change = await measured(step, gaps);
+      for (const step of generateSteps(cluster)) {
+        const change = await measureChange(step, gaps);
         changes.push(change);
-        tell(`${change.what}: ${Math.round(change.tookMs)} ms, longest gap ${Math.round(change.gapMs)} ms`);
+        log(`${change.what}: ${Math.round(change.tookMs)} ms, longest gap ${Math.round(change.gapMs)} ms`);
       }
     }
     await writers.stop();
     const reader = cluster.client();
-    const violations = [...writers.violations, ...(await audit(reader, ledger))];
+    const violations = [...writers.violations, ...(await checkLedger(reader, ledger))];
     return {
       changes,
       gapMs: summarize(changes.map((change) => change.gapMs)),
@@ -96,14 +99,14 @@ interface Step {
 }
 
 /** Yields the changes of one round. Each step is chosen after the previous one has run. */
-function* programme(cluster: ClusterHandle): IterableIterator<Step> {
-  const founders = cluster.nodes.map((node) => node.id);
+function* generateSteps(cluster: ClusterHandle): IterableIterator<Step> {
+  const initialMembers = cluster.nodes.map((node) => node.id);
   for (let i = 0; i < 2; i++) yield { what: 'add a node', run: () => cluster.addNode() };
   yield { what: 'remove the leader', run: () => removeLeader(cluster) };
   const follower = cluster.nodes.findLast((node) => node.id !== cluster.view().leader);
   const id = follower?.id ?? 0;
   yield { what: `remove n${id}, a follower`, run: () => cluster.removeNode(id, { keepData: false }) };
-  for (const old of founders) {
+  for (const old of initialMembers) {
     if (!cluster.nodes.some((node) => node.id === old)) continue;
     const role = cluster.view().leader === old ? 'the leader' : 'a follower';
     yield { what: `replace n${old}, ${role}`, run: () => cluster.replaceNode(old, { keepData: false }) };
@@ -118,13 +121,13 @@ async function removeLeader(cluster: ClusterHandle): Promise<void> {
   await cluster.removeNode(leader.id, { keepData: false });
 }
 
-async function measured(step: Step, gaps: Gaps): Promise<MeasuredChange> {
+async function measureChange(step: Step, gaps: Gaps): Promise<MeasuredChange> {
   gaps.begin();
-  await sleep(CALM_MS);
+  await sleep(PAUSE_MS);
   const startedMs = performance.now();
   await step.run();
   const tookMs = performance.now() - startedMs;
-  await sleep(CALM_MS);
+  await sleep(PAUSE_MS);
   return { what: step.what, tookMs, gapMs: gaps.end() };
 }
 
@@ -134,7 +137,7 @@ class Gaps {
   #longestMs = 0;
 
   acknowledged(): void {
-    this.#look();
+    this.#updateLongest();
     this.#lastMs = performance.now();
   }
 
@@ -145,11 +148,11 @@ class Gaps {
 
   /** Returns the longest gap since {@link begin}, including the current one. */
   end(): number {
-    this.#look();
+    this.#updateLongest();
     return this.#longestMs;
   }
 
-  #look(): void {
+  #updateLongest(): void {
     this.#longestMs = Math.max(this.#longestMs, performance.now() - this.#lastMs);
   }
 }

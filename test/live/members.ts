@@ -1,6 +1,6 @@
 /** Implements `npm run tool -- members`, which the help text below describes. */
-import { members } from './members-campaign.ts';
-import { machine, print, progress, readArguments } from './report.ts';
+import { measureMemberChanges } from './members-campaign.ts';
+import { machine, print, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Grows a running cluster of threads by two nodes under load, shrinks it again, replaces every node and hands
 leadership around, and takes the longest time without an acknowledged write around each change. The target, on an idle
@@ -20,6 +20,6 @@ const settings = {
   snapshotEntries: args.number('snapshot'),
   seed: args.number('seed'),
 };
-const result = await members(settings, progress);
+const result = await measureMemberChanges(settings, printProgress);
 print({ machine: machine(), settings, ...result }, args.json);
 process.exitCode = result.violations.length === 0 ? 0 : 1;

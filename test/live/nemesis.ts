@@ -4,7 +4,15 @@
  */
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
-import { type Link, allLinks, bridge, deaf, halves, isolation, mute } from './links.ts';
+import {
+  type Link,
+  allLinks,
+  listBridgeLinks,
+  listIncomingLinks,
+  listLinksBetweenHalves,
+  listIsolatingLinks,
+  listOutgoingLinks,
+} from './links.ts';
 import type { NodeProcesses } from './nodes.ts';
 import type { Pause } from './target.ts';
 
@@ -13,7 +21,7 @@ const STOPPED_MS_MAX = 2500;
 const CUT_MS_MAX = 2500;
 const DELAY_MS_MAX = 200;
 
-interface Scene {
+interface AttackContext {
   readonly nodes: NodeProcesses;
   readonly random: Random;
   /** The most recent leader, or a random node if there was none. */
@@ -26,14 +34,14 @@ interface Attack {
   /** The relative probability of this attack. */
   readonly weight: number;
   /** Runs the attack, and returns a short description of it. */
-  readonly run: (scene: Scene) => Promise<string>;
+  readonly run: (context: AttackContext) => Promise<string>;
 }
 
 const ATTACKS: readonly Attack[] = [
-  { weight: 4, run: (scene) => killSome(scene, 'the leader', [scene.leader]) },
-  { weight: 3, run: (scene) => killSome(scene, 'a follower', [anyOf(scene, scene.followers)]) },
-  { weight: 2, run: (scene) => killSome(scene, 'a majority', majority(scene)) },
-  { weight: 3, run: (scene) => killSome(scene, 'all', everyone(scene)) },
+  { weight: 4, run: (context) => killSome(context, 'the leader', [context.leader]) },
+  { weight: 3, run: (context) => killSome(context, 'a follower', [pickNode(context, context.followers)]) },
+  { weight: 2, run: (context) => killSome(context, 'a majority', listMajority(context)) },
+  { weight: 3, run: (context) => killSome(context, 'all', listAllNodes(context)) },
   { weight: 3, run: killAgain },
   { weight: 1, run: quitSome },
   { weight: 3, run: stopSome },
@@ -51,20 +59,20 @@ export async function attack(nodes: NodeProcesses, random: Random, pause: Pause)
   const all = Array.from({ length: nodes.count }, (_, i) => i);
   const anybody = random.int(0, nodes.count - 1);
   const leader = (await nodes.leader()) ?? anybody;
-  const scene = { nodes, random, leader, followers: all.filter((i) => i !== leader), pause };
+  const context = { nodes, random, leader, followers: all.filter((i) => i !== leader), pause };
   let left = random.int(
     1,
     ATTACKS.reduce((sum, { weight }) => sum + weight, 0),
   );
   for (const { weight, run } of ATTACKS) {
     left -= weight;
-    if (left <= 0) return await run(scene);
+    if (left <= 0) return await run(context);
   }
   return 'nothing';
 }
 
-async function killSome(scene: Scene, whom: string, victims: readonly number[]): Promise<string> {
-  const { nodes, random, pause } = scene;
+async function killSome(context: AttackContext, whom: string, victims: readonly number[]): Promise<string> {
+  const { nodes, random, pause } = context;
   await Promise.all(victims.map((node) => nodes.kill(node)));
   for (const node of victims) {
     await pause((random.int(0, DOWN_MS_MAX) * random.int(0, 1)) / victims.length);
@@ -74,8 +82,8 @@ async function killSome(scene: Scene, whom: string, victims: readonly number[]):
 }
 
 /** Kills a node repeatedly, also while it recovers from the previous crash. */
-async function killAgain(scene: Scene): Promise<string> {
-  const { nodes, random, pause } = scene;
+async function killAgain(context: AttackContext): Promise<string> {
+  const { nodes, random, pause } = context;
   const node = random.int(0, nodes.count - 1);
   const times = random.int(2, 4);
   for (let i = 0; i < times; i++) {
@@ -87,9 +95,9 @@ async function killAgain(scene: Scene): Promise<string> {
   return `kill -9 of one node, ${times + 1} times, also while it started`;
 }
 
-async function quitSome(scene: Scene): Promise<string> {
-  const { nodes, random, pause } = scene;
-  const whom = random.chance(0.5) ? everyone(scene) : [scene.leader];
+async function quitSome(context: AttackContext): Promise<string> {
+  const { nodes, random, pause } = context;
+  const whom = random.chance(0.5) ? listAllNodes(context) : [context.leader];
   for (const node of whom) {
     await nodes.quit(node);
     nodes.start(node);
@@ -98,15 +106,15 @@ async function quitSome(scene: Scene): Promise<string> {
   return whom.length === 1 ? 'SIGTERM of the leader' : 'SIGTERM of all, one after the other';
 }
 
-async function stopSome(scene: Scene): Promise<string> {
-  const { nodes, random, pause } = scene;
-  const draws: readonly (readonly [string, readonly number[]])[] = [
-    ['the leader', [scene.leader]],
-    ['the leader', [scene.leader]],
-    ['a follower', [anyOf(scene, scene.followers)]],
-    ['all', everyone(scene)],
+async function stopSome(context: AttackContext): Promise<string> {
+  const { nodes, random, pause } = context;
+  const choices: readonly (readonly [string, readonly number[]])[] = [
+    ['the leader', [context.leader]],
+    ['the leader', [context.leader]],
+    ['a follower', [pickNode(context, context.followers)]],
+    ['all', listAllNodes(context)],
   ];
-  const [whom, victims] = at(draws, random.int(0, draws.length - 1));
+  const [whom, victims] = at(choices, random.int(0, choices.length - 1));
   const stoppedMs = random.int(50, STOPPED_MS_MAX);
   for (const node of victims) nodes.stop(node);
   await pause(stoppedMs);
@@ -115,48 +123,53 @@ async function stopSome(scene: Scene): Promise<string> {
 }
 
 /** Chooses a kind of partition, and returns its name and the links to cut. */
-function shape({ random, leader, followers, nodes }: Scene): readonly [string, readonly Link[]] {
+function choosePartition({
+  random,
+  leader,
+  followers,
+  nodes,
+}: AttackContext): readonly [string, readonly Link[]] {
   const { count } = nodes;
   if (count === 1) return ['nobody', []];
   const follower = at(followers, random.int(0, followers.length - 1));
-  const shapes: readonly (readonly [string, readonly Link[]])[] = [
-    ['the leader alone', isolation(leader, count)],
-    ['the leader alone', isolation(leader, count)],
-    ['a follower alone', isolation(follower, count)],
-    ['two halves', halves(new Set([leader, ...followers.slice(0, (count >> 1) - 1)]), count)],
-    ['nobody hears the leader', mute(leader, count)],
-    ['the leader hears nobody', deaf(leader, count)],
-    ['nobody hears a follower', mute(follower, count)],
-    ['a follower hears nobody', deaf(follower, count)],
-    ['only a follower hears all', bridge(follower, count)],
-    ['only the leader hears all', bridge(leader, count)],
+  const partitions: readonly (readonly [string, readonly Link[]])[] = [
+    ['the leader alone', listIsolatingLinks(leader, count)],
+    ['the leader alone', listIsolatingLinks(leader, count)],
+    ['a follower alone', listIsolatingLinks(follower, count)],
+    ['two halves', listLinksBetweenHalves(new Set([leader, ...followers.slice(0, (count >> 1) - 1)]), count)],
+    ['nobody hears the leader', listOutgoingLinks(leader, count)],
+    ['the leader hears nobody', listIncomingLinks(leader, count)],
+    ['nobody hears a follower', listOutgoingLinks(follower, count)],
+    ['a follower hears nobody', listIncomingLinks(follower, count)],
+    ['only a follower hears all', listBridgeLinks(follower, count)],
+    ['only the leader hears all', listBridgeLinks(leader, count)],
     ['one way of one link', [{ from: leader, to: follower }]],
     ['all links', allLinks(count)],
   ];
-  const [name, links] = at(shapes, random.int(0, shapes.length - 1));
-  return links.length === 0 ? ['the leader alone', isolation(leader, count)] : [name, links];
+  const [name, links] = at(partitions, random.int(0, partitions.length - 1));
+  return links.length === 0 ? ['the leader alone', listIsolatingLinks(leader, count)] : [name, links];
 }
 
-function cut(scene: Scene): string {
-  const { nodes, random } = scene;
-  const [name, links] = shape(scene);
+function cut(context: AttackContext): string {
+  const { nodes, random } = context;
+  const [name, links] = choosePartition(context);
   const kind = random.chance(0.5) ? 'held' : 'lost';
   if (links.length > 0) nodes.cut(links, { kind });
   return `partition (${name}, ${kind})`;
 }
 
-async function cutOff(scene: Scene): Promise<string> {
-  const cutMs = scene.random.int(200, CUT_MS_MAX);
-  const what = cut(scene);
-  await scene.pause(cutMs);
+async function cutOff(context: AttackContext): Promise<string> {
+  const cutMs = context.random.int(200, CUT_MS_MAX);
+  const what = cut(context);
+  await context.pause(cutMs);
   return `${what} for ${cutMs} ms`;
 }
 
-async function flap(scene: Scene): Promise<string> {
-  const { nodes, random, pause } = scene;
+async function flap(context: AttackContext): Promise<string> {
+  const { nodes, random, pause } = context;
   const times = random.int(3, 6);
   for (let i = 0; i < times; i++) {
-    cut(scene);
+    cut(context);
     await pause(random.int(50, 500));
     nodes.heal();
     await pause(random.int(50, 400));
@@ -164,20 +177,20 @@ async function flap(scene: Scene): Promise<string> {
   return `${times} short partitions`;
 }
 
-async function slowDown(scene: Scene): Promise<string> {
-  const delayMs = slow(scene);
-  await scene.pause(scene.random.int(500, CUT_MS_MAX));
+async function slowDown(context: AttackContext): Promise<string> {
+  const delayMs = slow(context);
+  await context.pause(context.random.int(500, CUT_MS_MAX));
   return `links with a delay of ${delayMs} ms`;
 }
 
-function slow({ nodes, random, leader }: Scene): number {
+function slow({ nodes, random, leader }: AttackContext): number {
   const delayMs = random.int(5, DELAY_MS_MAX);
-  const links = random.chance(0.5) ? allLinks(nodes.count) : isolation(leader, nodes.count);
+  const links = random.chance(0.5) ? allLinks(nodes.count) : listIsolatingLinks(leader, nodes.count);
   if (links.length > 0) nodes.slow(links, delayMs);
   return delayMs;
 }
 
-async function tear({ nodes, random, pause }: Scene): Promise<string> {
+async function tear({ nodes, random, pause }: AttackContext): Promise<string> {
   const links = allLinks(nodes.count);
   const times = links.length === 0 ? 0 : random.int(5, 20);
   for (let i = 0; i < times; i++) {
@@ -188,11 +201,11 @@ async function tear({ nodes, random, pause }: Scene): Promise<string> {
 }
 
 /** Suspends the leader so that it is deposed, and resumes it in a partition. It must not respond from its stale state. */
-async function stopAndCut(scene: Scene): Promise<string> {
-  const { nodes, random, pause, leader } = scene;
+async function stopAndCut(context: AttackContext): Promise<string> {
+  const { nodes, random, pause, leader } = context;
   nodes.stop(leader);
   await pause(random.int(0, 1200));
-  const what = cut(scene);
+  const what = cut(context);
   await pause(random.int(0, 800));
   nodes.resume(leader);
   await pause(random.int(100, 1500));
@@ -200,11 +213,11 @@ async function stopAndCut(scene: Scene): Promise<string> {
 }
 
 /** Kills nodes during a partition, and restarts them before or after the partition heals. */
-async function cutAndKill(scene: Scene): Promise<string> {
-  const { nodes, random, pause } = scene;
-  const what = cut(scene);
+async function cutAndKill(context: AttackContext): Promise<string> {
+  const { nodes, random, pause } = context;
+  const what = cut(context);
   await pause(random.int(0, 1200));
-  const victims = random.chance(0.3) ? everyone(scene) : [random.int(0, nodes.count - 1)];
+  const victims = random.chance(0.3) ? listAllNodes(context) : [random.int(0, nodes.count - 1)];
   await Promise.all(victims.map((node) => nodes.kill(node)));
   if (random.chance(0.5)) nodes.heal();
   await pause(random.int(0, 500));
@@ -213,9 +226,9 @@ async function cutAndKill(scene: Scene): Promise<string> {
   return `${what}, kill -9 of ${victims.length}`;
 }
 
-async function slowAndKill(scene: Scene): Promise<string> {
-  const { nodes, random, pause, leader } = scene;
-  const delayMs = slow(scene);
+async function slowAndKill(context: AttackContext): Promise<string> {
+  const { nodes, random, pause, leader } = context;
+  const delayMs = slow(context);
   await pause(random.int(100, 1000));
   await nodes.kill(leader);
   await pause(random.int(0, 600));
@@ -224,16 +237,16 @@ async function slowAndKill(scene: Scene): Promise<string> {
   return `kill -9 of the leader on links with a delay of ${delayMs} ms`;
 }
 
-function everyone({ leader, followers }: Scene): readonly number[] {
+function listAllNodes({ leader, followers }: AttackContext): readonly number[] {
   return [leader, ...followers];
 }
 
 /** Returns a majority that includes the leader. */
-function majority({ leader, followers, nodes }: Scene): readonly number[] {
+function listMajority({ leader, followers, nodes }: AttackContext): readonly number[] {
   return [leader, ...followers].slice(0, (nodes.count >> 1) + 1);
 }
 
 /** Picks a random node from the list, or the leader if the list is empty. */
-function anyOf({ random, leader }: Scene, list: readonly number[]): number {
+function pickNode({ random, leader }: AttackContext, list: readonly number[]): number {
   return list[random.int(0, Math.max(0, list.length - 1))] ?? leader;
 }

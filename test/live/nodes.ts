@@ -10,7 +10,7 @@ import { Cli } from '../cli/processes.ts';
 import { freePorts } from '../support/ports.ts';
 import { type Link, Mesh } from './links.ts';
 import type { LinkState } from './proxy.ts';
-import { type Damage, DamageCounter } from './target.ts';
+import { type FaultCounts, FaultCounter } from './target.ts';
 
 const HOST = '127.0.0.1';
 const CLUSTER = 'torture';
@@ -32,7 +32,7 @@ export class NodeProcesses {
   /** An element is undefined while its node is down. */
   readonly #children: (Cli | undefined)[] = [];
   readonly #stopped: Set<number> = new Set();
-  readonly #damage = new DamageCounter();
+  readonly #damage = new FaultCounter();
   readonly #past: (readonly string[])[] = [];
 
   private constructor(
@@ -63,7 +63,7 @@ export class NodeProcesses {
     return nodes;
   }
 
-  get damage(): Damage {
+  get damage(): FaultCounts {
     return this.#damage.sum;
   }
 
@@ -177,7 +177,7 @@ export class NodeProcesses {
     const listen = `${HOST}:${this.#basePort + node}`;
     const peers = Array.from({ length: this.count }, (_, i) => i)
       .filter((peer) => peer !== node)
-      .map((peer) => `${peer + 1}=${HOST}:${this.#mesh.portOf({ from: node, to: peer })}`);
+      .map((peer) => `${peer + 1}=${HOST}:${this.#mesh.getPort({ from: node, to: peer })}`);
     const args = ['node', '--cluster', CLUSTER, '--id', String(node + 1), '--addr', listen];
     args.push('--client-addr', at(this.endpoints, node), '--data', join(this.#directory, String(node + 1)));
     args.push('--snapshot-entries', String(this.#snapshotEntries));

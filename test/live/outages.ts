@@ -23,7 +23,7 @@ export class Outages {
   }
 
   /** Must be called for every acknowledged write. */
-  acknowledged(nowMs: number): void {
+  recordWrite(nowMs: number): void {
     const windowMs = nowMs - this.#lastMs;
     this.#lastMs = nowMs;
     if (windowMs >= OUTAGE_MS_MIN && this.#windowsMs.length < OUTAGES_MAX) this.#windowsMs.push(windowMs);

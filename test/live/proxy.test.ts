@@ -45,7 +45,7 @@ class Peer {
 }
 
 /** Sets up a peer, a proxy to it, and a caller that is connected to the proxy. */
-async function linked(
+async function setUpLink(
   answersEnd = true,
 ): Promise<{ peer: Peer; link: LinkProxy; call: () => Promise<Socket> }> {
   const peer = new Peer(answersEnd);
@@ -66,17 +66,17 @@ async function until(condition: () => boolean): Promise<void> {
   await expect.poll(condition).toBe(true);
 }
 
-function openSockets(): number {
+function countOpenSockets(): number {
   return process.getActiveResourcesInfo().filter((name) => name === 'TCPSocketWrap').length;
 }
 
 /** Waits long enough for unexpected data to arrive. */
-function aWhile(): Promise<void> {
+function waitBriefly(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 60));
 }
 
 test('LinkProxy forwards bytes in order, followed by the end of the stream', async () => {
-  const { peer, link, call } = await linked();
+  const { peer, link, call } = await setUpLink();
   const caller = await call();
   caller.write('one ');
   caller.end('two');
@@ -86,7 +86,7 @@ test('LinkProxy forwards bytes in order, followed by the end of the stream', asy
 });
 
 test('LinkProxy returns each response once, and none while the link is cut', async () => {
-  const { peer, link, call } = await linked();
+  const { peer, link, call } = await setUpLink();
   const caller = await call();
   let answers = '';
   caller.on('data', (chunk: Buffer) => (answers += chunk.toString()));
@@ -97,21 +97,21 @@ test('LinkProxy returns each response once, and none while the link is cut', asy
   await until(() => answers === 'one ');
   link.set({ kind: 'held' });
   answer('two ');
-  await aWhile();
+  await waitBriefly();
   expect(answers).toBe('one ');
   link.set(OPEN);
   await until(() => answers === 'one two ');
   link.set({ kind: 'lost' });
   answer('three');
-  await aWhile();
+  await waitBriefly();
   link.set(OPEN);
   await until(() => caller.destroyed);
   expect(answers).toBe('one two ');
 });
 
 test('LinkProxy leaks no socket, whenever a connection is ended and reset', async () => {
-  const { peer, link, call } = await linked();
-  const before = openSockets();
+  const { peer, link, call } = await setUpLink();
+  const before = countOpenSockets();
   for (let turns = 0; turns < 30; turns++) {
     const caller = await call();
     caller.end('all');
@@ -121,18 +121,18 @@ test('LinkProxy leaks no socket, whenever a connection is ended and reset', asyn
   }
   await until(() => link.connectionCount === 0 && peer.connections.every(({ isEnded }) => isEnded));
   // A socket of an earlier test may have closed meanwhile.
-  await until(() => openSockets() <= before);
+  await until(() => countOpenSockets() <= before);
 });
 
 test('LinkProxy delivers nothing while it is held, and everything afterwards', async () => {
-  const { peer, link, call } = await linked();
+  const { peer, link, call } = await setUpLink();
   const caller = await call();
   caller.write('before ');
   await until(() => peer.texts[0] === 'before ');
   link.set({ kind: 'held' });
   caller.write('during ');
   caller.end();
-  await aWhile();
+  await waitBriefly();
   expect(peer.texts).toEqual(['before ']);
   expect(peer.connections[0]?.isEnded).toBe(false);
   link.set(OPEN);
@@ -141,7 +141,7 @@ test('LinkProxy delivers nothing while it is held, and everything afterwards', a
 });
 
 test('LinkProxy silently drops data while it is lost, and resets old and new connections when it reopens', async () => {
-  const { peer, link, call } = await linked();
+  const { peer, link, call } = await setUpLink();
   const old = await call();
   old.write('before');
   await until(() => peer.texts[0] === 'before');
@@ -151,7 +151,7 @@ test('LinkProxy silently drops data while it is lost, and resets old and new con
   other.write('unheard');
   // The peer dies, and the caller is not told.
   peer.connections[0]?.socket.destroy();
-  await aWhile();
+  await waitBriefly();
   expect(old.destroyed).toBe(false);
   expect(other.destroyed).toBe(false);
   link.set(OPEN);
@@ -163,7 +163,7 @@ test('LinkProxy silently drops data while it is lost, and resets old and new con
 });
 
 test('LinkProxy with a delay delivers late, in chunks and in order', async () => {
-  const { peer, link, call } = await linked();
+  const { peer, link, call } = await setUpLink();
   link.set({ kind: 'open', delayMs: 80 });
   const caller = await call();
   const startedMs = performance.now();
@@ -174,7 +174,7 @@ test('LinkProxy with a delay delivers late, in chunks and in order', async () =>
 });
 
 test('LinkProxy.tear() cuts the next chunk in two and resets both ends', async () => {
-  const { peer, link, call } = await linked();
+  const { peer, link, call } = await setUpLink();
   const caller = await call();
   caller.write('whole.');
   await until(() => peer.texts[0] === 'whole.');
@@ -185,7 +185,7 @@ test('LinkProxy.tear() cuts the next chunk in two and resets both ends', async (
 });
 
 test('LinkProxy disconnects the caller if no peer listens', async () => {
-  const { link, call } = await linked();
+  const { link, call } = await setUpLink();
   await link.close();
   const nowhere = await LinkProxy.listen(link.port, new Random('link'));
   onTestFinished(() => nowhere.close());

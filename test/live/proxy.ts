@@ -127,7 +127,7 @@ class Pipe {
     this.#state = state;
     this.#caller.setNoDelay(true);
     this.#caller.on('data', (chunk) => this.#take(chunk));
-    for (const event of ['error', 'close']) this.#caller.on(event, () => this.#broken());
+    for (const event of ['error', 'close']) this.#caller.on(event, () => this.#markBroken());
     this.#caller.on('end', () => {
       this.#isEnding = true;
       this.#flush();
@@ -175,7 +175,7 @@ class Pipe {
     const upstream = connect({ host: HOST, port: this.#upstreamPort, noDelay: true });
     this.#upstream = upstream;
     upstream.on('drain', () => this.#flush());
-    for (const event of ['error', 'end', 'close']) upstream.on(event, () => this.#broken());
+    for (const event of ['error', 'end', 'close']) upstream.on(event, () => this.#markBroken());
     return upstream;
   }
 
@@ -186,7 +186,7 @@ class Pipe {
     this.#upstream?.resume();
   }
 
-  #broken(): void {
+  #markBroken(): void {
     this.#isBroken = true;
     if (this.#state.kind === 'open') this.reset();
   }

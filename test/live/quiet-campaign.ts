@@ -6,7 +6,7 @@ import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { defined } from '../../src/lib/assert.ts';
 import { Ledger } from './ledger.ts';
-import { Writers, audit } from './writers.ts';
+import { Writers, checkLedger } from './writers.ts';
 
 export interface QuietOptions {
   /** The total duration of the three phases. */
@@ -42,8 +42,11 @@ const STALL_PROBE_MS = 10;
 /** The number of writes in flight during the phase in which followers freeze. */
 const LIGHT_LOAD = 16;
 
-/** Runs all three phases. `tell` receives a line after each phase, and the events of a phase with elections or pre-votes. */
-export async function quiet(options: QuietOptions, tell: (line: string) => void): Promise<QuietResult> {
+/** Runs all three phases. `log` receives a line after each phase, and the events of a phase with elections or pre-votes. */
+export async function countElections(
+  options: QuietOptions,
+  log: (line: string) => void,
+): Promise<QuietResult> {
   const cluster = await Cluster.start({ nodes: options.nodes, seed: options.seed });
   const ledger = new Ledger();
   const phases: Phase[] = [];
@@ -58,7 +61,7 @@ export async function quiet(options: QuietOptions, tell: (line: string) => void)
             seed: `${options.seed}/${name}`,
             lanes: inflight,
           });
-    const phase = await watch({ cluster, ledger, name, seconds: options.seconds / 3, freeze }, tell);
+    const phase = await measurePhase({ cluster, ledger, name, seconds: options.seconds / 3, freeze }, log);
     await writers?.stop();
     violations.push(...(writers?.violations ?? []));
     phases.push(phase);
@@ -68,14 +71,14 @@ export async function quiet(options: QuietOptions, tell: (line: string) => void)
     await run('idle', 0, false);
     await run('full load', options.inflight, false);
     await run('freezing followers', LIGHT_LOAD, true);
-    violations.push(...(await audit(cluster.client(), ledger)));
+    violations.push(...(await checkLedger(cluster.client(), ledger)));
     return { phases, violations };
   } finally {
     await cluster.stop();
   }
 }
 
-async function watch(
+async function measurePhase(
   phase: {
     readonly cluster: ClusterHandle;
     readonly ledger: Ledger;
@@ -83,17 +86,17 @@ async function watch(
     readonly seconds: number;
     readonly freeze: boolean;
   },
-  tell: (line: string) => void,
+  log: (line: string) => void,
 ): Promise<Phase> {
   const { cluster, ledger, name, seconds } = phase;
   const before = { term: cluster.view().term, acknowledged: ledger.totals.acknowledged };
   const fromMs = cluster.view().atMs;
-  const news: string[] = [];
+  const events: string[] = [];
   let candidacies = 0;
   const stopListening = cluster.onEvent(({ atMs, node, level, kind, text }) => {
     if (atMs < fromMs || level > 1) return;
     if (kind === 'role' && text.includes('follower ⇒ pre-vote')) candidacies += 1;
-    news.push(`${Math.round(atMs)} ms n${node} ${text}`);
+    events.push(`${Math.round(atMs)} ms n${node} ${text}`);
   });
   const stalls = watchStalls();
   const syncs = await watchSyncs();
@@ -111,12 +114,12 @@ async function watch(
     stallMsMax: stalls(),
     syncMsMax: await syncs(),
   };
-  tell(
+  log(
     `${name}: ${result.elections} elections, ${candidacies} candidacies in ${result.seconds} s, ` +
       `${result.acknowledged} writes acknowledged, longest stall of this thread ${result.stallMsMax} ms, ` +
       `longest sync ${result.syncMsMax} ms`,
   );
-  if (result.elections > 0 || candidacies > 0) for (const line of news) tell(`  ${line}`);
+  if (result.elections > 0 || candidacies > 0) for (const line of events) log(`  ${line}`);
   return result;
 }
 

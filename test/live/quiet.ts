@@ -1,6 +1,6 @@
 /** Implements `npm run tool -- quiet`, which the help text below describes. */
-import { quiet } from './quiet-campaign.ts';
-import { machine, print, progress, readArguments } from './report.ts';
+import { countElections } from './quiet-campaign.ts';
+import { machine, print, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Counts elections while nothing is wrong: a third of the time idle, a third at full load, a third with followers that
 freeze for a second. There must be none. Exit code 1 when there was one, or when an acknowledged write is lost.`;
@@ -17,7 +17,7 @@ const settings = {
   inflight: args.number('inflight'),
   seed: args.number('seed'),
 };
-const result = await quiet(settings, progress);
+const result = await countElections(settings, printProgress);
 print({ machine: machine(), settings, ...result }, args.json);
 const isQuiet = result.phases.every((phase) => phase.elections === 0);
 process.exitCode = isQuiet && result.violations.length === 0 ? 0 : 1;

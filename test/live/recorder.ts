@@ -32,7 +32,7 @@ export interface Group {
   /** The number of operations started, including those in flight. */
   begun: number;
   /** The `performance.now()` at which the group was retired, or undefined while it is in use. */
-  laidAsideMs: number | undefined;
+  retiredAtMs: number | undefined;
 }
 
 export interface OperationCounts {
@@ -45,7 +45,7 @@ export interface OperationCounts {
 export class Recorder {
   readonly #file: WriteStream;
   readonly #active: Group[] = [];
-  #laidAside: Group[] = [];
+  #retired: Group[] = [];
   readonly #counts: Record<Outcome, number> = { ok: 0, fail: 0, unknown: 0 };
   #groupCount = 0;
   #fileError: Error | undefined;
@@ -68,8 +68,8 @@ export class Recorder {
     const index = random.int(0, this.#active.length - 1);
     const group = at(this.#active, index);
     if (group.begun < OPERATIONS_PER_GROUP) return group;
-    group.laidAsideMs = performance.now();
-    this.#laidAside.push(group);
+    group.retiredAtMs = performance.now();
+    this.#retired.push(group);
     const fresh = this.#newGroup();
     this.#active[index] = fresh;
     return fresh;
@@ -79,7 +79,7 @@ export class Recorder {
    * Runs an operation and records its outcome.
    *
    * @param asked the action to record if no response arrives
-   * @param run resolves with the action and its results, or rejects with an error that `outcomeOf` can classify
+   * @param run resolves with the action and its results, or rejects with an error that `classifyError` can classify
    */
   async record(
     group: Group,
@@ -87,10 +87,10 @@ export class Recorder {
       readonly process: number;
       readonly asked: Action;
       readonly run: () => Promise<Action>;
-      readonly outcomeOf: (error: unknown) => 'fail' | 'unknown';
+      readonly classifyError: (error: unknown) => 'fail' | 'unknown';
     },
   ): Promise<Outcome> {
-    const { process: client, asked, run, outcomeOf } = operation;
+    const { process: client, asked, run, classifyError: outcomeOf } = operation;
     group.begun += 1;
     const start = process.hrtime.bigint();
     let action = asked;
@@ -112,16 +112,16 @@ export class Recorder {
   takeComplete(untilMs: number): readonly Group[] {
     const isComplete = (group: Group): boolean =>
       group.operations.length === group.begun &&
-      group.laidAsideMs !== undefined &&
-      group.laidAsideMs < untilMs;
-    const complete = this.#laidAside.filter(isComplete);
-    this.#laidAside = this.#laidAside.filter((group) => !isComplete(group));
+      group.retiredAtMs !== undefined &&
+      group.retiredAtMs < untilMs;
+    const complete = this.#retired.filter(isComplete);
+    this.#retired = this.#retired.filter((group) => !isComplete(group));
     return complete;
   }
 
   /** Removes and returns all groups. No operation may be in flight. */
   takeAll(): readonly Group[] {
-    const all = [...this.#laidAside.splice(0), ...this.#active.splice(0)];
+    const all = [...this.#retired.splice(0), ...this.#active.splice(0)];
     for (const group of all) assert(group.operations.length === group.begun, 'An operation has not ended');
     return all;
   }
@@ -142,7 +142,7 @@ export class Recorder {
       seen: new Map(),
       operations: [],
       begun: 0,
-      laidAsideMs: undefined,
+      retiredAtMs: undefined,
     };
   }
 }

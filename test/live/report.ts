@@ -29,7 +29,7 @@ export function machine(): Record<string, unknown> {
 }
 
 /** Prints a line to standard error, so that standard output holds only the result. */
-export function progress(text: string): void {
+export function printProgress(text: string): void {
   process.stderr.write(`${text}\n`);
 }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { Outages } from './outages.ts';
-import { appendResult, commit, readResults, totals } from './results.ts';
+import { appendResult, commit, readResults, computeTotals } from './results.ts';
 
 function newFile(): string {
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-results-'));
@@ -25,7 +25,7 @@ test('appendResult() adds one line per run, and the totals sum the runs of one c
     commit: commit(),
     machine: { node: process.version },
   });
-  expect(totals(results)).toEqual([
+  expect(computeTotals(results)).toEqual([
     {
       commit: commit(),
       runs: 2,
@@ -46,7 +46,7 @@ test('the totals keep commits apart, and readResults() rejects a line that is no
     path,
     '{"campaign":"torture","commit":"a"}\n{"campaign":"torture","commit":"b","seconds":36}\n',
   );
-  expect(totals(readResults(path)).map(({ commit: name, hours }) => [name, hours])).toEqual([
+  expect(computeTotals(readResults(path)).map(({ commit: name, hours }) => [name, hours])).toEqual([
     ['a', 0],
     ['b', 0.01],
   ]);
@@ -56,7 +56,7 @@ test('the totals keep commits apart, and readResults() rejects a line that is no
 
 test('Outages counts long waits between acknowledged writes, including the current wait', () => {
   const outages = new Outages(0);
-  for (const nowMs of [10, 100, 400, 410, 1410]) outages.acknowledged(nowMs);
+  for (const nowMs of [10, 100, 400, 410, 1410]) outages.recordWrite(nowMs);
   expect(outages.report(1420)).toEqual({
     windowMs: { count: 2, p50: 300, p99: 1000, max: 1000 },
     percent: 91.5,

@@ -55,7 +55,7 @@ export function readResults(path: string): readonly ResultLine[] {
 }
 
 /** Sums the torture runs of each commit, in the order of the file. */
-export function totals(results: readonly ResultLine[]): readonly Total[] {
+export function computeTotals(results: readonly ResultLine[]): readonly Total[] {
   const sums = new Map<string, Total>();
   for (const result of results) {
     if (result['campaign'] !== 'torture') continue;
@@ -71,27 +71,27 @@ export function totals(results: readonly ResultLine[]): readonly Total[] {
       undecided: 0,
       violations: 0,
     };
-    const damage = fieldsOf(result['damage']);
+    const damage = asFields(result['damage']);
     const violations = result['violations'];
     sums.set(name, {
       commit: name,
       runs: sum.runs + 1,
-      hours: sum.hours + numberOf(result['seconds']) / 3600,
-      kills: sum.kills + numberOf(damage['kills']),
-      stops: sum.stops + numberOf(damage['stops']),
-      partitions: sum.partitions + numberOf(damage['partitions']),
-      checked: sum.checked + numberOf(result['checked']),
-      undecided: sum.undecided + numberOf(result['undecided']),
+      hours: sum.hours + asNumber(result['seconds']) / 3600,
+      kills: sum.kills + asNumber(damage['kills']),
+      stops: sum.stops + asNumber(damage['stops']),
+      partitions: sum.partitions + asNumber(damage['partitions']),
+      checked: sum.checked + asNumber(result['checked']),
+      undecided: sum.undecided + asNumber(result['undecided']),
       violations: sum.violations + (Array.isArray(violations) ? violations.length : 0),
     });
   }
   return [...sums.values()].map((sum) => ({ ...sum, hours: Number(sum.hours.toFixed(3)) }));
 }
 
-function fieldsOf(value: unknown): ResultLine {
+function asFields(value: unknown): ResultLine {
   return typeof value === 'object' && value !== null ? { ...value } : {};
 }
 
-function numberOf(value: unknown): number {
+function asNumber(value: unknown): number {
   return typeof value === 'number' ? value : 0;
 }

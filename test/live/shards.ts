@@ -29,14 +29,14 @@ const count = (what: string): void => void counts.set(what, (counts.get(what) ??
 const below = (n: number): number => Math.floor(Math.random() * n);
 const pause = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 
-function clientsOf(): readonly StoreClient[] {
+function createClients(): readonly StoreClient[] {
   return storesOf(clusters.map((cluster) => cluster.client({ timeoutMs: TIMEOUT_MS })));
 }
 
 /** Creates a client that dies at a random request, after which it sends and receives nothing. */
-function mortal(): ClusterClient {
+function createDyingClient(): ClusterClient {
   let isDead = false;
-  const clients = clientsOf();
+  const clients = createClients();
   const live = async <T>(send: () => Promise<T>): Promise<T> => {
     if (!isDead && Math.random() < DEATH) {
       isDead = true;
@@ -124,11 +124,11 @@ const crash = async (): Promise<void> => {
 };
 
 const die = async (): Promise<void> => {
-  const work = repeat(transfer(mortal()));
+  const work = repeat(transfer(createDyingClient()));
   await Promise.race([work, pause(500 + below(1000))]);
 };
 
-const stores = Array.from({ length: 6 }, () => new ShardedClient(clientsOf()));
+const stores = Array.from({ length: 6 }, () => new ShardedClient(createClients()));
 const store = (i: number): ShardedClient => at(stores, i);
 await store(0).transaction((tx) => {
   for (let i = 0; i < ACCOUNTS; i++) tx.set(`account/${i}`, '100');
@@ -156,7 +156,7 @@ await Promise.all(stores.slice(1).map((each) => each.close()));
 await pause(TIMEOUT_MS);
 for (let i = 0; i < 3; i++) await store(0).sweep();
 await store(0).close();
-const rows = await Promise.all(clientsOf().map((client) => client.scan('\0')));
+const rows = await Promise.all(createClients().map((client) => client.scan('\0')));
 const leftOver = rows
   .flat()
   .filter(({ key }) => !key.toString('latin1').startsWith('\0shard\0'))

@@ -3,7 +3,7 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import type { Random } from '../../src/lib/random.ts';
 
 /** Counts the faults that were injected so far. */
-export interface Damage {
+export interface FaultCounts {
   /** The number of processes or threads that were killed. */
   readonly kills: number;
   /** The number of processes that were shut down gracefully. */
@@ -16,14 +16,14 @@ export interface Damage {
   readonly disturbedLinks: number;
 }
 
-export class DamageCounter {
-  #sum: Damage = { kills: 0, quits: 0, restarts: 0, stops: 0, partitions: 0, disturbedLinks: 0 };
+export class FaultCounter {
+  #sum: FaultCounts = { kills: 0, quits: 0, restarts: 0, stops: 0, partitions: 0, disturbedLinks: 0 };
 
-  get sum(): Damage {
+  get sum(): FaultCounts {
     return this.#sum;
   }
 
-  add(what: keyof Damage, count = 1): void {
+  add(what: keyof FaultCounts, count = 1): void {
     this.#sum = { ...this.#sum, [what]: this.#sum[what] + count };
   }
 }
@@ -32,7 +32,7 @@ export class DamageCounter {
 export type Pause = (ms: number) => Promise<void>;
 
 export interface TortureTarget {
-  readonly damage: Damage;
+  readonly damage: FaultCounts;
   /** The exit reasons of processes that ended unexpectedly. The list must stay empty. */
   readonly deaths: readonly string[];
   /** Starts everything. Resolves when clients may connect. */
@@ -40,10 +40,10 @@ export interface TortureTarget {
   /** Creates a client that fails over between nodes. `first` is the node that it tries first, numbered from 0. */
   client(timeoutMs: number, first?: number): Promise<ClusterClient>;
   /** Injects one fault and repairs it. Resolves with a short description of the fault once everything runs again. */
-  disturb(random: Random, pause: Pause): Promise<string>;
+  injectFault(random: Random, pause: Pause): Promise<string>;
   /** Creates a client that uses only the given node, numbered from 0, even while that node is partitioned. */
-  clientOf(node: number, timeoutMs: number): Promise<ClusterClient>;
+  connectToNode(node: number, timeoutMs: number): Promise<ClusterClient>;
   /** Returns the store's recent events, if it reports any. */
-  news(): readonly string[];
+  getRecentEvents(): readonly string[];
   stop(): Promise<void>;
 }

@@ -9,7 +9,7 @@ import { Cli } from '../cli/processes.ts';
 import { freePorts } from '../support/ports.ts';
 import { attack } from './nemesis.ts';
 import { NodeProcesses } from './nodes.ts';
-import { type Damage, DamageCounter, type Pause, type TortureTarget } from './target.ts';
+import { type FaultCounts, FaultCounter, type Pause, type TortureTarget } from './target.ts';
 
 const HOST = '127.0.0.1';
 const FREEZE_MS_MAX = 1500;
@@ -45,7 +45,7 @@ export function makeTarget(mode: Mode, options: TargetOptions): TortureTarget {
 class ServeTarget implements TortureTarget {
   readonly deaths: string[] = [];
   readonly #options: TargetOptions;
-  readonly #damage = new DamageCounter();
+  readonly #damage = new FaultCounter();
   #basePort = 0;
   #child: Cli | undefined;
 
@@ -53,7 +53,7 @@ class ServeTarget implements TortureTarget {
     this.#options = options;
   }
 
-  get damage(): Damage {
+  get damage(): FaultCounts {
     return this.#damage.sum;
   }
 
@@ -63,10 +63,10 @@ class ServeTarget implements TortureTarget {
   }
 
   client(timeoutMs: number, first = 0): Promise<ClusterClient> {
-    return connect(rotated(this.#endpoints(), first), { timeoutMs });
+    return connect(rotate(this.#endpoints(), first), { timeoutMs });
   }
 
-  async disturb(): Promise<string> {
+  async injectFault(): Promise<string> {
     await defined(this.#child, 'the running process').stop('SIGKILL');
     this.#damage.add('kills');
     await this.#spawn();
@@ -74,11 +74,11 @@ class ServeTarget implements TortureTarget {
     return 'kill -9 of the whole cluster';
   }
 
-  clientOf(node: number, timeoutMs: number): Promise<ClusterClient> {
+  connectToNode(node: number, timeoutMs: number): Promise<ClusterClient> {
     return connect([at(this.#endpoints(), node)], { timeoutMs });
   }
 
-  news(): readonly string[] {
+  getRecentEvents(): readonly string[] {
     return this.#child?.lines ?? [];
   }
 
@@ -108,7 +108,7 @@ class NodesTarget implements TortureTarget {
     this.#options = options;
   }
 
-  get damage(): Damage {
+  get damage(): FaultCounts {
     return this.#running().damage;
   }
 
@@ -122,20 +122,20 @@ class NodesTarget implements TortureTarget {
   }
 
   client(timeoutMs: number, first = 0): Promise<ClusterClient> {
-    return connect(rotated(this.#running().endpoints, first), { timeoutMs });
+    return connect(rotate(this.#running().endpoints, first), { timeoutMs });
   }
 
-  async disturb(random: Random, pause: Pause): Promise<string> {
+  async injectFault(random: Random, pause: Pause): Promise<string> {
     const what = await attack(this.#running(), random, pause);
     await this.#running().repair();
     return what;
   }
 
-  clientOf(node: number, timeoutMs: number): Promise<ClusterClient> {
+  connectToNode(node: number, timeoutMs: number): Promise<ClusterClient> {
     return connect([at(this.#running().endpoints, node)], { timeoutMs });
   }
 
-  news(): readonly string[] {
+  getRecentEvents(): readonly string[] {
     return this.#running().lines;
   }
 
@@ -152,7 +152,7 @@ class NodesTarget implements TortureTarget {
 class ThreadsTarget implements TortureTarget {
   readonly deaths: string[] = [];
   readonly #options: TargetOptions;
-  readonly #damage = new DamageCounter();
+  readonly #damage = new FaultCounter();
   readonly #events: string[] = [];
   #cluster: ClusterHandle | undefined;
 
@@ -160,7 +160,7 @@ class ThreadsTarget implements TortureTarget {
     this.#options = options;
   }
 
-  get damage(): Damage {
+  get damage(): FaultCounts {
     return this.#damage.sum;
   }
 
@@ -180,7 +180,7 @@ class ThreadsTarget implements TortureTarget {
     return this.#running().client({ timeoutMs });
   }
 
-  async disturb(random: Random, pause: Pause): Promise<string> {
+  async injectFault(random: Random, pause: Pause): Promise<string> {
     const { nodes } = this.#running();
     for (const { id, state } of nodes)
       if (state !== 'running') this.deaths.push(`thread ${id} is ${state} before it was touched`);
@@ -203,12 +203,12 @@ class ThreadsTarget implements TortureTarget {
     return `crash of ${killed} of ${nodes.length} threads`;
   }
 
-  async clientOf(node: number, timeoutMs: number): Promise<ClusterClient> {
+  async connectToNode(node: number, timeoutMs: number): Promise<ClusterClient> {
     const cluster = this.#running();
     return cluster.client({ timeoutMs, node: at(cluster.nodes, node).id });
   }
 
-  news(): readonly string[] {
+  getRecentEvents(): readonly string[] {
     return this.#events;
   }
 
@@ -221,7 +221,7 @@ class ThreadsTarget implements TortureTarget {
   }
 }
 
-function rotated(endpoints: readonly string[], first: number): readonly string[] {
+function rotate(endpoints: readonly string[], first: number): readonly string[] {
   const start = first % endpoints.length;
   return [...endpoints.slice(start), ...endpoints.slice(0, start)];
 }

@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { decodeUtf8, utf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
-import { DamageCounter, type TortureTarget } from './target.ts';
+import { FaultCounter, type TortureTarget } from './target.ts';
 import { type TortureResult, torture } from './torture-campaign.ts';
 import { parseHistory } from '../support/history.ts';
 
@@ -20,7 +20,7 @@ type Flaw = 'none' | 'loses' | 'reads stale' | 'applies twice' | 'lies about fai
 class FakeStore implements TortureTarget {
   readonly deaths: string[] = [];
   readonly #flaw: Flaw;
-  readonly #damage = new DamageCounter();
+  readonly #damage = new FaultCounter();
   #rows: Rows = new Map();
   /** The stale data that node 2 still serves. */
   #stale: Rows | undefined;
@@ -30,25 +30,25 @@ class FakeStore implements TortureTarget {
     this.#flaw = flaw;
   }
 
-  get damage(): DamageCounter['sum'] {
+  get damage(): FaultCounter['sum'] {
     return this.#damage.sum;
   }
 
   async start(): Promise<void> {}
 
-  /** A client without `seat` is the one that checks liveness, so its writes never fail. */
-  async client(_timeoutMs: number, seat?: number): Promise<ClusterClient> {
-    if (seat !== undefined) return this.clientOf(0);
+  /** A client without `firstNode` is the one that checks liveness, so its writes never fail. */
+  async client(_timeoutMs: number, firstNode?: number): Promise<ClusterClient> {
+    if (firstNode !== undefined) return this.connectToNode(0);
     return clientOf({ rows: () => this.#rows, write: (change) => change(this.#rows) });
   }
 
-  async clientOf(node: number): Promise<ClusterClient> {
+  async connectToNode(node: number): Promise<ClusterClient> {
     const isDeposed = node === 2 && this.#flaw === 'reads stale';
     const rows = (): Rows => (isDeposed ? (this.#stale ?? this.#rows) : this.#rows);
     return clientOf({ rows, write: (change) => this.#write(change) });
   }
 
-  async disturb(): Promise<string> {
+  async injectFault(): Promise<string> {
     this.#damage.add('kills');
     if (this.#flaw === 'dies') this.deaths.push('node 1 ended by itself');
     if (this.#flaw === 'reads stale') this.#stale = new Map(this.#rows);
@@ -59,7 +59,7 @@ class FakeStore implements TortureTarget {
     return 'nothing';
   }
 
-  news(): readonly string[] {
+  getRecentEvents(): readonly string[] {
     return ['what the store said'];
   }
 
@@ -85,7 +85,7 @@ function name(data: string | Uint8Array): string {
   return text(data) ?? '';
 }
 
-async function take(): Promise<void> {
+async function yieldToEventLoop(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
@@ -95,7 +95,7 @@ function clientOf(store: {
 }): ClusterClient {
   const { rows, write } = store;
   const get = async (key: string | Uint8Array): Promise<Buffer | undefined> => {
-    await take();
+    await yieldToEventLoop();
     const value = rows().get(name(key));
     return value === undefined ? undefined : Buffer.from(value);
   };
@@ -103,12 +103,12 @@ function clientOf(store: {
     get,
     getText: async (key) => text(await get(key)),
     async set(key, value) {
-      await take();
+      await yieldToEventLoop();
       write((all) => void all.set(name(key), name(value)));
       return 1;
     },
     async delete(key) {
-      await take();
+      await yieldToEventLoop();
       const existed = rows().has(name(key));
       write((all) => void all.delete(name(key)));
       return existed;
@@ -116,14 +116,14 @@ function clientOf(store: {
     clear: () => Promise.reject(new Error('Not part of this store')),
     increment: () => Promise.reject(new Error('Not part of this store')),
     async cas(key, expected, value) {
-      await take();
+      await yieldToEventLoop();
       if (rows().get(name(key)) !== text(expected ?? undefined)) return false;
       write((all) => void all.set(name(key), name(value)));
       return true;
     },
     scan: (prefix) =>
       new PagedScan(async function* page() {
-        await take();
+        await yieldToEventLoop();
         const found = [...rows()].filter(([key]) => key.startsWith(name(prefix)));
         const fields = { createRevision: 2, modRevision: 2, version: 1, lease: 0n };
         yield { revision: 2, rows: found.map(([key, value]) => ({ key, value: utf8(value), ...fields })) };
@@ -136,7 +136,10 @@ function clientOf(store: {
   };
 }
 
-async function tortured(flaw: Flaw, history: string = ''): Promise<{ result: TortureResult; said: string }> {
+async function runTorture(
+  flaw: Flaw,
+  history: string = '',
+): Promise<{ result: TortureResult; said: string }> {
   const said: string[] = [];
   const shape = { mode: 'processes', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
   const listener = { tell: (line: string) => void said.push(line), status: () => undefined };
@@ -150,7 +153,7 @@ test('torture() of a correct store finds no violation, checks every operation, a
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-history-'));
   const path = join(directory, 'history.jsonl');
   onTestFinished(() => rmSync(directory, { recursive: true }));
-  const { result } = await tortured('none', path);
+  const { result } = await runTorture('none', path);
   expect(result.violations).toEqual([]);
   expect(result.kept).toEqual([path]);
   const { ok, failed, unknown } = result.operations;
@@ -180,7 +183,7 @@ test.each([
 ] as const)(
   'torture() of a store that %s reports the violation and keeps the evidence',
   async (flaw, pattern) => {
-    const { result, said } = await tortured(flaw);
+    const { result, said } = await runTorture(flaw);
     expect(result.violations.join('\n')).toMatch(pattern);
     expect(result.cycles).toBeLessThan(30);
     expect(said).toContain('WRONG: ');

@@ -11,14 +11,14 @@ import { at } from '../../src/lib/assert.ts';
 import { getErrorMessage } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { HistoryClients, readGroup } from './clients.ts';
-import { HistoryJudge } from './history-judge.ts';
+import { HistoryChecker } from './history-judge.ts';
 import { Ledger } from './ledger.ts';
 import { type OutageReport, Outages } from './outages.ts';
 import { type OperationCounts, Recorder } from './recorder.ts';
 import { type Summary, summarize } from './report.ts';
-import type { Damage, TortureTarget } from './target.ts';
+import type { FaultCounts, TortureTarget } from './target.ts';
 import { type Mode, makeTarget } from './targets.ts';
-import { Writers, audit } from './writers.ts';
+import { Writers, checkLedger } from './writers.ts';
 
 export interface TortureOptions {
   readonly mode: Mode;
@@ -39,7 +39,7 @@ export interface TortureOptions {
 export interface TortureResult {
   readonly seconds: number;
   readonly cycles: number;
-  readonly damage: Damage;
+  readonly damage: FaultCounts;
   /** The operations in the recorded history. */
   readonly operations: OperationCounts;
   /** How many of those operations were checked as part of a complete history. */
@@ -60,7 +60,7 @@ export interface TortureResult {
 /** Receives the output of a run in progress. */
 export interface Listener {
   /** Reports an event. */
-  readonly tell: (line: string) => void;
+  readonly log: (line: string) => void;
   /** Reports the current status, several times a second. */
   readonly status: (line: string) => void;
 }
@@ -75,7 +75,7 @@ const STATUS_MS = 250;
 const VIOLATIONS_MAX = 100;
 /** After a recovery that takes longer than this, the store's recent events are printed. */
 const SLOW_MS = 5000;
-const NEWS_MAX = 400;
+const EVENTS_MAX = 400;
 /** How long a retired group of keys waits before its final read and check, so that faults happen in between. */
 const SETTLE_MS = 10_000;
 
@@ -102,8 +102,8 @@ export async function torture(
   let isKept = !isTemporary;
   try {
     await target.start();
-    const campaign = new Campaign({ options, target, history, listener, signal });
-    const result = await campaign.run();
+    const tortureRun = new TortureRun({ options, target, history, listener, signal });
+    const result = await tortureRun.run();
     isKept ||= result.violations.length > 0;
     const kept = [...(options.history === '' && !isKept ? [] : [history]), ...(isKept ? [directory] : [])];
     return { ...result, kept };
@@ -113,13 +113,13 @@ export async function torture(
   }
 }
 
-class Campaign {
+class TortureRun {
   readonly #options: TortureOptions;
   readonly #target: TortureTarget;
   readonly #listener: Listener;
   readonly #signal: AbortSignal;
   readonly #recorder: Recorder;
-  readonly #judge = new HistoryJudge();
+  readonly #checker = new HistoryChecker();
   readonly #ledger = new Ledger();
   readonly #violations: string[] = [];
   readonly #recoveriesMs: number[] = [];
@@ -143,13 +143,13 @@ class Campaign {
   }
 
   async run(): Promise<Omit<TortureResult, 'kept'>> {
-    const status = setInterval(() => this.#listener.status(this.#standing()), STATUS_MS);
-    const acknowledged = (): void => this.#outages.acknowledged(performance.now());
+    const status = setInterval(() => this.#listener.status(this.#formatStatus()), STATUS_MS);
+    const acknowledged = (): void => this.#outages.recordWrite(performance.now());
     try {
       const seed = String(this.#options.seed);
       const clients = new HistoryClients({
         recorder: this.#recorder,
-        clients: await this.#clients(),
+        clients: await this.#createClients(),
         seed,
         acknowledged,
       });
@@ -161,11 +161,11 @@ class Campaign {
         seed,
         acknowledged,
       });
-      await this.#disturbUntilTheEnd(writers);
+      await this.#injectFaultsUntilDone(writers);
       const outages = this.#outages.report(performance.now());
       this.#doing = 'the last reads';
       await Promise.all([clients.stop(), writers.stop()]);
-      this.#found(writers.violations);
+      this.#recordViolations(writers.violations);
       await this.#attempt('reading at the end', () => this.#readEverything());
       await this.#recorder.close();
       return this.#result(outages);
@@ -175,25 +175,25 @@ class Campaign {
   }
 
   /** Half of the clients are pinned to one node, and the others fail over. */
-  #clients(): Promise<readonly ClusterClient[]> {
+  #createClients(): Promise<readonly ClusterClient[]> {
     const { clients: count, nodes } = this.#options;
     return Promise.all(
       Array.from({ length: count }, async (_, i) => {
         const timeoutMs = at(HISTORY_TIMEOUTS_MS, (i >> 1) % HISTORY_TIMEOUTS_MS.length);
         if (i % 2 === 0) return this.#target.client(timeoutMs, i);
-        return this.#target.clientOf((i >> 1) % nodes, timeoutMs);
+        return this.#target.connectToNode((i >> 1) % nodes, timeoutMs);
       }),
     );
   }
 
-  async #disturbUntilTheEnd(writers: Writers): Promise<void> {
+  async #injectFaultsUntilDone(writers: Writers): Promise<void> {
     const { seconds, cycles, seed } = this.#options;
     const random = new Random(seed);
     while (!this.#isOver(seconds, cycles)) {
       this.#doing = 'calm';
       await this.#pause(random.int(50, QUIET_MS_MAX));
       await this.#attempt('a disturbance', () => this.#cycle(random.fork(String(this.#cycles))));
-      this.#found(writers.violations);
+      this.#recordViolations(writers.violations);
       if (this.#violations.length > 0) return;
     }
   }
@@ -206,7 +206,7 @@ class Campaign {
   async #cycle(random: Random): Promise<void> {
     this.#doing = 'disturbing';
     const beganMs = performance.now();
-    const what = await this.#target.disturb(random, (ms) => this.#pause(ms));
+    const what = await this.#target.injectFault(random, (ms) => this.#pause(ms));
     const repairedMs = performance.now();
     this.#doing = `recovering from ${what}`;
     await this.#proveAlive();
@@ -215,14 +215,14 @@ class Campaign {
     this.#recoveriesMs.push(recoveryMs);
     this.#cycles += 1;
     this.#doing = 'reading';
-    const wrong = await this.#audit();
-    await this.#judgeSettled(aliveMs - SETTLE_MS);
+    const wrong = await this.#checkLedger();
+    await this.#checkRetiredGroups(aliveMs - SETTLE_MS);
     const seconds = ((aliveMs - this.#startedMs) / 1000).toFixed(1);
-    this.#listener.tell(
+    this.#listener.log(
       `${seconds} s  ${what}; runs after ${Math.round(repairedMs - beganMs)} ms, writes ${Math.round(recoveryMs)} ms later`,
     );
-    this.#found(wrong);
-    if (recoveryMs > SLOW_MS) this.#tellNews();
+    this.#recordViolations(wrong);
+    if (recoveryMs > SLOW_MS) this.#logRecentEvents();
   }
 
   /** Proves that the store is available with a write from a new client. */
@@ -236,37 +236,39 @@ class Campaign {
   }
 
   /** Reads the whole ledger through every node. */
-  async #audit(): Promise<readonly string[]> {
-    const results = await this.#throughEveryNode((reader) => audit(reader, this.#ledger));
+  async #checkLedger(): Promise<readonly string[]> {
+    const results = await this.#readThroughEveryNode((reader) => checkLedger(reader, this.#ledger));
     return results.flat();
   }
 
   /** Reads the groups that were retired before `untilMs` one last time, and checks them. */
-  async #judgeSettled(untilMs: number): Promise<void> {
+  async #checkRetiredGroups(untilMs: number): Promise<void> {
     const groups = this.#recorder.takeComplete(untilMs);
     if (groups.length === 0) return;
-    await this.#throughEveryNode(async (reader, node) => {
+    await this.#readThroughEveryNode(async (reader, node) => {
       for (const group of groups) await readGroup(this.#recorder, group, reader, -1 - node);
     });
-    for (const group of groups) this.#found(this.#judge.judge(group));
+    for (const group of groups) this.#recordViolations(this.#checker.check(group));
   }
 
   async #readEverything(): Promise<void> {
-    this.#found(await this.#audit());
+    this.#recordViolations(await this.#checkLedger());
     const groups = this.#recorder.takeAll();
-    await this.#throughEveryNode(async (reader, node) => {
+    await this.#readThroughEveryNode(async (reader, node) => {
       for (const group of groups) await readGroup(this.#recorder, group, reader, -1 - node);
     });
     this.#doing = 'judging';
-    for (const group of groups) this.#found(this.#judge.judge(group));
-    this.#found(this.#judge.judgeHard(() => this.#signal.aborted));
+    for (const group of groups) this.#recordViolations(this.#checker.check(group));
+    this.#recordViolations(this.#checker.checkDeferred(() => this.#signal.aborted));
   }
 
-  async #throughEveryNode<T>(
+  async #readThroughEveryNode<T>(
     read: (reader: ClusterClient, node: number) => Promise<T>,
   ): Promise<readonly T[]> {
     const nodes = Array.from({ length: this.#options.nodes }, (_, node) => node);
-    const readers = await Promise.all(nodes.map((node) => this.#target.clientOf(node, AUDIT_TIMEOUT_MS)));
+    const readers = await Promise.all(
+      nodes.map((node) => this.#target.connectToNode(node, AUDIT_TIMEOUT_MS)),
+    );
     try {
       return await Promise.all(readers.map(read));
     } finally {
@@ -279,31 +281,31 @@ class Campaign {
     try {
       await run();
     } catch (error) {
-      this.#found([`${what} (${this.#doing}) failed: ${getErrorMessage(error)}`]);
+      this.#recordViolations([`${what} (${this.#doing}) failed: ${getErrorMessage(error)}`]);
     }
-    this.#found(this.#target.deaths.filter((death) => !this.#violations.includes(death)));
+    this.#recordViolations(this.#target.deaths.filter((death) => !this.#violations.includes(death)));
   }
 
-  #found(wrong: readonly string[]): void {
+  #recordViolations(wrong: readonly string[]): void {
     const fresh = wrong.filter((text) => !this.#violations.includes(text));
     if (fresh.length === 0) return;
     const isFirst = this.#violations.length === 0;
     this.#violations.push(...fresh);
-    for (const text of fresh.slice(0, VIOLATIONS_MAX)) this.#listener.tell(`WRONG: ${text}`);
-    if (isFirst) this.#tellNews();
+    for (const text of fresh.slice(0, VIOLATIONS_MAX)) this.#listener.log(`WRONG: ${text}`);
+    if (isFirst) this.#logRecentEvents();
   }
 
-  #tellNews(): void {
-    for (const line of this.#target.news().slice(-NEWS_MAX)) this.#listener.tell(`  ${line}`);
+  #logRecentEvents(): void {
+    for (const line of this.#target.getRecentEvents().slice(-EVENTS_MAX)) this.#listener.log(`  ${line}`);
   }
 
-  #standing(): string {
+  #formatStatus(): string {
     const { kills, restarts, stops, partitions } = this.#target.damage;
     const { ok, failed, unknown } = this.#recorder.counts;
     const seconds = Math.round((performance.now() - this.#startedMs) / 1000);
     return (
       `${seconds}/${this.#options.seconds} s  ${kills} kills, ${restarts} restarts, ${stops} stops, ` +
-      `${partitions} partitions  ${ok} ok, ${failed} failed, ${unknown} unknown, ${this.#judge.checked} checked  ${this.#doing}`
+      `${partitions} partitions  ${ok} ok, ${failed} failed, ${unknown} unknown, ${this.#checker.checked} checked  ${this.#doing}`
     );
   }
 
@@ -313,8 +315,8 @@ class Campaign {
       cycles: this.#cycles,
       damage: this.#target.damage,
       operations: this.#recorder.counts,
-      checked: this.#judge.checked,
-      undecided: this.#judge.undecided,
+      checked: this.#checker.checked,
+      undecided: this.#checker.undecided,
       ledgerWrites: this.#ledger.totals.acknowledged,
       violations: this.#violations.slice(0, VIOLATIONS_MAX),
       recoveryMs: summarize(this.#recoveriesMs),

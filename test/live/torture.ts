@@ -1,6 +1,6 @@
 /** Implements `npm run tool -- torture`, which the help text below describes. */
-import { machine, print, progress, readArguments } from './report.ts';
-import { appendResult, readResults, totals } from './results.ts';
+import { machine, print, printProgress, readArguments } from './report.ts';
+import { appendResult, readResults, computeTotals } from './results.ts';
 import type { Mode } from './targets.ts';
 import { type TortureResult, torture } from './torture-campaign.ts';
 
@@ -35,13 +35,13 @@ const args = readArguments('torture', DESCRIPTION, {
 if (args.text('totals') === '') await run();
 else
   print(
-    Object.fromEntries(totals(readResults(args.text('totals'))).map((sum) => [sum.commit, sum])),
+    Object.fromEntries(computeTotals(readResults(args.text('totals'))).map((sum) => [sum.commit, sum])),
     args.json,
   );
 
 async function run(): Promise<void> {
   const settings = {
-    mode: modeOf(args.text('mode')),
+    mode: parseMode(args.text('mode')),
     seconds: args.decimal('minutes') * 60,
     cycles: args.number('cycles'),
     nodes: args.number('nodes'),
@@ -51,7 +51,7 @@ async function run(): Promise<void> {
     dataDir: args.text('data'),
     history: args.text('history'),
   };
-  progress(`seed ${settings.seed}`);
+  printProgress(`seed ${settings.seed}`);
   const interrupted = new AbortController();
   let askedMs = Infinity;
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
@@ -60,37 +60,40 @@ async function run(): Promise<void> {
       if (performance.now() - askedMs > SAME_REQUEST_MS) process.exit(130);
       askedMs = Math.min(askedMs, performance.now());
       if (interrupted.signal.aborted) return;
-      progress('Ending: the last reads, and the verdict. Once more ends at once');
+      printProgress('Ending: the last reads, and the verdict. Once more ends at once');
       interrupted.abort();
     });
   }
-  const screen = statusLine();
+  const screen = createStatusLine();
   const result = await torture(settings, screen, interrupted.signal);
   screen.status('');
   const { signal } = interrupted;
-  const fields = { verdict: verdictOf(result), settings, interrupted: signal.aborted, ...result };
+  const fields = { verdict: formatVerdict(result), settings, interrupted: signal.aborted, ...result };
   if (args.text('results') !== '') appendResult(args.text('results'), 'torture', fields);
   print({ machine: machine(), ...fields }, args.json);
   process.exitCode = result.violations.length > 0 ? 1 : signal.aborted ? 130 : 0;
 }
 
-function verdictOf({ violations, undecided, checked, ledgerWrites }: TortureResult): string {
+function formatVerdict({ violations, undecided, checked, ledgerWrites }: TortureResult): string {
   if (violations.length > 0) return `WRONG: ${violations.length} violations`;
   const doubt = undecided > 0 ? `, ${undecided} groups of keys undecided` : '';
   return `0 of ${ledgerWrites} acknowledged writes lost, ${checked} operations linearizable${doubt}`;
 }
 
 /** Prints lines to standard error. On a terminal, a status line below them is updated in place. */
-function statusLine(): { readonly tell: (line: string) => void; readonly status: (line: string) => void } {
+function createStatusLine(): {
+  readonly log: (line: string) => void;
+  readonly status: (line: string) => void;
+} {
   const { stderr } = process;
-  if (!stderr.isTTY) return { tell: progress, status: () => undefined };
+  if (!stderr.isTTY) return { log: printProgress, status: () => undefined };
   let shown = '';
   const show = (): void => {
     const width = Math.min(STATUS_CHARACTERS_MAX, (stderr.columns ?? 80) - 1);
     stderr.write(`\r\u001b[K${shown.slice(0, width)}`);
   };
   return {
-    tell: (line) => {
+    log: (line) => {
       stderr.write(`\r\u001b[K${line}\n`);
       show();
     },
@@ -101,8 +104,8 @@ function statusLine(): { readonly tell: (line: string) => void; readonly status:
   };
 }
 
-function modeOf(text: string): Mode {
+function parseMode(text: string): Mode {
   if (text === 'process' || text === 'processes' || text === 'threads') return text;
-  progress(`--mode is "${text}", expected processes, process or threads`);
+  printProgress(`--mode is "${text}", expected processes, process or threads`);
   return process.exit(64);
 }

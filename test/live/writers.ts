@@ -5,7 +5,7 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import { decodeUtf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { type Ledger, type Outcome, valueOf } from './ledger.ts';
+import { type Ledger, type Outcome, buildValue } from './ledger.ts';
 
 const KEYS_PER_WRITER = 4;
 /** The number of key generations that one scan reads. The result stays far below the limit of a scan. */
@@ -88,12 +88,12 @@ export class Writers {
 
   async #writeOnce(client: ClusterClient, key: string, asCas: boolean): Promise<Outcome> {
     const ledger = this.#ledger;
-    const before = asCas ? ledger.certain(key) : undefined;
+    const before = asCas ? ledger.getCertainWrite(key) : undefined;
     const seq = ledger.begin(key);
-    const value = valueOf(key, seq);
+    const value = buildValue(key, seq);
     try {
       if (before === undefined) await client.set(key, value);
-      else if (!(await client.cas(key, valueOf(key, before), value))) {
+      else if (!(await client.cas(key, buildValue(key, before), value))) {
         // No other client writes this key, so the comparison fails only if our own write was lost or applied twice.
         this.#violations.push(`${key}: write ${seq} does not find write ${before}, which was acknowledged`);
         ledger.settle(key, seq, 'refused');
@@ -102,7 +102,7 @@ export class Writers {
       ledger.settle(key, seq, 'acknowledged');
       return 'acknowledged';
     } catch (error) {
-      const outcome = outcomeOf(error);
+      const outcome = classifyError(error);
       ledger.settle(key, seq, outcome);
       return outcome;
     }
@@ -110,24 +110,24 @@ export class Writers {
 }
 
 /** Every error code except `unknown` and `closed` guarantees that the write had no effect. */
-function outcomeOf(error: unknown): 'unknown' | 'refused' {
+function classifyError(error: unknown): 'unknown' | 'refused' {
   if (!(error instanceof OxideError)) throw error;
   return error.code === 'unknown' || error.code === 'closed' ? 'unknown' : 'refused';
 }
 
 /** Reads all keys through `client` while the writers continue, and returns the violations. */
-export async function audit(client: ClusterClient, ledger: Ledger): Promise<readonly string[]> {
+export async function checkLedger(client: ClusterClient, ledger: Ledger): Promise<readonly string[]> {
   const floors = new Map(ledger.keys.map((key) => [key, ledger.floor(key)]));
   const found = new Map<string | undefined, string | undefined>();
-  for (const block of new Set(ledger.keys.map(blockOf))) {
+  for (const block of new Set(ledger.keys.map(getBlockPrefix))) {
     const rows = await client.scan(block, { limit: ROWS_MAX });
     for (const row of rows) found.set(decodeUtf8(row.key), decodeUtf8(row.value));
   }
-  const wrong = [...floors].map(([key, floor]) => ledger.judge(key, found.get(key), floor));
+  const wrong = [...floors].map(([key, floor]) => ledger.checkRead(key, found.get(key), floor));
   return wrong.filter((text) => text !== undefined);
 }
 
 /** Returns the prefix that a key shares with its block. */
-function blockOf(key: string): string {
+function getBlockPrefix(key: string): string {
   return key.split('/').slice(0, 4).join('/') + '/';
 }

@@ -14,7 +14,7 @@ const OBJECTS_PATH = '/api/v1/namespaces/default/configmaps';
 const TOKEN = 'token';
 
 /** The API server's certificate is self-signed, so it is not verified. */
-function ask(port: number, method: string, path: string, body?: unknown): Promise<IncomingMessage> {
+function sendRequest(port: number, method: string, path: string, body?: unknown): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const headers = { authorization: `Bearer ${TOKEN}`, 'content-type': 'application/json' };
     const options = { host: '127.0.0.1', port, method, path, headers, rejectUnauthorized: false };
@@ -24,7 +24,7 @@ function ask(port: number, method: string, path: string, body?: unknown): Promis
   });
 }
 
-async function textOf(message: IncomingMessage): Promise<string> {
+async function readBody(message: IncomingMessage): Promise<string> {
   return Buffer.concat(await message.toArray()).toString('utf8');
 }
 
@@ -64,11 +64,11 @@ export const KUBERNETES: Program = {
     try {
       const startMs = performance.now();
       const isReady = async (): Promise<boolean> =>
-        (await textOf(await ask(port, 'GET', '/readyz'))) === 'ok';
+        (await readBody(await sendRequest(port, 'GET', '/readyz'))) === 'ok';
       await until('the API server is ready', isReady, START_MS_MAX);
       const readyMs = performance.now() - startMs;
       const watched: string[] = [];
-      const watch = await ask(port, 'GET', `${OBJECTS_PATH}?watch=1`);
+      const watch = await sendRequest(port, 'GET', `${OBJECTS_PATH}?watch=1`);
       let rest = '';
       watch.setEncoding('utf8').on('data', (chunk: string) => {
         const lines = (rest + chunk).split('\n');
@@ -96,8 +96,8 @@ async function createObjects(port: number, onThird: () => Promise<void>): Promis
     if (i === OBJECTS / 3) killed = onThird();
     const object = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: `x${i}` } };
     const startMs = performance.now();
-    const answer = await ask(port, 'POST', OBJECTS_PATH, object);
-    const text = await textOf(answer);
+    const answer = await sendRequest(port, 'POST', OBJECTS_PATH, object);
+    const text = await readBody(answer);
     if (answer.statusCode !== 201) throw new Error(`Object ${i}: ${answer.statusCode} ${text}`);
     longestMs = Math.max(longestMs, performance.now() - startMs);
   }

@@ -33,10 +33,10 @@ export const PATRONI: Program = {
     try {
       await until(
         'both servers run',
-        async () => (await rolesOf(servers)) === 'primary replica',
+        async () => (await readRoles(servers)) === 'primary replica',
         START_MS_MAX,
       );
-      const [primary, replica] = await inOrder(servers);
+      const [primary, replica] = await sortPrimaryFirst(servers);
       query(primary, 'create table t (n int); insert into t values (1)');
       await killLeader(nodes);
       query(primary, 'insert into t values (2)');
@@ -93,7 +93,7 @@ async function isPrimary({ rest }: Server): Promise<boolean> {
   return (await fetch(`http://127.0.0.1:${rest}/primary`)).status === 200;
 }
 
-async function rolesOf(servers: readonly Server[]): Promise<string> {
+async function readRoles(servers: readonly Server[]): Promise<string> {
   const ask = async ({ rest }: Server): Promise<string> => {
     const replica = await fetch(`http://127.0.0.1:${rest}/replica`);
     return replica.status === 200
@@ -106,7 +106,7 @@ async function rolesOf(servers: readonly Server[]): Promise<string> {
 }
 
 /** Returns the primary server first. */
-async function inOrder(servers: readonly Server[]): Promise<readonly [Server, Server]> {
+async function sortPrimaryFirst(servers: readonly Server[]): Promise<readonly [Server, Server]> {
   const [a, b] = [at(servers, 0), at(servers, 1)];
   return (await isPrimary(a)) ? [a, b] : [b, a];
 }

@@ -19,7 +19,7 @@ export interface Program {
 }
 
 /** Returns the required commands that are not installed. */
-export function missingFor({ needs }: Program): readonly string[] {
+export function findMissingCommands({ needs }: Program): readonly string[] {
   return needs.filter((command) => spawnSync(command, ['--version']).error !== undefined);
 }
 
