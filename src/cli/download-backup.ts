@@ -89,7 +89,7 @@ class BackupConnection {
           );
           this.#wake();
         },
-        foreign: () => undefined,
+        onOtherProtocol: () => undefined,
         closed: (reason) => {
           this.#failure = reason;
           this.#calls?.close();
@@ -98,14 +98,14 @@ class BackupConnection {
       },
     );
     // A node may sort its data for minutes before it sends the first part. It is alive as long as it answers other calls.
-    this.#probe = setInterval(() => void this.#calls?.ask(STATUS), timeoutMs);
+    this.#probe = setInterval(() => void this.#calls?.invoke(STATUS), timeoutMs);
     this.#signal = signal;
     signal.addEventListener('abort', this.#interrupt);
   }
 
   async *download(): AsyncGenerator<DownloadedPart> {
     while (this.#calls === undefined) await this.#wait();
-    for (const outcome of [await this.#calls.renew(), await this.#calls.ask(CATCH_UP)]) {
+    for (const outcome of [await this.#calls.renew(), await this.#calls.invoke(CATCH_UP)]) {
       if (outcome.kind === 'failed') throw new Error(outcome.text);
       if (outcome.kind !== 'answered') throw this.#failure ?? new Error('the call was cut off');
     }

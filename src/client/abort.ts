@@ -3,7 +3,7 @@ import { ignoreExpectedError } from '../lib/errors.ts';
 import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
 
 /** The pending calls of one signal. They share a listener, because Node.js reports more than ten listeners as a leak. */
-class Ended {
+class AbortListeners {
   readonly #signal: AbortSignal;
   readonly #calls: Set<() => void> = new Set();
   readonly #endAll = (): void => {
@@ -25,13 +25,13 @@ class Ended {
   }
 }
 
-const ENDED_BY: WeakMap<AbortSignal, Ended> = new WeakMap();
+const LISTENERS_BY_SIGNAL: WeakMap<AbortSignal, AbortListeners> = new WeakMap();
 
 /** Returns the result of `run`, but rejects with the reason of `signal` as soon as the signal is aborted. */
-export function unlessAborted<T>(signal: AbortSignal | undefined, run: () => Promise<T>): Promise<T> {
+export function runAbortable<T>(signal: AbortSignal | undefined, run: () => Promise<T>): Promise<T> {
   if (signal === undefined) return run();
-  const ended = ENDED_BY.get(signal) ?? new Ended(signal);
-  ENDED_BY.set(signal, ended);
+  const ended = LISTENERS_BY_SIGNAL.get(signal) ?? new AbortListeners(signal);
+  LISTENERS_BY_SIGNAL.set(signal, ended);
   return new Promise((resolve, reject) => {
     const giveUp = (): void => reject(signal.reason);
     if (signal.aborted) return giveUp();
@@ -43,13 +43,16 @@ export function unlessAborted<T>(signal: AbortSignal | undefined, run: () => Pro
 }
 
 /** Yields `items` until `options.signal`, if given, is aborted. Then the iteration throws the signal's reason. */
-export function untilAborted<T>(options: object, items: AsyncIterableIterator<T>): AsyncIterableIterator<T> {
+export function iterateAbortable<T>(
+  options: object,
+  items: AsyncIterableIterator<T>,
+): AsyncIterableIterator<T> {
   const signal = getValueAtPath(options, 'signal');
   // The function that created the iterator rejects a `signal` option of any other type.
   if (!isAbortSignal(signal)) return items;
   const next = async (): Promise<IteratorResult<T, unknown>> => {
     try {
-      return await unlessAborted(signal, () => items.next());
+      return await runAbortable(signal, () => items.next());
     } catch (error) {
       // Ending the iterator is not awaited, because it may wait for a store that is unreachable.
       items.return?.().catch(ignoreExpectedError);

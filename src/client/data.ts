@@ -9,32 +9,32 @@ import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeKeyLeaseTtl, createPu
 const SET_RULES: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
 /** Returns the lease id for a key that is written with these options, or 0 if the key does not expire. */
-function leaseOf(options: SetOptions, call: string): bigint {
+function parseLeaseOption(options: SetOptions, call: string): bigint {
   const { ttlMs } = checkOptions(call, options, SET_RULES);
   return ttlMs === undefined ? 0n : encodeKeyLeaseTtl(ttlMs);
 }
 
 /** Builds the operation for `set()`. @throws OxideError `bad_request` */
-export function putFrom(key: Data, value: Data, options?: SetOptions): Put {
-  const lease = options === undefined ? 0n : leaseOf(options, 'set()');
-  return createPut(latin1Of(key, 'key'), latin1Of(value, 'value'), lease);
+export function buildSetOperation(key: Data, value: Data, options?: SetOptions): Put {
+  const lease = options === undefined ? 0n : parseLeaseOption(options, 'set()');
+  return createPut(parseData(key, 'key'), parseData(value, 'value'), lease);
 }
 
 /** Builds the operation for `cas()`. @throws OxideError `bad_request` */
-export function casFrom(
+export function buildCasOperation(
   key: Data,
   expected: Data | null | undefined,
   value: Data,
   options: SetOptions | undefined,
 ): Put {
-  const lease = options === undefined ? 0n : leaseOf(options, 'cas()');
-  const [name, wanted] = [latin1Of(key, 'key'), latin1Of(value, 'value')];
+  const lease = options === undefined ? 0n : parseLeaseOption(options, 'cas()');
+  const [name, wanted] = [parseData(key, 'key'), parseData(value, 'value')];
   const isAbsent = expected === undefined || expected === null;
-  return createCas(name, isAbsent ? undefined : latin1Of(expected, 'expected value'), wanted, lease);
+  return createCas(name, isAbsent ? undefined : parseData(expected, 'expected value'), wanted, lease);
 }
 
 /** Decodes a value as text. @throws OxideError `bad_request` if the value is not valid UTF-8 */
-export function textOfValue(value: Uint8Array): string {
+export function decodeTextValue(value: Uint8Array): string {
   const text = decodeUtf8(value);
   if (text !== undefined) return text;
   throw new OxideError('bad_request', 'The value is not UTF-8 text: get() gives its bytes');
@@ -48,12 +48,12 @@ export function textOfValue(value: Uint8Array): string {
  * @throws OxideError `bad_request`, with advice on what to pass instead. Other types are not converted silently, because reads
  * would then return a different type than was written
  */
-export function latin1Of(data: unknown, what: string): string {
+export function parseData(data: unknown, what: string): string {
   let problem: string;
   try {
     if (typeof data === 'string' && data.isWellFormed()) return textToLatin1(data);
     if (isBytes(data)) return latin1(data);
-    problem = described(data);
+    problem = describeInvalidData(data);
   } catch (error) {
     // Reading can fail for a proxy, for a getter that throws, or for a buffer that was transferred.
     throw new OxideError('bad_request', `The ${what} cannot be read: ${getErrorMessage(error)}`, {
@@ -63,7 +63,7 @@ export function latin1Of(data: unknown, what: string): string {
   throw new OxideError('bad_request', `The ${what} is ${problem}`);
 }
 
-function described(data: unknown): string {
+function describeInvalidData(data: unknown): string {
   // UTF-8 would turn every lone surrogate into U+FFFD, and two keys into one.
   if (typeof data === 'string') return 'text with a lone surrogate, which has no UTF-8 form';
   const tag = Object.prototype.toString.call(data).slice('[object '.length, -1);

@@ -7,19 +7,19 @@ import type { Compare, Operation, TxnStep } from '../kv/operation.ts';
 import type { Dispatcher } from './dispatcher.ts';
 
 /** The part of the dispatcher that is needed to read and write keys. */
-export type Requests = Pick<Dispatcher, 'ask' | 'write' | 'abandon' | 'isClosed'>;
+export type RequestSender = Pick<Dispatcher, 'sendRequest' | 'write' | 'abandon' | 'isClosed'>;
 
 /** Wraps `requests`: if the compare `held` fails, a write has no effect and throws the error that `lose` returns. */
-export function fenced(requests: Requests, held: Compare, lose: () => OxideError): Requests {
+export function fenceWrites(requests: RequestSender, held: Compare, lose: () => OxideError): RequestSender {
   return {
-    ask: (make, read, options) => requests.ask(make, read, options),
+    sendRequest: (make, read, options) => requests.sendRequest(make, read, options),
     abandon: (owner) => requests.abandon(owner),
     get isClosed() {
       return requests.isClosed;
     },
     write: (make, read) =>
       requests.write(
-        () => ({ kind: 'txn', compares: [held], success: [stepOf(make())], failure: [] }),
+        () => ({ kind: 'txn', compares: [held], success: [toTxnStep(make())], failure: [] }),
         (done) => {
           if (done.result.kind !== 'txn') return read(done);
           if (!done.result.succeeded) throw lose();
@@ -32,7 +32,7 @@ export function fenced(requests: Requests, held: Compare, lose: () => OxideError
   };
 }
 
-function stepOf(operation: Operation): TxnStep {
+function toTxnStep(operation: Operation): TxnStep {
   if (operation.kind === 'put' || operation.kind === 'deleteRange' || operation.kind === 'txn')
     return operation;
   throw new OxideError('bad_request', `The operation ${operation.kind} is not supported within a lock`);

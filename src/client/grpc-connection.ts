@@ -15,129 +15,130 @@ import { MessageSplitter, parseGrpcStatus } from '../net/grpc-frames.ts';
 import type { Http2Stream } from '../net/http2/connection.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { GrpcSocket } from './grpc-socket.ts';
-import type { Attempt, LinkWatch } from './link.ts';
-import { type ConnectionOptions, ForeignError, type NodeConnection } from './node-connection.ts';
-import { NodeTalk } from './multiplexer.ts';
+import type { Attempt, TransportWatch } from './link.ts';
+import { type ConnectionOptions, WrongProtocolError, type NodeConnection } from './node-connection.ts';
+import { StreamMultiplexer } from './multiplexer.ts';
 
 /** The gRPC status code `UNIMPLEMENTED`. */
 const UNKNOWN_METHOD = 12;
 const FOREIGN = 'another program listens there, which';
-const ETCD_PERHAPS = `${FOREIGN} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
+const MAYBE_ETCD_MESSAGE = `${FOREIGN} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
 const GONE = createErrorReply('unavailable', 'The node does not answer');
 
-export class TalkConnection implements NodeConnection {
+export class GrpcConnection implements NodeConnection {
   readonly #options: ConnectionOptions;
   readonly #socket: GrpcSocket;
-  readonly #talk: NodeTalk;
+  readonly #multiplexer: StreamMultiplexer;
   readonly #messages = new MessageSplitter(NODE_MESSAGE_BYTES_MAX, (message) =>
-    this.#talk.receive(decodeNodeItems(message)),
+    this.#multiplexer.receive(decodeNodeItems(message)),
   );
   #call: Http2Stream | undefined;
   /** Set if the node has rejected the whole stream. Every request gets this error as its response. */
-  #refusal: ErrorReply | undefined;
+  #rejection: ErrorReply | undefined;
   #failure: Error | undefined;
   /** The error that ends the watches, if the caller of `close` gave one. */
-  #why: ErrorReply | undefined;
+  #watchError: ErrorReply | undefined;
 
   constructor(options: ConnectionOptions) {
     this.#options = options;
-    this.#talk = new NodeTalk((items) => this.#post(items), options.ended);
+    this.#multiplexer = new StreamMultiplexer((items) => this.#post(items), options.ended);
     this.#socket = new GrpcSocket(options, {
       ready: (http2) => {
         this.#call = http2.request(encodeCallHeaders(options.expected?.cluster), {
-          head: (fields) => this.#hearHead(fields),
-          data: (chunk) => this.#take(chunk),
+          head: (fields) => this.#handleHeaders(fields),
+          data: (chunk) => this.#handleData(chunk),
           end: () => undefined,
           close: () => this.#socket.hungUp(),
         });
-        this.#talk.open();
+        this.#multiplexer.open();
       },
-      foreign: (said) => this.#hearLine(said),
-      closed: (reason) => this.#closed(reason),
+      onOtherProtocol: (received) => this.#parseErrorLine(received),
+      closed: (reason) => this.#handleClose(reason),
     });
   }
 
   get watchCount(): number {
-    return this.#talk.watchCount;
+    return this.#multiplexer.watchCount;
   }
 
   send(attempts: readonly Attempt[]): void {
-    this.#talk.send(attempts);
-    if (this.#failure !== undefined) this.#talk.shut(this.#failure);
+    this.#multiplexer.send(attempts);
+    if (this.#failure !== undefined) this.#multiplexer.stopSending(this.#failure);
   }
 
   has(id: number): boolean {
-    return this.#talk.has(id);
+    return this.#multiplexer.has(id);
   }
 
   forget(id: number): boolean {
-    return this.#talk.forget(id);
+    return this.#multiplexer.forget(id);
   }
 
-  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch {
-    return this.#talk.watch(request, onEvent);
+  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
+    return this.#multiplexer.watch(request, onEvent);
   }
 
   close(reason: Error, why?: ErrorReply): void {
-    this.#why = why;
+    this.#watchError = why;
     this.#socket.close(reason);
   }
 
   #post(items: readonly ClientItem[]): void {
     for (const message of encodeClientItems(items)) this.#call?.write(message);
-    if (this.#talk.sentCount > 0) this.#socket.expect();
+    if (this.#multiplexer.sentCount > 0) this.#socket.startTimeout();
   }
 
-  #take(chunk: Uint8Array): void {
+  #handleData(chunk: Uint8Array): void {
     try {
       this.#messages.push(chunk);
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
       return this.#socket.close(error);
     }
-    if (this.#talk.sentCount > 0) this.#socket.heard();
-    else this.#socket.relax();
+    if (this.#multiplexer.sentCount > 0) this.#socket.restartTimeout();
+    else this.#socket.stopTimeout();
   }
 
   /** Handles the headers or trailers of the response. */
-  #hearHead(fields: readonly HeaderField[]): void {
+  #handleHeaders(fields: readonly HeaderField[]): void {
     const end = parseGrpcStatus(fields);
     const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
-    if (status !== '200') return this.#socket.close(new ForeignError(`${FOREIGN} answers HTTP ${status}`));
+    if (status !== '200')
+      return this.#socket.close(new WrongProtocolError(`${FOREIGN} answers HTTP ${status}`));
     if (end === undefined || end.code === 0) return;
     const refusal = parseRejection(fields);
-    if (refusal !== undefined) this.#socket.close(this.#refusedBy(refusal));
-    else if (end.code === UNKNOWN_METHOD) this.#socket.close(new ForeignError(ETCD_PERHAPS));
+    if (refusal !== undefined) this.#socket.close(this.#recordRejection(refusal));
+    else if (end.code === UNKNOWN_METHOD) this.#socket.close(new WrongProtocolError(MAYBE_ETCD_MESSAGE));
     else this.#socket.close(new Error(`the node has ended the call: ${end.message}`));
   }
 
   /**
    * Parses the line of JSON that a node with too many clients sends, whatever the protocol. Returns undefined for any other text.
    */
-  #hearLine(said: Uint8Array): Error | undefined {
-    const reply = parseJson(decodeUtf8(said));
+  #parseErrorLine(received: Uint8Array): Error | undefined {
+    const reply = parseJson(decodeUtf8(received));
     const { code, message } = isObject(reply) ? reply : {};
-    return isErrorCode(code) ? this.#refusedBy(createErrorReply(code, String(message))) : undefined;
+    return isErrorCode(code) ? this.#recordRejection(createErrorReply(code, String(message))) : undefined;
   }
 
-  #refusedBy(refusal: ErrorReply): Error {
+  #recordRejection(refusal: ErrorReply): Error {
     const { expected } = this.#options;
     const isMismatch = refusal.code === 'other_cluster' && expected !== undefined;
-    if (!isMismatch) this.#refusal = refusal;
+    if (!isMismatch) this.#rejection = refusal;
     return new OxideError(refusal.code, isMismatch ? expected.mismatch : refusal.message);
   }
 
-  #closed(reason: Error): void {
+  #handleClose(reason: Error): void {
     this.#failure = reason;
     this.#options.closed(reason);
-    const refusal = this.#refusal;
-    const isUntouched = reason instanceof ForeignError || getErrorCode(reason) === 'other_cluster';
-    this.#talk.lose(
+    const refusal = this.#rejection;
+    const isUntouched = reason instanceof WrongProtocolError || getErrorCode(reason) === 'other_cluster';
+    this.#multiplexer.endInFlight(
       refusal === undefined
         ? { kind: isUntouched ? 'unsent' : 'lost', cause: reason }
         : { kind: 'answered', answer: refusal },
     );
-    this.#talk.shut(reason);
-    this.#talk.endWatches(this.#why ?? refusal ?? GONE);
+    this.#multiplexer.stopSending(reason);
+    this.#multiplexer.endWatches(this.#watchError ?? refusal ?? GONE);
   }
 }

@@ -7,26 +7,26 @@ import type { Clock } from './clock.ts';
 /**
  * The queue stops waiting for a transaction after this time, because it may itself be waiting for one that is queued behind it.
  */
-const TURN_MS_MAX = 1000;
+const HOLD_MS_MAX = 1000;
 
-export class Turns {
+export class KeyQueues {
   /** For each key, a promise that resolves when the last transaction in its queue has ended. */
-  readonly #ends: Map<string, Promise<void>> = new Map();
+  readonly #tails: Map<string, Promise<void>> = new Map();
 
   /** Waits until all earlier transactions on these keys have ended. @returns a function that lets the next ones proceed */
-  async take(keys: readonly string[], clock: Clock): Promise<() => void> {
-    const earlier = keys.flatMap((key) => this.#ends.get(key) ?? []);
+  async acquire(keys: readonly string[], clock: Clock): Promise<() => void> {
+    const earlier = keys.flatMap((key) => this.#tails.get(key) ?? []);
     let resolve: (() => void) | undefined;
     const ended = new Promise<void>((done) => (resolve = done));
     const end = (): void => resolve?.();
     // The transaction joins the queues of all its keys in one step, so that two transactions never wait for each other.
-    for (const key of keys) this.#ends.set(key, ended);
+    for (const key of keys) this.#tails.set(key, ended);
     await Promise.all(earlier);
-    const stop = clock.every(TURN_MS_MAX, end, false);
+    const stop = clock.every(HOLD_MS_MAX, end, false);
     return () => {
       stop();
       end();
-      for (const key of keys) if (this.#ends.get(key) === ended) this.#ends.delete(key);
+      for (const key of keys) if (this.#tails.get(key) === ended) this.#tails.delete(key);
     };
   }
 }

@@ -3,7 +3,7 @@ import { at } from '../lib/assert.ts';
 import { rethrow } from './rethrow.ts';
 
 /** Merges sources that are each sorted by `keyOf`, and keeps that order. */
-export async function* inOrder<T>(
+export async function* mergeSorted<T>(
   sources: readonly AsyncIterator<T>[],
   keyOf: (item: T) => string,
 ): AsyncGenerator<T, void> {
@@ -22,13 +22,13 @@ export async function* inOrder<T>(
 }
 
 /** Merges sources in order of arrival. Ends when all sources have ended; ending it early ends them too. */
-export function asTheyCome<T>(
+export function mergeByArrival<T>(
   begun: Promise<readonly AsyncIterator<T>[]>,
   isWanted: (item: T) => boolean,
 ): AsyncIterableIterator<T> {
   // A failure is not lost here, because the iteration throws it.
   begun.catch(() => undefined);
-  return endedBy(together(begun, isWanted), async () => {
+  return addCleanup(interleave(begun, isWanted), async () => {
     await Promise.all((await begun).map(async (source) => source.return?.()));
   });
 }
@@ -37,7 +37,7 @@ export function asTheyCome<T>(
  * Wraps a generator so that `end` is called as soon as the consumer stops. The generator itself cannot react to that while it
  * waits for its next item.
  */
-export function endedBy<T>(
+export function addCleanup<T>(
   items: AsyncGenerator<T, void>,
   end: () => Promise<void> | void,
 ): AsyncIterableIterator<T> {
@@ -53,7 +53,7 @@ export function endedBy<T>(
   };
 }
 
-async function* together<T>(
+async function* interleave<T>(
   begun: Promise<readonly AsyncIterator<T>[]>,
   isWanted: (item: T) => boolean,
 ): AsyncGenerator<T, void> {

@@ -5,15 +5,15 @@
 import { InFlight } from '../lib/in-flight.ts';
 import type { ClientItem, NodeItem } from '../net/client-messages.ts';
 import type { ErrorReply, Request, WatchEvent, WatchRequest } from '../net/protocol.ts';
-import type { Answer, Attempt, Ending, LinkWatch } from './link.ts';
+import type { NodeResponse, Attempt, AttemptOutcome, TransportWatch } from './link.ts';
 
-export class NodeTalk {
+export class StreamMultiplexer {
   readonly #post: (items: readonly ClientItem[]) => void;
-  readonly #ended: (id: number, ending: Ending) => void;
+  readonly #ended: (id: number, ending: AttemptOutcome) => void;
   #isOpen = false;
   /** The items that are queued for sending. */
   #items: ClientItem[] = [];
-  #isDue = false;
+  #isFlushScheduled = false;
   /** The requests that were sent and have no response yet. */
   readonly #sent: InFlight<Request> = new InFlight();
   /** The listeners of the watches, by watch id. */
@@ -24,7 +24,10 @@ export class NodeTalk {
    * @param post sends items. It is not called before {@link open}
    * @param ended is called once for each request that was not forgotten
    */
-  constructor(post: (items: readonly ClientItem[]) => void, ended: (id: number, ending: Ending) => void) {
+  constructor(
+    post: (items: readonly ClientItem[]) => void,
+    ended: (id: number, ending: AttemptOutcome) => void,
+  ) {
     this.#post = post;
     this.#ended = ended;
   }
@@ -64,7 +67,7 @@ export class NodeTalk {
   }
 
   /** See `Link.watch`. */
-  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch {
+  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     const id = this.#nextWatch++;
     this.#watches.set(id, onEvent);
     this.#sendSoon({ kind: 'watch', id, watch: request });
@@ -78,7 +81,7 @@ export class NodeTalk {
     };
   }
 
-  receive(items: readonly NodeItem<Answer>[]): void {
+  receive(items: readonly NodeItem<NodeResponse>[]): void {
     for (const item of items) {
       if (item.kind === 'event') this.#dispatch(item.id, item.event);
       else if (this.#sent.delete(item.id)) this.#ended(item.id, { kind: 'answered', answer: item.reply });
@@ -94,7 +97,7 @@ export class NodeTalk {
   /**
    * Ends the requests in flight, because no response will arrive. If `which` is given, only the requests that match are ended.
    */
-  lose(ending: Ending, which?: (request: Request) => boolean): void {
+  endInFlight(ending: AttemptOutcome, which?: (request: Request) => boolean): void {
     for (const [id, request] of this.#sent) {
       if (which?.(request) === false) continue;
       this.#sent.delete(id);
@@ -103,7 +106,7 @@ export class NodeTalk {
   }
 
   /** Stops sending. Queued requests end as `unsent`. */
-  shut(cause: Error): void {
+  stopSending(cause: Error): void {
     this.#isOpen = false;
     const items = this.#items;
     this.#items = [];
@@ -123,10 +126,10 @@ export class NodeTalk {
   /** Batches the watch items of one tick, because thousands of watches may move to another node at once. */
   #sendSoon(item: ClientItem): void {
     this.#items.push(item);
-    if (this.#isDue) return;
-    this.#isDue = true;
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
     queueMicrotask(() => {
-      this.#isDue = false;
+      this.#isFlushScheduled = false;
       this.#flush();
     });
   }

@@ -2,7 +2,7 @@
 import type { Address } from '../net/address.ts';
 import type { ErrorReply, WatchEvent, WatchRequest } from '../net/protocol.ts';
 import type { Certificates } from '../net/tls.ts';
-import type { Attempt, Ending, LinkWatch } from './link.ts';
+import type { Attempt, AttemptOutcome, TransportWatch } from './link.ts';
 
 /** A connection starts connecting when it is created, and closes for good at the first failure. It never retries. */
 export interface NodeConnection {
@@ -13,7 +13,7 @@ export interface NodeConnection {
   /** Abandons a request. @returns whether it was sent */
   forget(id: number): boolean;
   /** See `Link.watch`. */
-  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch;
+  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
   /** Ends the requests in flight as `lost`, the queued ones as `unsent`, and the watches with `why`. It is idempotent. */
   close(reason: Error, why?: ErrorReply): void;
 }
@@ -34,7 +34,7 @@ export interface ConnectionOptions {
   /** The timeout for connecting, and for the gap between two responses while requests are pending. */
   readonly silenceMs: number;
   /** Called once for each request that was not forgotten. */
-  readonly ended: (id: number, ending: Ending) => void;
+  readonly ended: (id: number, ending: AttemptOutcome) => void;
   /** Called once, when the connection has failed or ended. */
   readonly closed: (reason: Error) => void;
 }
@@ -42,7 +42,7 @@ export interface ConnectionOptions {
 export type OpenConnection = (options: ConnectionOptions) => NodeConnection;
 
 /** The server at this address is another program, or a version that this client does not understand. Waiting does not help. */
-export class ForeignError extends Error {}
+export class WrongProtocolError extends Error {}
 
 /** The node did not respond in time. */
-export class SilenceError extends Error {}
+export class ResponseTimeoutError extends Error {}

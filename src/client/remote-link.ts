@@ -8,12 +8,29 @@ import { at, defined } from '../lib/assert.ts';
 import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../net/address.ts';
 import { ENDED_WATCH, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
-import { WORLD_CLOCK, pause } from './clock.ts';
+import { SYSTEM_CLOCK, pause } from './clock.ts';
 import { type Certificates, TlsError } from '../net/tls.ts';
-import type { Answer, Attempt, Ending, Link, LinkListener, LinkWatch } from './link.ts';
-import { ForeignError, type NodeConnection, type OpenConnection, SilenceError } from './node-connection.ts';
-import { type StatusDocument, clusterIn, differentClustersText, membersIn } from './status-document.ts';
-import { TalkConnection } from './grpc-connection.ts';
+import type {
+  NodeResponse,
+  Attempt,
+  AttemptOutcome,
+  ClientTransport,
+  ClientTransportListener,
+  TransportWatch,
+} from './link.ts';
+import {
+  WrongProtocolError,
+  type NodeConnection,
+  type OpenConnection,
+  ResponseTimeoutError,
+} from './node-connection.ts';
+import {
+  type StatusDocument,
+  getClusterName,
+  describeClusterMismatch,
+  parseStatusMembers,
+} from './status-document.ts';
+import { GrpcConnection } from './grpc-connection.ts';
 
 /** The number of leader hints that are followed without backoff. Nodes may point at each other until there is a leader. */
 const HOPS_MAX = 3;
@@ -29,12 +46,12 @@ const SENT_MAX = 256;
 /** The delay between two attempts to reach a store that is not up yet. */
 const OPEN_PAUSE_MS = 100;
 /** How long to wait for the other endpoints once one has responded. A machine that is switched off never responds. */
-const OTHERS_MS = 100;
+const PROBE_GRACE_MS = 100;
 /** The interval between refreshes of the member list doubles each time, and is reset after a failure. */
-const LEARN_MS_MIN = 500;
-const LEARN_MS_MAX = 8000;
+const REFRESH_MS_MIN = 500;
+const REFRESH_MS_MAX = 8000;
 /** The id of the transport's own `Status` requests. The dispatcher's ids start at 1. */
-const LEARN_ID = 0;
+const STATUS_REQUEST_ID = 0;
 
 const CLOSED = createErrorReply('closed', 'The client was closed');
 
@@ -43,14 +60,14 @@ type Probe =
   | { readonly endpoint: string; readonly status: StatusDocument }
   | { readonly endpoint: string; readonly failure: Error };
 
-export class RemoteLink implements Link {
+export class RemoteTransport implements ClientTransport {
   hasLeader = true;
   readonly inFlightMax: number = SENT_MAX;
-  readonly #given: readonly string[];
+  readonly #initialEndpoints: readonly string[];
   /** The last known members, followed by the remaining initial endpoints. */
   #endpoints: readonly string[];
   readonly #connections = new Map<string, NodeConnection>();
-  #listener: LinkListener | undefined;
+  #listener: ClientTransportListener | undefined;
   /** The endpoint that gets the next request. */
   #target: string;
   #hops = 0;
@@ -58,13 +75,13 @@ export class RemoteLink implements Link {
   readonly #certificates: Certificates | undefined;
   readonly #open: OpenConnection;
   #silenceMs = SILENCE_MS_MIN;
-  #learnMs = LEARN_MS_MIN;
-  #learnTimer: NodeJS.Timeout | undefined;
+  #refreshMs = REFRESH_MS_MIN;
+  #refreshTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
   /** The name of the cluster, and the endpoint that reported it first. This client connects to no other cluster. */
   #cluster: { readonly endpoint: string; readonly name: string } | undefined;
   /** While {@link open} is probing, this is called with the result of each probe. */
-  #probed: ((endpoint: string, ending: Ending) => void) | undefined;
+  #onProbe: ((endpoint: string, outcome: AttemptOutcome) => void) | undefined;
 
   /**
    * @param endpoints at least one `host:port`
@@ -76,14 +93,14 @@ export class RemoteLink implements Link {
     endpoints: readonly string[],
     timeoutMs: number,
     certificates?: Certificates,
-    open: OpenConnection = (options) => new TalkConnection(options),
+    open: OpenConnection = (options) => new GrpcConnection(options),
   ) {
     this.#open = open;
-    this.#given = [...new Set(endpoints)];
+    this.#initialEndpoints = [...new Set(endpoints)];
     this.#timeoutMs = timeoutMs;
     this.#certificates = certificates;
-    this.#endpoints = this.#given;
-    this.#target = at(this.#given, 0);
+    this.#endpoints = this.#initialEndpoints;
+    this.#target = at(this.#initialEndpoints, 0);
   }
 
   /**
@@ -93,36 +110,36 @@ export class RemoteLink implements Link {
    * @throws OxideError `unavailable` when no node responds, `other_cluster` when two nodes belong to different clusters
    */
   async open(waitMs: number): Promise<void> {
-    if (this.#learnTimer !== undefined) return;
-    const untilMs = WORLD_CLOCK.nowMs() + waitMs;
+    if (this.#refreshTimer !== undefined) return;
+    const untilMs = SYSTEM_CLOCK.nowMs() + waitMs;
     for (;;) {
       const probes = await this.#probeAll();
       const failures = probes.flatMap((each) => ('failure' in each ? [each.failure] : []));
       const mismatch = failures.find((failure) => getErrorCode(failure) === 'other_cluster');
       if (mismatch !== undefined) throw mismatch;
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
-      const isHopeless = failures.filter(isLasting).length === this.#given.length;
-      const isOver = isHopeless || WORLD_CLOCK.nowMs() + OPEN_PAUSE_MS > untilMs;
+      const isHopeless = failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
+      const isOver = isHopeless || SYSTEM_CLOCK.nowMs() + OPEN_PAUSE_MS > untilMs;
       const found = probes.find(knowsLeader) ?? (isOver ? probes.find(isNode) : undefined);
-      if (found !== undefined) return this.#settleAt(found.endpoint, knowsLeader(found));
+      if (found !== undefined) return this.#selectEndpoint(found.endpoint, knowsLeader(found));
       const cause = failures.at(-1);
       if (isOver)
         throw new OxideError(
           'unavailable',
-          `Cannot reach ${this.#given.join(', ')}: ${describeConnectFailure(cause) ?? getErrorMessage(cause)}`,
+          `Cannot reach ${this.#initialEndpoints.join(', ')}: ${describeConnectFailure(cause) ?? getErrorMessage(cause)}`,
           { cause },
         );
-      await pause(WORLD_CLOCK, OPEN_PAUSE_MS);
+      await pause(SYSTEM_CLOCK, OPEN_PAUSE_MS);
     }
   }
 
-  #settleAt(endpoint: string, hasLeader: boolean): void {
+  #selectEndpoint(endpoint: string, hasLeader: boolean): void {
     this.#target = endpoint;
     this.hasLeader = hasLeader;
     // The other connections were opened before the cluster was known. New ones send the cluster's name in their handshake.
     for (const [other, connection] of this.#connections)
       if (other !== endpoint) connection.close(new Error('another node was chosen'));
-    this.#learnIn(LEARN_MS_MIN);
+    this.#scheduleRefresh(REFRESH_MS_MIN);
   }
 
   /**
@@ -135,47 +152,47 @@ export class RemoteLink implements Link {
       let timer: NodeJS.Timeout | undefined;
       const end = (): void => {
         clearTimeout(timer);
-        this.#probed = undefined;
-        resolve(this.#given.flatMap((endpoint) => probes.get(endpoint) ?? []));
+        this.#onProbe = undefined;
+        resolve(this.#initialEndpoints.flatMap((endpoint) => probes.get(endpoint) ?? []));
       };
-      this.#probed = (endpoint, ending) => {
-        const probe = this.#probeOf(endpoint, ending);
+      this.#onProbe = (endpoint, outcome) => {
+        const probe = this.#interpretProbe(endpoint, outcome);
         probes.set(endpoint, probe);
-        if (probes.size === this.#given.length) end();
-        else if (knowsLeader(probe)) timer ??= setTimeout(end, OTHERS_MS);
+        if (probes.size === this.#initialEndpoints.length) end();
+        else if (knowsLeader(probe)) timer ??= setTimeout(end, PROBE_GRACE_MS);
       };
-      for (const endpoint of this.#given) this.#askStatus(endpoint);
+      for (const endpoint of this.#initialEndpoints) this.#requestStatus(endpoint);
     });
   }
 
   /** Interprets the result of a probe. An open port may belong to another program, but only a node responds to `Status`. */
-  #probeOf(endpoint: string, ending: Ending): Probe {
-    if (ending.kind !== 'answered') return { endpoint, failure: ending.cause };
-    const { answer } = ending;
+  #interpretProbe(endpoint: string, outcome: AttemptOutcome): Probe {
+    if (outcome.kind !== 'answered') return { endpoint, failure: outcome.cause };
+    const { answer } = outcome;
     // A node rejects this request only if it requires TLS.
     if (answer.kind === 'error' && answer.code === 'bad_request')
       return { endpoint, failure: new TlsError(answer.message) };
     if (answer.kind !== 'document') return { endpoint, status: {} };
     const status = answer.document;
-    return clusterIn(status) === this.#cluster?.name
+    return getClusterName(status) === this.#cluster?.name
       ? { endpoint, status }
-      : { endpoint, failure: new OxideError('other_cluster', this.#mismatch(endpoint)) };
+      : { endpoint, failure: new OxideError('other_cluster', this.#describeMismatch(endpoint)) };
   }
 
   /** Returns the error message for an endpoint that does not belong to this client's cluster. */
-  #mismatch(endpoint: string): string {
+  #describeMismatch(endpoint: string): string {
     const first = this.#cluster?.endpoint ?? endpoint;
     return first === endpoint
       ? `${endpoint} belongs to another cluster now`
-      : differentClustersText(first, endpoint);
+      : describeClusterMismatch(first, endpoint);
   }
 
-  start(listener: LinkListener): void {
+  start(listener: ClientTransportListener): void {
     this.#listener = listener;
   }
 
   send(attempts: readonly Attempt[]): void {
-    this.#connection(this.#target).send(attempts);
+    this.#getConnection(this.#target).send(attempts);
   }
 
   forget(id: number): boolean {
@@ -185,80 +202,81 @@ export class RemoteLink implements Link {
 
   close(): void {
     this.#isClosed = true;
-    clearTimeout(this.#learnTimer);
+    clearTimeout(this.#refreshTimer);
     const reason = new OxideError(CLOSED.code, CLOSED.message);
     for (const connection of this.#connections.values()) connection.close(reason, CLOSED);
   }
 
-  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch {
+  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     if (this.#isClosed) {
       onEvent(CLOSED);
       return ENDED_WATCH;
     }
     const endpoint = this.#target;
-    return this.#connection(endpoint).watch(request, (event) => {
-      if (event.kind === 'error') this.#turnAway(endpoint, { kind: 'answered', answer: event });
+    return this.#getConnection(endpoint).watch(request, (event) => {
+      if (event.kind === 'error') this.#switchTarget(endpoint, { kind: 'answered', answer: event });
       onEvent(event);
     });
   }
 
   /** Schedules the periodic refresh of the member list, which also probes the nodes that serve watches. */
-  #learnIn(ms: number): void {
-    clearTimeout(this.#learnTimer);
+  #scheduleRefresh(ms: number): void {
+    clearTimeout(this.#refreshTimer);
     if (this.#isClosed) return;
-    this.#learnMs = ms;
-    this.#learnTimer = setTimeout(() => {
+    this.#refreshMs = ms;
+    this.#refreshTimer = setTimeout(() => {
       // A watch may be silent for a long time, so only the response to another request shows that its node is alive.
       for (const [endpoint, { watchCount }] of Array.from(this.#connections))
-        if (watchCount > 0 && endpoint !== this.#target) this.#askStatus(endpoint);
-      this.#askStatus(this.#target);
-      this.#learnIn(Math.min(2 * ms, LEARN_MS_MAX));
+        if (watchCount > 0 && endpoint !== this.#target) this.#requestStatus(endpoint);
+      this.#requestStatus(this.#target);
+      this.#scheduleRefresh(Math.min(2 * ms, REFRESH_MS_MAX));
     }, ms).unref();
   }
 
-  #askStatus(endpoint: string): void {
-    const connection = this.#connection(endpoint);
+  #requestStatus(endpoint: string): void {
+    const connection = this.#getConnection(endpoint);
     // All status requests have the same id, so only one may be in flight.
-    if (!connection.has(LEARN_ID)) connection.send([{ id: LEARN_ID, request: { kind: 'status' } }]);
+    if (!connection.has(STATUS_REQUEST_ID))
+      connection.send([{ id: STATUS_REQUEST_ID, request: { kind: 'status' } }]);
   }
 
   /** Updates the leader and the members from the status that `endpoint` has sent. */
-  #learn(endpoint: string, answer: Answer): void {
+  #updateMembers(endpoint: string, answer: NodeResponse): void {
     if (answer.kind !== 'document') return;
     const { document } = answer;
     this.hasLeader = document['leader'] !== null;
-    this.#cluster ??= { endpoint, name: clusterIn(document) };
-    const members = membersIn(document)
+    this.#cluster ??= { endpoint, name: getClusterName(document) };
+    const members = parseStatusMembers(document)
       .filter(({ client }) => tryParseAddress(client) !== undefined)
       .map(({ client }) => resolveReportedAddress(endpoint, client));
-    if (members.length > 0) this.#endpoints = [...new Set([...members, ...this.#given])];
+    if (members.length > 0) this.#endpoints = [...new Set([...members, ...this.#initialEndpoints])];
   }
 
-  #ended(endpoint: string, id: number, ending: Ending): void {
-    if (id === LEARN_ID) {
-      if (ending.kind === 'answered') this.#learn(endpoint, ending.answer);
-      else if (this.#probed === undefined) this.#turnAway(endpoint, ending);
-      return this.#probed?.(endpoint, ending);
+  #handleOutcome(endpoint: string, id: number, outcome: AttemptOutcome): void {
+    if (id === STATUS_REQUEST_ID) {
+      if (outcome.kind === 'answered') this.#updateMembers(endpoint, outcome.answer);
+      else if (this.#onProbe === undefined) this.#switchTarget(endpoint, outcome);
+      return this.#onProbe?.(endpoint, outcome);
     }
-    const isSuccess = ending.kind === 'answered' && ending.answer.kind !== 'error';
+    const isSuccess = outcome.kind === 'answered' && outcome.answer.kind !== 'error';
     if (isSuccess) {
       this.#hops = 0;
       this.#silenceMs = SILENCE_MS_MIN;
       this.hasLeader = true;
     }
-    const isNews = !isSuccess && this.#turnAway(endpoint, ending);
-    this.#listener?.ended(id, ending);
-    if (isNews) this.#listener?.retryNow();
+    const shouldRetryNow = !isSuccess && this.#switchTarget(endpoint, outcome);
+    this.#listener?.ended(id, outcome);
+    if (shouldRetryNow) this.#listener?.retryNow();
   }
 
   /**
    * Chooses another target after `endpoint` has failed. Returns true if the new target comes from a leader hint and should be
    * tried at once.
    */
-  #turnAway(endpoint: string, ending: Ending): boolean {
+  #switchTarget(endpoint: string, outcome: AttemptOutcome): boolean {
     if (this.#target !== endpoint) return false;
-    if (this.#learnMs > LEARN_MS_MIN) this.#learnIn(LEARN_MS_MIN);
-    const { leader } = ending.kind === 'answered' && ending.answer.kind === 'error' ? ending.answer : {};
+    if (this.#refreshMs > REFRESH_MS_MIN) this.#scheduleRefresh(REFRESH_MS_MIN);
+    const { leader } = outcome.kind === 'answered' && outcome.answer.kind === 'error' ? outcome.answer : {};
     const hint = leader && resolveReportedAddress(endpoint, leader.client);
     if (hint !== undefined && hint !== endpoint && tryParseAddress(hint) !== undefined) {
       this.#target = hint;
@@ -269,19 +287,20 @@ export class RemoteLink implements Link {
     return false;
   }
 
-  #connection(endpoint: string): NodeConnection {
+  #getConnection(endpoint: string): NodeConnection {
     const open = this.#connections.get(endpoint);
     if (open !== undefined) return open;
     // The limit does not apply during the initial probes, when every initial endpoint needs a connection.
-    if (this.#probed === undefined && this.#connections.size >= CONNECTIONS_MAX) this.#closeOldest();
+    if (this.#onProbe === undefined && this.#connections.size >= CONNECTIONS_MAX) this.#closeOldest();
     const connection = this.#open({
       address: defined(tryParseAddress(endpoint), 'checked endpoint'),
-      expected: this.#cluster && { cluster: this.#cluster.name, mismatch: this.#mismatch(endpoint) },
+      expected: this.#cluster && { cluster: this.#cluster.name, mismatch: this.#describeMismatch(endpoint) },
       certificates: this.#certificates,
       silenceMs: Math.min(this.#silenceMs, this.#timeoutMs),
-      ended: (id, ending) => this.#ended(endpoint, id, ending),
+      ended: (id, outcome) => this.#handleOutcome(endpoint, id, outcome),
       closed: (reason) => {
-        if (reason instanceof SilenceError) this.#silenceMs = Math.min(2 * this.#silenceMs, SILENCE_MS_MAX);
+        if (reason instanceof ResponseTimeoutError)
+          this.#silenceMs = Math.min(2 * this.#silenceMs, SILENCE_MS_MAX);
         if (this.#connections.get(endpoint) === connection) this.#connections.delete(endpoint);
       },
     });
@@ -306,6 +325,6 @@ function knowsLeader(probe: Probe): boolean {
 }
 
 /** Returns whether waiting would not help, because the server is another program or requires other certificates. */
-function isLasting(failure: Error): boolean {
-  return failure instanceof ForeignError || failure instanceof TlsError;
+function isPermanentFailure(failure: Error): boolean {
+  return failure instanceof WrongProtocolError || failure instanceof TlsError;
 }

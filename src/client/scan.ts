@@ -13,7 +13,7 @@ import {
 } from '../kv/operation.ts';
 import { createRejectionError } from '../net/rejection.ts';
 import type { Data, KeyValue, Scan, ScanOptions } from './api.ts';
-import { latin1Of } from './data.ts';
+import { parseData } from './data.ts';
 
 export interface StorePage {
   /** All pages of a scan have the same revision. */
@@ -24,11 +24,11 @@ export interface StorePage {
 /** The part of a scan that reads one cluster. */
 export interface StoreScan {
   /** Lets the caller query the same cluster for the leases of the keys. */
-  readonly store: { readonly query: Ask };
+  readonly store: { readonly query: RunQuery };
   readonly pages: AsyncGenerator<StorePage, void>;
 }
 
-type Ask = (query: Query) => Promise<QueryResult>;
+type RunQuery = (query: Query) => Promise<QueryResult>;
 
 /**
  * Reads a range at the revision that is current when the first page is read. Yields at least one page.
@@ -37,7 +37,7 @@ type Ask = (query: Query) => Promise<QueryResult>;
  * @throws OxideError `unavailable` when the store has compacted that revision meanwhile
  */
 export async function* readPages(
-  ask: Ask,
+  ask: RunQuery,
   { start: first, end }: PageQuery['range'],
   limit: number = Infinity,
 ): AsyncGenerator<StorePage, void> {
@@ -61,26 +61,26 @@ export async function* readPages(
   }
 }
 
-export async function* rowsOf(pages: AsyncIterable<StorePage>): AsyncGenerator<StoredKeyValue, void> {
+export async function* flattenPages(pages: AsyncIterable<StorePage>): AsyncGenerator<StoredKeyValue, void> {
   for await (const { rows } of pages) yield* rows;
 }
 
 const SCAN_RULES: OptionValidators<ScanOptions> = {
   limit: expectNatural(1),
-  after: (value) => fromLatin1(latin1Of(value, 'key to begin after')),
+  after: (value) => fromLatin1(parseData(value, 'key to begin after')),
 };
 
 /**
  * Validates and copies the arguments of a scan now. Returns a function that later returns them, or throws the validation error.
  */
-export function scanned(
+export function captureScanArguments(
   prefix: Data,
   options: ScanOptions,
 ): () => { readonly range: PageQuery['range']; readonly limit: number | undefined } {
   try {
-    const start = latin1Of(prefix, 'prefix');
+    const start = parseData(prefix, 'prefix');
     const { limit, after } = checkOptions('scan()', options, SCAN_RULES);
-    const given = { range: createPrefixRange(start, after && latin1Of(after, 'key')), limit };
+    const given = { range: createPrefixRange(start, after && parseData(after, 'key')), limit };
     return () => given;
   } catch (error) {
     return () => {
@@ -90,7 +90,7 @@ export function scanned(
 }
 
 /** Converts a key-value to its public type. The buffers of the result share no memory with others. */
-export function rowOf(row: StoredKeyValue): KeyValue {
+export function toPublicKeyValue(row: StoredKeyValue): KeyValue {
   return { key: latin1ToOwnedBuffer(row.key), value: toOwnedBuffer(row.value), ...toKeyMetadata(row) };
 }
 
@@ -106,7 +106,7 @@ export class PagedScan implements Scan {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<KeyValue, void> {
-    for await (const { rows } of this.#pages()) for (const row of rows) yield rowOf(row);
+    for await (const { rows } of this.#pages()) for (const row of rows) yield toPublicKeyValue(row);
   }
 
   // oxlint-disable-next-line no-thenable -- it is a promise of all rows

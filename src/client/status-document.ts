@@ -10,23 +10,23 @@ export interface MemberEntry extends Omit<MemberStatus, 'role'> {
   readonly role: string;
 }
 
-export function membersIn({ members }: StatusDocument): readonly MemberEntry[] {
+export function parseStatusMembers({ members }: StatusDocument): readonly MemberEntry[] {
   return (Array.isArray(members) ? members : []).filter(isObject).map((member) => ({
     id: Number(member['id']),
-    role: textIn(member['role']),
-    address: textIn(member['address']),
-    client: textIn(member['client']),
+    role: toText(member['role']),
+    address: toText(member['address']),
+    client: toText(member['client']),
   }));
 }
 
-export function clusterIn({ cluster }: StatusDocument): string {
-  return textIn(cluster);
+export function getClusterName({ cluster }: StatusDocument): string {
+  return toText(cluster);
 }
 
-export function differentClustersText(one: string, other: string): string {
+export function describeClusterMismatch(one: string, other: string): string {
   return `${one} and ${other} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
 }
 
-function textIn(value: unknown): string {
+function toText(value: unknown): string {
   return typeof value === 'string' ? value : '';
 }

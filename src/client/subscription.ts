@@ -7,7 +7,7 @@ import { OxideError } from '../lib/errors.ts';
 import type { WatchEvent, WatchRequest } from '../net/protocol.ts';
 import { createRejectionError } from '../net/rejection.ts';
 import { type Clock, pause } from './clock.ts';
-import type { Link, LinkWatch } from './link.ts';
+import type { ClientTransport, TransportWatch } from './link.ts';
 
 /** The delay before the next attempt after a failure. */
 export const PAUSE_MS = 100;
@@ -15,7 +15,7 @@ export const PAUSE_MS = 100;
 const HOLD_MS = 2 ** 30;
 
 export interface SubscriptionOptions {
-  readonly link: Pick<Link, 'watch'>;
+  readonly link: Pick<ClientTransport, 'watch'>;
   readonly clock: Clock;
   /** Whether the subscription keeps the process alive. */
   readonly holdsProcess: boolean;
@@ -25,7 +25,7 @@ export class Subscription {
   readonly #options: SubscriptionOptions;
   /** The request that resumes the watch after the last changes that were returned. */
   #request: WatchRequest;
-  #watch: LinkWatch | undefined;
+  #watch: TransportWatch | undefined;
   /** The events that {@link next} has not consumed yet. */
   readonly #events: WatchEvent[] = [];
   #onEvent: () => void = () => {};
@@ -58,7 +58,7 @@ export class Subscription {
       }
       if (event?.kind === 'error') {
         const error = new OxideError(event.code, event.message);
-        if (!mayPass(error)) throw error;
+        if (!isTransientError(error)) throw error;
         this.#watch = undefined;
         // A watch that had started is reopened without delay, because the store might compact the next changes meanwhile.
         if (!hasBegun) await pause(this.#options.clock, PAUSE_MS);
@@ -88,6 +88,6 @@ export class Subscription {
 }
 
 /** Returns whether a failure may be temporary, as when the store is unreachable. */
-export function mayPass(error: unknown): boolean {
+export function isTransientError(error: unknown): boolean {
   return error instanceof OxideError && !['bad_request', 'too_large', 'closed'].includes(error.code);
 }

@@ -41,11 +41,11 @@ import {
   createPut,
 } from '../kv/operation.ts';
 import { type Clock, pause } from './clock.ts';
-import { latin1Of, putFrom, textOfValue } from './data.ts';
-import { demandFit } from './dispatcher.ts';
+import { parseData, buildSetOperation, decodeTextValue } from './data.ts';
+import { checkWithinLimit } from './dispatcher.ts';
 import { checkOperationLimits } from '../net/limits.ts';
 import { createRejectionError } from '../net/rejection.ts';
-import type { Turns } from './key-queue.ts';
+import type { KeyQueues } from './key-queue.ts';
 
 export interface TransactionHost {
   readonly query: (query: Query) => Promise<QueryResult>;
@@ -53,7 +53,7 @@ export interface TransactionHost {
 }
 
 /** The read set and write set of one attempt at a transaction. Keys are Latin-1 strings. */
-export interface Footprint {
+export interface ReadWriteSet {
   /** The revision at which each key that was read was last modified, or 0 for an absent key. */
   readonly reads: ReadonlyMap<string, number>;
   /** The revision at which each prefix was first scanned. */
@@ -67,7 +67,7 @@ export interface View {
   /** Whether the revision is fixed, so that further reads do not see later writes. */
   readonly isFixed: boolean;
   /** Throws for keys and prefixes that this view does not accept. */
-  readonly demand?: (range: KeyRange) => void;
+  readonly checkRange?: (range: KeyRange) => void;
   readonly read: (range: KeyRange) => Promise<Pick<RangeResult, 'revision' | 'rows'>>;
   /**
    * Commits the writes. Without writes, it only checks that the reads form a consistent snapshot.
@@ -75,7 +75,7 @@ export interface View {
    * @returns the revision of the store with the writes
    * @throws Conflict when something that was read has changed
    */
-  readonly commit: (footprint: Footprint) => Promise<number>;
+  readonly commit: (footprint: ReadWriteSet) => Promise<number>;
 }
 
 /** A key that was read has changed, or was compacted: another attempt may succeed. */
@@ -88,7 +88,7 @@ const INTEGER: Validator<number> = (value, name) =>
   Number.isSafeInteger(value) ? Number(value) : throwValidationError(value, name, 'a whole number');
 
 /** Creates a view in which all reads see the same revision as the first read. */
-export function snapshotOf(host: TransactionHost): View {
+export function createSnapshotView(host: TransactionHost): View {
   let revision = 0;
   let first: Promise<RangeResult> | undefined;
   const ask = async (range: KeyRange): Promise<RangeResult> => {
@@ -128,7 +128,7 @@ export function snapshotOf(host: TransactionHost): View {
 }
 
 /** The promise of a read. It records whether it was awaited, to detect a program that mistakes the promise for the value. */
-class Answer<T> extends Promise<T> {
+class TrackedRead<T> extends Promise<T> {
   /** The key or prefix, as it was passed. */
   data: Data = '';
   isAwaited = false;
@@ -152,21 +152,21 @@ class Answer<T> extends Promise<T> {
 /** One attempt at a transaction: one call of its function. */
 export class Attempt implements Transaction {
   readonly #view: View;
-  readonly #turns: Turns;
-  readonly #answers: Answer<unknown>[] = [];
+  readonly #queues: KeyQueues;
+  readonly #trackedReads: TrackedRead<unknown>[] = [];
   /** The reads that are in progress. */
   readonly #pending: Set<KeyRange> = new Set();
   readonly #reads: Map<string, number> = new Map();
   readonly #prefixes: Map<string, number> = new Map();
   readonly #writes: Map<string, Put | undefined> = new Map();
   /** The ranges that the client has written outside this transaction since its view was fixed. */
-  readonly #missed: KeyRange[] = [];
+  readonly #outsideWrites: KeyRange[] = [];
   #isOver = false;
 
-  /** @param turns the client's per-key queues, which also identify that client */
-  constructor(view: View, turns: Turns) {
+  /** @param queues the client's per-key queues, which also identify that client */
+  constructor(view: View, queues: KeyQueues) {
     this.#view = view;
-    this.#turns = turns;
+    this.#queues = queues;
   }
 
   /** All keys and prefixes that the attempt has read or written. */
@@ -183,9 +183,9 @@ export class Attempt implements Transaction {
    */
   end(): string | undefined {
     this.#isOver = true;
-    const forgotten = this.#answers.filter(({ isAwaited }) => !isAwaited);
+    const forgotten = this.#trackedReads.filter(({ isAwaited }) => !isAwaited);
     // An unhandled rejection would end the process.
-    for (const answer of forgotten) answer.catch(() => undefined);
+    for (const promise of forgotten) promise.catch(() => undefined);
     const [pending] = this.#pending;
     const data = forgotten[0]?.data ?? (pending && fromLatin1(pending.start));
     return data === undefined ? undefined : describeValue(isBytes(data) ? decodeUtf8Lossy(data) : data);
@@ -196,75 +196,75 @@ export class Attempt implements Transaction {
    *
    * @throws OxideError `bad_request` if the transaction has read a key in the range, since every retry would conflict with itself
    */
-  demandApart(turns: Turns, range: KeyRange): void {
-    if (this.#isOver || turns !== this.#turns) return;
-    for (const key of this.#reads.keys()) demandDisjoint(createSingleKeyRange(key), range);
-    for (const prefix of this.#prefixes.keys()) demandDisjoint(createPrefixRange(prefix), range);
-    if (this.#view.isFixed) this.#missed.push(range);
+  checkNoSelfConflict(queues: KeyQueues, range: KeyRange): void {
+    if (this.#isOver || queues !== this.#queues) return;
+    for (const key of this.#reads.keys()) checkDisjoint(createSingleKeyRange(key), range);
+    for (const prefix of this.#prefixes.keys()) checkDisjoint(createPrefixRange(prefix), range);
+    if (this.#view.isFixed) this.#outsideWrites.push(range);
   }
 
   /** Validates a key or prefix, and checks that the attempt has not ended. */
-  #taken(data: Data, what: 'key' | 'prefix'): string {
+  #parseKey(data: Data, what: 'key' | 'prefix'): string {
     if (this.#isOver)
       throw new OxideError('bad_request', 'The transaction has ended: its function must await all its calls');
-    const start = latin1Of(data, what);
-    this.#view.demand?.(what === 'key' ? createSingleKeyRange(start) : createPrefixRange(start));
+    const start = parseData(data, what);
+    this.#view.checkRange?.(what === 'key' ? createSingleKeyRange(start) : createPrefixRange(start));
     return start;
   }
 
   /** Validates the arguments of a read, and tracks its promise. */
-  #answer<T>(
+  #trackRead<T>(
     call: string,
     [what, data]: readonly ['key' | 'prefix', Data],
     options: NoOptions | undefined,
     read: (start: string) => Promise<T>,
   ): Promise<T> {
-    const answer = new Answer<T>((resolve) => {
+    const promise = new TrackedRead<T>((resolve) => {
       const start = runArgumentChecks(() => {
         checkNoOptions(call, options);
-        return this.#taken(data, what);
+        return this.#parseKey(data, what);
       });
       resolve(read(start));
     });
-    answer.data = data;
-    this.#answers.push(answer);
-    return answer;
+    promise.data = data;
+    this.#trackedReads.push(promise);
+    return promise;
   }
 
   get(key: Data, options?: NoOptions): Promise<Buffer | undefined> {
-    return this.#answer('get()', ['key', key], options, (name) => this.#valueOf(name));
+    return this.#trackRead('get()', ['key', key], options, (name) => this.#readValue(name));
   }
 
   getText(key: Data, options?: NoOptions): Promise<string | undefined> {
-    return this.#answer('getText()', ['key', key], options, async (name) => {
-      const value = await this.#valueOf(name);
-      return value && textOfValue(value);
+    return this.#trackRead('getText()', ['key', key], options, async (name) => {
+      const value = await this.#readValue(name);
+      return value && decodeTextValue(value);
     });
   }
 
-  async #valueOf(key: string): Promise<Buffer | undefined> {
+  async #readValue(key: string): Promise<Buffer | undefined> {
     if (this.#writes.has(key)) {
       const put = this.#writes.get(key);
       return put && latin1ToOwnedBuffer(put.value);
     }
-    const row = await this.#row(key);
+    const row = await this.#readKey(key);
     return row && toOwnedBuffer(row.value);
   }
 
   /** Reads the revision at which a key was last modified, which is 0 for an absent key. */
-  async revisionOf(key: string): Promise<number> {
-    return (await this.#row(key))?.modRevision ?? 0;
+  async readModRevision(key: string): Promise<number> {
+    return (await this.#readKey(key))?.modRevision ?? 0;
   }
 
   scan(prefix: Data, options?: NoOptions): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
-    return this.#answer('scan()', ['prefix', prefix], options, (start) => this.#rowsWith(start));
+    return this.#trackRead('scan()', ['prefix', prefix], options, (start) => this.#readPrefix(start));
   }
 
-  async #rowsWith(start: string): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
+  async #readPrefix(start: string): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
     const rows = new Map<string, Buffer>();
-    const { revision, rows: found } = await this.#look(createPrefixRange(start));
+    const { revision, rows: found } = await this.#readRange(createPrefixRange(start));
     for (const row of found) {
-      this.#see(row.key, row.modRevision);
+      this.#recordRead(row.key, row.modRevision);
       rows.set(row.key, toOwnedBuffer(row.value));
     }
     if (!this.#prefixes.has(start)) this.#prefixes.set(start, revision);
@@ -280,9 +280,9 @@ export class Attempt implements Transaction {
   set(key: Data, value: Data, options?: SetOptions): void {
     this.put(
       runArgumentChecks(() => {
-        this.#taken(key, 'key');
-        const put = putFrom(key, value, options);
-        demandFit(checkOperationLimits(put));
+        this.#parseKey(key, 'key');
+        const put = buildSetOperation(key, value, options);
+        checkWithinLimit(checkOperationLimits(put));
         return put;
       }),
     );
@@ -294,8 +294,8 @@ export class Attempt implements Transaction {
 
   /** Adds `by` to the integer in a key, and returns the sum. The key keeps its time to live. */
   async add(key: string, by: number): Promise<number> {
-    const value = await this.#valueOf(key);
-    const text = value && textOfValue(value);
+    const value = await this.#readValue(key);
+    const text = value && decodeTextValue(value);
     const sum = Number(text ?? 0) + by;
     if (!WHOLE_NUMBER.test(text ?? '0') || !Number.isSafeInteger(sum))
       throw new OxideError(
@@ -306,9 +306,9 @@ export class Attempt implements Transaction {
     return sum;
   }
 
-  /** Applies a put made by {@link casFrom}. @returns whether it has set the key */
+  /** Applies a put made by {@link buildCasOperation}. @returns whether it has set the key */
   async cas({ onlyIf, ...put }: Put): Promise<boolean> {
-    const found = await this.#row(put.key);
+    const found = await this.#readKey(put.key);
     if ((found && latin1(found.value)) !== onlyIf?.value) return false;
     this.put(put);
     return true;
@@ -317,7 +317,7 @@ export class Attempt implements Transaction {
   delete(key: Data, options?: NoOptions): void {
     const name = runArgumentChecks(() => {
       checkNoOptions('delete()', options);
-      return this.#taken(key, 'key');
+      return this.#parseKey(key, 'key');
     });
     this.#writes.set(name, undefined);
   }
@@ -325,18 +325,18 @@ export class Attempt implements Transaction {
   /** See {@link View.commit}. If the transaction's function has failed, the writes are dropped and only the reads are checked. */
   commit(isFailed: boolean): Promise<number> {
     if (isFailed) this.#writes.clear();
-    for (const [key, put] of this.#writes) demandApart(this.#turns, put ?? createDelete(key));
+    for (const [key, put] of this.#writes) checkNoSelfConflict(this.#queues, put ?? createDelete(key));
     return this.#view.commit({ reads: this.#reads, prefixes: this.#prefixes, writes: this.#writes });
   }
 
-  async #row(key: string): Promise<StoredKeyValue | undefined> {
-    const [row] = (await this.#look(createSingleKeyRange(key))).rows;
-    this.#see(key, row?.modRevision ?? 0);
+  async #readKey(key: string): Promise<StoredKeyValue | undefined> {
+    const [row] = (await this.#readRange(createSingleKeyRange(key))).rows;
+    this.#recordRead(key, row?.modRevision ?? 0);
     return row;
   }
 
-  async #look(range: KeyRange): Promise<Pick<RangeResult, 'revision' | 'rows'>> {
-    for (const missed of this.#missed) demandDisjoint(range, missed);
+  async #readRange(range: KeyRange): Promise<Pick<RangeResult, 'revision' | 'rows'>> {
+    for (const missed of this.#outsideWrites) checkDisjoint(range, missed);
     this.#pending.add(range);
     try {
       return await this.#view.read(range);
@@ -345,7 +345,7 @@ export class Attempt implements Transaction {
     }
   }
 
-  #see(key: string, revision: number): void {
+  #recordRead(key: string, revision: number): void {
     if ((this.#reads.get(key) ?? revision) !== revision) throw new Conflict();
     this.#reads.set(key, revision);
   }
@@ -354,22 +354,22 @@ export class Attempt implements Transaction {
 /**
  * The transactions from whose functions the running code was started. Only retries are tracked, to spare first attempts the cost.
  */
-const AROUND = new AsyncLocalStorage<readonly Attempt[]>();
+const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly Attempt[]>();
 
 /**
  * Must be called before a client writes without a transaction, or commits another transaction.
  *
- * @param turns the client's per-key queues, which identify the client
+ * @param queues the client's per-key queues, which identify the client
  * @throws OxideError `bad_request` if the write comes from a transaction's function, and conflicts with that transaction
  */
-export function demandApart(turns: Turns, write: Put | DeleteRange): void {
-  const around = AROUND.getStore();
-  if (around === undefined) return;
+export function checkNoSelfConflict(queues: KeyQueues, write: Put | DeleteRange): void {
+  const enclosing = ENCLOSING_ATTEMPTS.getStore();
+  if (enclosing === undefined) return;
   const range = write.kind === 'put' ? createSingleKeyRange(write.key) : write.range;
-  for (const attempt of around) attempt.demandApart(turns, range);
+  for (const attempt of enclosing) attempt.checkNoSelfConflict(queues, range);
 }
 
-function demandDisjoint(read: KeyRange, written: KeyRange): void {
+function checkDisjoint(read: KeyRange, written: KeyRange): void {
   if (!contains(read, written.start) && !contains(written, read.start)) return;
   const key = describeValue(decodeUtf8Lossy(fromLatin1(read.start)));
   const message = `A transaction that reads ${key} cannot commit if its function also writes it through the client: use the transaction's own methods`;
@@ -377,20 +377,20 @@ function demandDisjoint(read: KeyRange, written: KeyRange): void {
 }
 
 /** Validates the arguments of `increment()`, and returns the transaction function that increments the key. */
-export function adding(
+export function prepareIncrement(
   key: Data,
   by: number,
   options?: NoOptions,
 ): (transaction: Attempt) => Promise<number> {
   checkNoOptions('increment()', options);
-  const name = latin1Of(key, 'key');
+  const name = parseData(key, 'key');
   checkArgument('increment()', 'by', by, INTEGER);
   return (transaction) => transaction.add(name, by);
 }
 
 export interface TransactOptions {
   readonly clock: Clock;
-  readonly turns: Turns;
+  readonly queues: KeyQueues;
   /** The default is 100. */
   readonly attemptsMax?: number;
 }
@@ -411,28 +411,30 @@ export interface Committed<T> {
 export async function transact<T>(
   view: (attempt: number) => View,
   run: (transaction: Attempt) => T | Promise<T>,
-  { clock, turns, attemptsMax = ATTEMPTS_MAX }: TransactOptions,
+  { clock, queues, attemptsMax = ATTEMPTS_MAX }: TransactOptions,
 ): Promise<Committed<T>> {
   checkFunction('transaction()', run);
-  let endTurn: (() => void) | undefined;
+  let leaveQueues: (() => void) | undefined;
   try {
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
-      const transaction = new Attempt(view(attempt), turns);
-      const around = AROUND.getStore() ?? [];
+      const transaction = new Attempt(view(attempt), queues);
+      const enclosing = ENCLOSING_ATTEMPTS.getStore() ?? [];
       // Retries are tracked, because the function itself may have caused the conflict by writing through the client.
       const start = () =>
-        attempt === 1 ? run(transaction) : AROUND.run([...around, transaction], () => run(transaction));
+        attempt === 1
+          ? run(transaction)
+          : ENCLOSING_ATTEMPTS.run([...enclosing, transaction], () => run(transaction));
       try {
-        return await attemptAt(transaction, start);
+        return await runAttempt(transaction, start);
       } catch (error) {
         if (!(error instanceof Conflict)) throw error;
       }
-      if (endTurn === undefined) endTurn = await turns.take(transaction.keys, clock);
+      if (leaveQueues === undefined) leaveQueues = await queues.acquire(transaction.keys, clock);
       // The conflict is with another client. A random delay keeps the two from colliding again.
       else await pause(clock, Math.ceil(Math.random() * Math.min(PAUSE_MS_MAX, 2 ** attempt)));
     }
   } finally {
-    endTurn?.();
+    leaveQueues?.();
   }
   throw new OxideError(
     'overloaded',
@@ -440,7 +442,7 @@ export async function transact<T>(
   );
 }
 
-async function attemptAt<T>(transaction: Attempt, run: () => T | Promise<T>): Promise<Committed<T>> {
+async function runAttempt<T>(transaction: Attempt, run: () => T | Promise<T>): Promise<Committed<T>> {
   const [outcome] = await Promise.allSettled([(async () => run())()]);
   const forgotten = transaction.end();
   const isFailed = outcome.status === 'rejected';

@@ -56,7 +56,7 @@ export async function resetCluster(
     await cluster.addNode({ learner: memberRole === 'learner' });
   }
   // `clear()` would not do, because it keeps the keys that mark a cluster as a shard.
-  await Promise.all([cleaner.deleteRange(ALL_KEYS, { keepsMark: false }), cleaner.endLeases()]);
+  await Promise.all([cleaner.deleteRange(ALL_KEYS, { keepsMark: false }), cleaner.revokeAllLeases()]);
 }
 
 /**

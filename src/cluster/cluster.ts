@@ -6,8 +6,8 @@ import { join, resolve as absolute } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setInterval } from 'node:timers';
 import { MessageChannel } from 'node:worker_threads';
-import { WORLD_CLOCK } from '../client/clock.ts';
-import { PortLink } from '../client/port-link.ts';
+import { SYSTEM_CLOCK } from '../client/clock.ts';
+import { PortTransport } from '../client/port-link.ts';
 import { StoreClient } from '../client/store-client.ts';
 import { assert, defined } from '../lib/assert.ts';
 import { OxideError } from '../lib/errors.ts';
@@ -95,7 +95,7 @@ export class Cluster implements ClusterHandle {
   #lock: DirectoryLock | undefined;
   #identity: ClusterIdentity | undefined;
   #clientPorts: ClientPorts | undefined;
-  readonly #clients: Map<StoreClient, PortLink> = new Map();
+  readonly #clients: Map<StoreClient, PortTransport> = new Map();
   /** {@link reset} and {@link compactHistory} share this client, so that they open only one session. */
   #cleaner: StoreClient | undefined;
   readonly #events: EventStream = new EventStream(performance.timeOrigin + this.#startedMs);
@@ -119,7 +119,7 @@ export class Cluster implements ClusterHandle {
       client: (timeoutMs) => this.#createStoreClient({ timeoutMs }),
       shownIndex: () => findNewestConfigStatus(this.#nodes)?.raft.configIndex ?? 0,
       baseDelayMs: () => this.baseDelayMs,
-      clock: WORLD_CLOCK,
+      clock: SYSTEM_CLOCK,
       logAction: (node, detail, text) => this.#logAction(node, detail, text),
     });
   }
@@ -163,7 +163,7 @@ export class Cluster implements ClusterHandle {
   }
 
   leader(options: MemberChangeOptions = {}): Promise<ClusterNode> {
-    return awaitLeader(this, options, WORLD_CLOCK, () => {
+    return awaitLeader(this, options, SYSTEM_CLOCK, () => {
       this.#checkRunning();
       return this.#leader;
     });
@@ -272,7 +272,7 @@ export class Cluster implements ClusterHandle {
     this.#checkRunning();
     const options = checkOptions('client()', given, CLIENT_RULES);
     if (options.node !== undefined) this.node(options.node);
-    const link = new PortLink(options.node);
+    const link = new PortTransport(options.node);
     const client: StoreClient = new StoreClient(link, {
       ...options,
       // Only this process can write, unless there are client ports, which keep it alive themselves.
@@ -281,7 +281,7 @@ export class Cluster implements ClusterHandle {
     });
     this.#clients.set(client, link);
     for (const node of this.#nodes) if (node.isUp) this.#attach(link, node);
-    link.leaderChanged(this.#leader);
+    link.setLeader(this.#leader);
     return client;
   }
 
@@ -461,7 +461,7 @@ export class Cluster implements ClusterHandle {
     for (const node of running) node.setPeers(peers.filter(({ id }) => id !== node.id));
   }
 
-  #attach(link: PortLink, node: SupervisedNode): void {
+  #attach(link: PortTransport, node: SupervisedNode): void {
     const { port1, port2 } = new MessageChannel();
     link.attach(node.id, port1);
     // The client's timer keeps the process alive while requests are pending; the port must not.
@@ -475,7 +475,7 @@ export class Cluster implements ClusterHandle {
     const leader = this.#findLeader();
     if (leader !== this.#leader) {
       this.#leader = leader;
-      for (const link of this.#clients.values()) link.leaderChanged(leader);
+      for (const link of this.#clients.values()) link.setLeader(leader);
     }
     this.#emitEvents();
     if (this.#viewListeners.size > 0) this.#viewListeners.notify(this.view());

@@ -198,7 +198,7 @@ class MembershipChange {
   /** Waits until the leader's status meets a condition, and returns that status. */
   async waitUntil(what: string, isTrue: (fetchStatus: NodeStatus) => boolean): Promise<NodeStatus> {
     for (;;) {
-      const reply = await this.#client.askStatus();
+      const reply = await this.#client.fetchStatus();
       if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isTrue(reply.status))
         return reply.status;
       this.#checkTime(what);

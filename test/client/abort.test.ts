@@ -1,7 +1,7 @@
 /** Tests the abort signals of callers. One signal may be long-lived, and may cancel many calls at once. */
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
-import { unlessAborted } from '../../src/client/abort.ts';
+import { runAbortable } from '../../src/client/abort.ts';
 import { Outcome, fakeTimers, pass, start } from './support.ts';
 
 fakeTimers();
@@ -12,7 +12,7 @@ test('all calls on a signal share one listener, which is removed when the last c
   const { signal } = new AbortController();
   const ends: (() => void)[] = [];
   const work = (): Promise<void> => new Promise((resolve) => void ends.push(resolve));
-  const all = Array.from({ length: 20 }, () => unlessAborted(signal, work));
+  const all = Array.from({ length: 20 }, () => runAbortable(signal, work));
   expect(getEventListeners(signal, 'abort')).toHaveLength(1);
   for (const end of ends) end();
   await Promise.all(all);
@@ -21,10 +21,10 @@ test('all calls on a signal share one listener, which is removed when the last c
 
 test('a signal aborts every call that it was passed to', async () => {
   const controller = new AbortController();
-  const all = Promise.allSettled([1, 2, 3].map(() => unlessAborted(controller.signal, never)));
+  const all = Promise.allSettled([1, 2, 3].map(() => runAbortable(controller.signal, never)));
   controller.abort('enough');
   expect(await all).toEqual(Array.from({ length: 3 }, () => ({ status: 'rejected', reason: 'enough' })));
-  await expect(unlessAborted(controller.signal, never)).rejects.toBe('enough');
+  await expect(runAbortable(controller.signal, never)).rejects.toBe('enough');
 });
 
 test('a signal aborts a watch that is waiting for an unreachable store', async () => {

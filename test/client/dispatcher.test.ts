@@ -1,12 +1,12 @@
 /** Tests that the requests of one client do not slow each other down. */
 import { expect, onTestFinished, test } from 'vitest';
 import { Dispatcher } from '../../src/client/dispatcher.ts';
-import { PortLink } from '../../src/client/port-link.ts';
+import { PortTransport } from '../../src/client/port-link.ts';
 import { NEWEST_REVISION } from '../../src/kv/operation.ts';
 
 test("abandoning an owner's requests does not visit other requests, so thousands of watches can end at once", async () => {
   const OWNERS = 100;
-  const dispatcher = new Dispatcher(new PortLink());
+  const dispatcher = new Dispatcher(new PortTransport());
   onTestFinished(() => dispatcher.close());
   let looks = 0;
   const owners = Array.from({ length: OWNERS }, () => ({}));
@@ -17,7 +17,7 @@ test("abandoning an owner's requests does not visit other requests, so thousands
         return owner;
       },
     };
-    return dispatcher.ask(
+    return dispatcher.sendRequest(
       () => ({ kind: 'query', query: NEWEST_REVISION }),
       () => undefined,
       options,

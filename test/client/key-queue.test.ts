@@ -1,22 +1,22 @@
 /** Tests the per-key queues of transactions, with fake timers. */
 import { expect, test } from 'vitest';
-import { Turns } from '../../src/client/key-queue.ts';
+import { KeyQueues } from '../../src/client/key-queue.ts';
 import { FAKED, Outcome, fakeTimers, pass } from './support.ts';
 
 fakeTimers();
 
 /** Joins the queues of some keys. The result shows whether the wait is over, and lets the test leave the queues. */
 function take(
-  turns: Turns,
+  turns: KeyQueues,
   ...keys: readonly string[]
 ): { readonly hasBegun: () => boolean; end: () => void } {
   const turn = { hasBegun: () => outcome.value !== undefined, end: () => {} };
-  const outcome = new Outcome(turns.take(keys, FAKED).then((end) => (turn.end = end)));
+  const outcome = new Outcome(turns.acquire(keys, FAKED).then((end) => (turn.end = end)));
   return turn;
 }
 
 test('transactions on the same keys run in call order, and those on other keys do not wait', async () => {
-  const turns = new Turns();
+  const turns = new KeyQueues();
   const [first, second, third, other] = [
     take(turns, 'a', 'b'),
     take(turns, 'b', 'c'),
@@ -35,7 +35,7 @@ test('transactions on the same keys run in call order, and those on other keys d
 });
 
 test('the queue stops waiting for a transaction that takes too long', async () => {
-  const turns = new Turns();
+  const turns = new KeyQueues();
   const slow = take(turns, 'a');
   await pass();
   const next = take(turns, 'a');

@@ -1,6 +1,6 @@
 /** Tests how a lock handles pauses, and responses that come late or never, against a fake store. */
 import { expect, test } from 'vitest';
-import { PortLink } from '../../src/client/port-link.ts';
+import { PortTransport } from '../../src/client/port-link.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
 import { type KeyValue, type Txn, compareLockToken } from '../../src/kv/operation.ts';
 import { utf8, fromLatin1 } from '../../src/lib/bytes.ts';
@@ -20,11 +20,11 @@ class Holder {
 
   static async begun(): Promise<Holder> {
     const holder = new Holder();
-    const link = new PortLink();
+    const link = new PortTransport();
     const clock = { ...FAKED, nowMs: () => FAKED.nowMs() + holder.stoodMs };
     const client = new StoreClient(link, { clock, timeoutMs: 60_000 });
     link.attach(1, holder.port);
-    link.leaderChanged(1);
+    link.setLeader(1);
     const stay = (signal: AbortSignal, token: number): Promise<never> => {
       Object.assign(holder, { signal, token });
       return new Promise(() => {});

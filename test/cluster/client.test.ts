@@ -2,8 +2,8 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { SimulatedCluster } from '../../src/sim/harness/cluster.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
-import type { Ending } from '../../src/client/link.ts';
-import { TalkConnection } from '../../src/client/grpc-connection.ts';
+import type { AttemptOutcome } from '../../src/client/link.ts';
+import { GrpcConnection } from '../../src/client/grpc-connection.ts';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
@@ -177,14 +177,14 @@ test('a remote client can neither choose a session id nor set the lease clock', 
       session: undefined,
     },
   ];
-  const endings = await new Promise<readonly Ending[]>((resolve) => {
-    const heard: Ending[] = [];
-    const ended = (id: number, ending: Ending): void => {
+  const endings = await new Promise<readonly AttemptOutcome[]>((resolve) => {
+    const heard: AttemptOutcome[] = [];
+    const ended = (id: number, ending: AttemptOutcome): void => {
       heard[id] = ending;
       if (Object.keys(heard).length === commands.length) resolve(heard);
     };
     const options = { address, expected: undefined, certificates: undefined, silenceMs: 10_000 };
-    const connection = new TalkConnection({ ...options, ended, closed: () => undefined });
+    const connection = new GrpcConnection({ ...options, ended, closed: () => undefined });
     onTestFinished(() => connection.close(new Error('The test is over')));
     connection.send(
       commands.map((command, id) => ({ id, request: { kind: 'write', command: encodeCommand(command) } })),

@@ -77,7 +77,7 @@ describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
 
 test('deleting or overwriting a key removes its time to live', async () => {
   const client = createStoreClient(cluster);
-  await client.endLeases();
+  await client.revokeAllLeases();
   for (const key of ['again', 'gone']) await client.set(key, '1', { ttlMs: 60_000 });
   await Promise.all([client.set('again', '2'), client.delete('gone')]);
   expect(await client.query({ kind: 'leases' })).toMatchObject({ ids: [] });
@@ -85,7 +85,7 @@ test('deleting or overwriting a key removes its time to live', async () => {
 
 test('a key that is set repeatedly leaves only one lease, as seen through etcd’s API', async () => {
   const [client, store] = [await connect(`etcd://${cluster.node(1).client}`), createStoreClient(cluster)];
-  await store.endLeases();
+  await store.revokeAllLeases();
   const leases = async (): Promise<number> => {
     const result = await store.query({ kind: 'leases' });
     return result.kind === 'leases' ? result.ids.length : -1;

@@ -1,6 +1,6 @@
 /** Implements `npm run tool -- shards`, which the help text below describes. */
 import type { ClusterClient } from '../../src/client/api.ts';
-import { ShardedClient, storesOf } from '../../src/client/sharding/sharded.ts';
+import { ShardedClient, checkStoreClients } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
@@ -30,7 +30,7 @@ const below = (n: number): number => Math.floor(Math.random() * n);
 const pause = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 
 function createClients(): readonly StoreClient[] {
-  return storesOf(clusters.map((cluster) => cluster.client({ timeoutMs: TIMEOUT_MS })));
+  return checkStoreClients(clusters.map((cluster) => cluster.client({ timeoutMs: TIMEOUT_MS })));
 }
 
 /** Creates a client that dies at a random request, after which it sends and receives nothing. */

@@ -1,5 +1,5 @@
 /** `oxide-kv member`: shows and changes the members of the cluster. */
-import { type StatusDocument, clusterIn, membersIn } from '../../client/status-document.ts';
+import { type StatusDocument, getClusterName, parseStatusMembers } from '../../client/status-document.ts';
 import { getErrorCode } from '../../lib/errors.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
@@ -83,7 +83,7 @@ export const command: CliCommand = {
 
 /** `addr` is the address given on the command line, which may differ from the member's current address. */
 function alreadyThere(status: StatusDocument, id: number, addr: string): CommandError {
-  const { address = '' } = membersIn(status).find((member) => member.id === id) ?? {};
+  const { address = '' } = parseStatusMembers(status).find((member) => member.id === id) ?? {};
   const where = address === '' || address === addr ? '' : `, at ${address}`;
   const remedy = `If it has moved or lost its data: \`oxide-kv member remove ${id}\`, and add it again`;
   return new CommandError('already_member', `Node ${id} is a member already${where}. ${remedy}`);
@@ -93,10 +93,10 @@ async function list(args: Args, context: Context): Promise<number> {
   const status = await withCluster(args, context, (client) => client.status());
   if (!Array.isArray(status['members']))
     throw new CommandError('unknown', 'Cannot read the response: it has no members');
-  const members = membersIn(status);
+  const members = parseStatusMembers(status);
   const leader = Number(getValueAtPath(status, 'leader', 'id') ?? 0);
   if (args.has('json')) {
-    context.out.json({ cluster: clusterIn(status), leader, members });
+    context.out.json({ cluster: getClusterName(status), leader, members });
     return EXIT.ok;
   }
   const rows = [
@@ -110,6 +110,6 @@ async function list(args: Args, context: Context): Promise<number> {
     ]),
   ];
   for (const line of formatTable(rows.map((row) => row.map(sanitize)))) context.out.line(line);
-  context.out.line(sanitize(`Cluster ${clusterIn(status)}`));
+  context.out.line(sanitize(`Cluster ${getClusterName(status)}`));
   return EXIT.ok;
 }

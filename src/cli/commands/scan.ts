@@ -1,5 +1,5 @@
 /** `oxide-kv scan`: lists the keys with a prefix. */
-import { inOrder } from '../../client/merge.ts';
+import { mergeSorted } from '../../client/merge.ts';
 import type { StoreScan } from '../../client/scan.ts';
 import { type KeyMetadata, toKeyMetadata } from '../../kv/operation.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
@@ -81,7 +81,7 @@ export const command: CliCommand = {
       let count = 0;
       // Asking for one more key shows whether the limit has truncated the result.
       const found = async (): Promise<AsyncIterable<Found>> =>
-        inOrder((await client.scans(range, limit + 1)).map(rowsOf), ({ key }) => latin1(key));
+        mergeSorted((await client.scans(range, limit + 1)).map(rowsOf), ({ key }) => latin1(key));
       const rows = isWatch ? client.watch(prefix, { after: 0 }) : await found();
       for await (const row of rows) {
         if (out.isClosed) return;

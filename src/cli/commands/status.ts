@@ -3,9 +3,9 @@ import type { ConnectOptions } from '../../client/connect.ts';
 import {
   type MemberEntry,
   type StatusDocument,
-  clusterIn,
-  differentClustersText,
-  membersIn,
+  getClusterName,
+  describeClusterMismatch,
+  parseStatusMembers,
 } from '../../client/status-document.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
@@ -131,7 +131,7 @@ async function queryCluster(given: readonly string[], args: Args, context: Conte
     if (args.has('node')) break;
     const ids = new Set(rows.map((row) => numberAt(row, 'raft', 'id')));
     const named = rows.flatMap(({ endpoint, status = {} }) =>
-      membersIn(status)
+      parseStatusMembers(status)
         .filter((member) => member.client !== '' && !ids.has(member.id) && !isDistant(member, status))
         .map(({ client }) => resolveReportedAddress(endpoint, client)),
     );
@@ -145,7 +145,7 @@ async function queryCluster(given: readonly string[], args: Args, context: Conte
  * reported `status`.
  */
 function isDistant({ address, client }: MemberEntry, status: StatusDocument): boolean {
-  const self = membersIn(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
+  const self = parseStatusMembers(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
   const [host, clientHost, own] = [address, client, self?.address ?? ''].map(
     (text) => tryParseAddress(text)?.host,
   );
@@ -157,7 +157,7 @@ function isDistant({ address, client }: MemberEntry, status: StatusDocument): bo
 function distantIn(rows: readonly Row[]): readonly Row[] {
   const found = new Map<number, Row>();
   for (const { status = {} } of rows) {
-    for (const member of membersIn(status).filter((each) => isDistant(each, status))) {
+    for (const member of parseStatusMembers(status).filter((each) => isDistant(each, status))) {
       const why = `accepts only local clients, on ${tryParseAddress(member.address)?.host}`;
       found.set(member.id, { endpoint: member.client, why, distant: member.id });
     }
@@ -196,17 +196,19 @@ const HEADER: readonly string[] =
 
 /** Lists the cluster names, which a joining node needs. Normally there is only one. */
 function clustersIn(rows: readonly Row[]): readonly string[] {
-  const names = rows.flatMap(({ status }) => (status === undefined ? [] : [clusterIn(status)]));
+  const names = rows.flatMap(({ status }) => (status === undefined ? [] : [getClusterName(status)]));
   return [...new Set(names)].map((name) => sanitize(`Cluster ${name}`));
 }
 
 /** Returns an error message if two endpoints that should share a cluster belong to different clusters. */
 function mixedClustersIn(rows: readonly Row[]): readonly string[] {
   const [first, ...others] = rows.filter(({ status }) => status !== undefined);
-  const other = others.find(({ status = {} }) => clusterIn(status) !== clusterIn(first?.status ?? {}));
+  const other = others.find(
+    ({ status = {} }) => getClusterName(status) !== getClusterName(first?.status ?? {}),
+  );
   return first === undefined || other === undefined
     ? []
-    : [differentClustersText(first.endpoint, other.endpoint)];
+    : [describeClusterMismatch(first.endpoint, other.endpoint)];
 }
 
 /** Returns a line for each problem, with the nodes that report it. */
@@ -267,7 +269,7 @@ function bytesIn(value: unknown): string {
 function roleOf(row: Row): string {
   const role = textAt(row, 'raft', 'role');
   if (role !== 'follower' || !Array.isArray(row.status?.['members'])) return role;
-  const self = membersIn(row.status).find(({ id }) => id === numberAt(row, 'raft', 'id'));
+  const self = parseStatusMembers(row.status).find(({ id }) => id === numberAt(row, 'raft', 'id'));
   if (self === undefined) return 'no member';
   return self.role === 'learner' || self.role === 'promoting' ? 'learner' : role;
 }

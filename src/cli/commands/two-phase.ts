@@ -1,8 +1,8 @@
 /** `oxide-kv two-phase`: explains two-phase commit, step by step, on two real clusters. */
 import type { KeyValue } from '../../client/api.ts';
-import { WORLD_CLOCK } from '../../client/clock.ts';
-import { lockIn } from '../../client/sharding/key-locks.ts';
-import { storesOf } from '../../client/sharding/sharded.ts';
+import { SYSTEM_CLOCK } from '../../client/clock.ts';
+import { parseLock } from '../../client/sharding/key-locks.ts';
+import { checkStoreClients } from '../../client/sharding/sharded.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import type { Attempt, TransactionHost } from '../../client/transaction.ts';
 import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
@@ -45,7 +45,7 @@ class Presentation {
 
   constructor(clusters: readonly Cluster[], context: Context) {
     this.#clusters = clusters;
-    this.#clients = storesOf(clusters.map((cluster) => cluster.client()));
+    this.#clients = checkStoreClients(clusters.map((cluster) => cluster.client()));
     this.#context = context;
   }
 
@@ -104,7 +104,11 @@ leader after half a second. Replicating the decision keeps two-phase commit from
       },
     }));
     const shards = new Map(hosts.entries());
-    const protocol = new TwoPhaseCommit(shards, { shardOf, newName: () => name, clock: WORLD_CLOCK });
+    const protocol = new TwoPhaseCommit(shards, {
+      findShard: shardOf,
+      newName: () => name,
+      clock: SYSTEM_CLOCK,
+    });
     const life = async (): Promise<T> => {
       const { value } = await protocol.transact(run);
       await protocol.close();
@@ -155,6 +159,6 @@ function pay(sum: number): (tx: Attempt) => Promise<void> {
 function rowText({ key, value }: KeyValue): string {
   const [, kind, name = latin1(key)] = /^\0(\w+)\0(.*)$/.exec(latin1(key)) ?? [];
   if (kind !== 'lock') return `${kind === undefined ? '' : 'record of '}${name} = ${latin1(value)}`;
-  const lock = lockIn(0, latin1(key), latin1(value), 0);
+  const lock = parseLock(0, latin1(key), latin1(value), 0);
   return `lock on ${name} = ${lock.value}, by ${lock.coordinator} ${lock.number}`;
 }

@@ -6,7 +6,7 @@ import { type Failure, call, encodeWithPrefix } from '../../net/grpc-call.ts';
 import { encodeRequestHeaders } from '../../net/grpc-frames.ts';
 import type { Http2Connection, Http2Stream, StreamListener } from '../../net/http2/connection.ts';
 import { LIMITS } from '../../net/protocol.ts';
-import { type Call, MEMBERS, STATUS, TOKEN_PATH, tokenFor } from './codec.ts';
+import { type Call, MEMBERS, STATUS, TOKEN_PATH, buildAuthenticateCall } from './codec.ts';
 import { needsToken } from './failures.ts';
 
 /** While calls are pending, the member is probed at this interval. */
@@ -14,13 +14,13 @@ const PROBE_MS = 500;
 /** The limit on concurrent calls. Over TLS, etcd accepts 250 per connection. */
 const CALLS_MAX = 200;
 /** This limit exceeds both the size of a page and what the reads of a transaction may return. */
-const ANSWER_BYTES_MAX = 2 * LIMITS.resultBytesMax;
+const RESPONSE_BYTES_MAX = 2 * LIMITS.resultBytesMax;
 /** With this header, a member without a leader rejects calls and ends watches at once, instead of letting them wait. */
-const WANTS_LEADER: HeaderField = { name: 'hasleader', value: 'true' };
+const REQUIRE_LEADER_HEADER: HeaderField = { name: 'hasleader', value: 'true' };
 
 export const SNAPSHOT_PATH = '/etcdserverpb.Maintenance/Snapshot';
 /** The calls that a member can serve without a leader. */
-const LOCAL: ReadonlySet<string> = new Set([MEMBERS.path, STATUS.path, SNAPSHOT_PATH]);
+const LEADERLESS_PATHS: ReadonlySet<string> = new Set([MEMBERS.path, STATUS.path, SNAPSHOT_PATH]);
 
 /** Credentials for an etcd with authentication enabled. */
 export interface Login {
@@ -36,9 +36,9 @@ export type CallResult<T> =
 
 /** Detects a dead member by closing the connection when an expected response does not arrive. */
 export interface Watchdog {
-  expect(): void;
-  heard(): void;
-  relax(): void;
+  startTimeout(): void;
+  restartTimeout(): void;
+  stopTimeout(): void;
 }
 
 export class EtcdCalls {
@@ -46,7 +46,7 @@ export class EtcdCalls {
   readonly #login: Login | undefined;
   readonly #watchdog: Watchdog;
   /** Caches the encoded request headers for the current token, by path. */
-  #heads: Map<string, Uint8Array> = new Map();
+  #headersByPath: Map<string, Uint8Array> = new Map();
   #token = '';
   #renewal: Promise<CallResult<string>> | undefined;
   /** The number of calls in flight. */
@@ -69,31 +69,34 @@ export class EtcdCalls {
 
   /** Opens a bidirectional streaming call. */
   open(path: string, listener: StreamListener): Http2Stream {
-    return this.#http2.request(this.#headOf(path), listener);
+    return this.#http2.request(this.#getHeaders(path), listener);
   }
 
-  #headOf(path: string): Uint8Array {
-    let head = this.#heads.get(path);
+  #getHeaders(path: string): Uint8Array {
+    let head = this.#headersByPath.get(path);
     if (head === undefined) {
       // etcd rejects an expired token even on the call that requests a new one.
       const hasToken = this.#token !== '' && path !== TOKEN_PATH;
       const token = hasToken ? [{ name: 'token', value: this.#token }] : [];
-      head = encodeRequestHeaders(path, LOCAL.has(path) ? token : [WANTS_LEADER, ...token]);
-      this.#heads.set(path, head);
+      head = encodeRequestHeaders(
+        path,
+        LEADERLESS_PATHS.has(path) ? token : [REQUIRE_LEADER_HEADER, ...token],
+      );
+      this.#headersByPath.set(path, head);
     }
     return head;
   }
 
   /** Makes a unary call, and retries it once if it was rejected because the token has expired. */
-  async ask<T>(request: Call<T>): Promise<CallResult<T>> {
+  async invoke<T>(request: Call<T>): Promise<CallResult<T>> {
     const token = this.#token;
-    const outcome = await this.#askOnce(request);
+    const outcome = await this.#callOnce(request);
     if (this.#login === undefined || outcome.kind !== 'failed' || !needsToken(outcome)) return outcome;
     if (token === this.#token) {
       const renewed = await this.renew();
       if (renewed.kind === 'failed') return renewed;
     }
-    return await this.#askOnce(request);
+    return await this.#callOnce(request);
   }
 
   /** Fetches a new token if there is a user. Concurrent callers share one request. */
@@ -110,24 +113,24 @@ export class EtcdCalls {
 
   async #authenticate(): Promise<CallResult<string>> {
     if (this.#login === undefined) return { kind: 'answered', answer: '' };
-    const outcome = await this.#askOnce(tokenFor(this.#login.user, this.#login.password));
+    const outcome = await this.#callOnce(buildAuthenticateCall(this.#login.user, this.#login.password));
     if (outcome.kind === 'answered') {
       this.#token = outcome.answer;
-      this.#heads = new Map();
+      this.#headersByPath = new Map();
     }
     return outcome;
   }
 
-  async #askOnce<T>(request: Call<T>): Promise<CallResult<T>> {
+  async #callOnce<T>(request: Call<T>): Promise<CallResult<T>> {
     while (this.#count >= CALLS_MAX) await new Promise<void>((go) => this.#queue.push(go));
     if (this.#isClosed) return { kind: 'unsent' };
-    if (this.#count === 0) this.#watchdog.expect();
+    if (this.#count === 0) this.#watchdog.startTimeout();
     this.#count += 1;
     this.#probe ??= this.#probeLater();
     const end = await this.#send(request);
     this.#count -= 1;
     this.#queue.shift()?.();
-    if (this.#count === 0) this.#watchdog.relax();
+    if (this.#count === 0) this.#watchdog.stopTimeout();
     if (end.kind !== 'answered') return end;
     try {
       return { kind: 'answered', answer: request.read(end.message) };
@@ -147,8 +150,13 @@ export class EtcdCalls {
   }
 
   async #send({ path, message }: Call<unknown>): ReturnType<typeof call> {
-    const end = await call(this.#http2, this.#headOf(path), encodeWithPrefix(message), ANSWER_BYTES_MAX);
-    this.#watchdog.heard();
+    const end = await call(
+      this.#http2,
+      this.#getHeaders(path),
+      encodeWithPrefix(message),
+      RESPONSE_BYTES_MAX,
+    );
+    this.#watchdog.restartTimeout();
     return end;
   }
 }

@@ -28,7 +28,7 @@ import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import * as m from '../../net/etcd-messages.ts';
 import type { ReadRequest, WriteRequest } from '../../net/protocol.ts';
-import type { Answer } from '../link.ts';
+import type { NodeResponse } from '../link.ts';
 
 /** A unary call of etcd's API, with the decoder of its response. */
 export interface Call<T> {
@@ -37,7 +37,7 @@ export interface Call<T> {
   readonly read: (answer: Uint8Array) => T;
 }
 
-function method<Q, A>(path: string, request: ProtobufCodec<Q>, response: ProtobufCodec<A>) {
+function defineMethod<Q, A>(path: string, request: ProtobufCodec<Q>, response: ProtobufCodec<A>) {
   return <T>(value: Sparse<Q>, read: (answer: A) => T): Call<T> => ({
     path: `/etcdserverpb.${path}`,
     message: (reservedBytes) => request.encode(value, reservedBytes),
@@ -45,65 +45,67 @@ function method<Q, A>(path: string, request: ProtobufCodec<Q>, response: Protobu
   });
 }
 
-const txn = method('KV/Txn', m.TxnRequest, m.TxnResponse);
-const leaseGrant = method('Lease/LeaseGrant', m.LeaseGrantRequest, m.LeaseGrantResponse);
-const leaseRevoke = method('Lease/LeaseRevoke', m.LeaseRequest, m.HeaderOnly);
-const timeToLive = method('Lease/LeaseTimeToLive', m.LeaseTimeToLiveRequest, m.LeaseTimeToLiveResponse);
-const leases = method('Lease/LeaseLeases', m.Empty, m.LeaseLeasesResponse);
+const txn = defineMethod('KV/Txn', m.TxnRequest, m.TxnResponse);
+const leaseGrant = defineMethod('Lease/LeaseGrant', m.LeaseGrantRequest, m.LeaseGrantResponse);
+const leaseRevoke = defineMethod('Lease/LeaseRevoke', m.LeaseRequest, m.HeaderOnly);
+const timeToLive = defineMethod('Lease/LeaseTimeToLive', m.LeaseTimeToLiveRequest, m.LeaseTimeToLiveResponse);
+const leases = defineMethod('Lease/LeaseLeases', m.Empty, m.LeaseLeasesResponse);
 export const TOKEN_PATH = '/etcdserverpb.Auth/Authenticate';
-const authenticate = method('Auth/Authenticate', m.AuthenticateRequest, m.AuthenticateResponse);
+const authenticate = defineMethod('Auth/Authenticate', m.AuthenticateRequest, m.AuthenticateResponse);
 
-export const MEMBERS: Call<TypeOf<typeof m.MembersResponse>> = method(
+export const MEMBERS: Call<TypeOf<typeof m.MembersResponse>> = defineMethod(
   'Cluster/MemberList',
   m.Empty,
   m.MembersResponse,
 )({}, (answer) => answer);
-export const STATUS: Call<TypeOf<typeof m.StatusResponse>> = method(
+export const STATUS: Call<TypeOf<typeof m.StatusResponse>> = defineMethod(
   'Maintenance/Status',
   m.Empty,
   m.StatusResponse,
 )({}, (answer) => answer);
 
-export function tokenFor(name: string, password: string): Call<string> {
+export function buildAuthenticateCall(name: string, password: string): Call<string> {
   return authenticate({ name, password }, ({ token }) => token);
 }
 
 /** Decodes the operation of a write. @throws OxideError for session commands, which etcd lacks */
-export function operationOf({ command }: WriteRequest): Operation {
+export function decodeWriteOperation({ command }: WriteRequest): Operation {
   const decoded = decodeCommand(command);
   if (decoded.kind === 'operation') return decoded.operation;
   throw new OxideError('bad_request', 'An etcd has no sessions');
 }
 
-function doneWith(result: OperationResult): Answer {
+function createWriteResponse(result: OperationResult): NodeResponse {
   return { kind: 'done', index: 0, result };
 }
 
-function readWith(result: QueryResult): Answer {
+function createReadResponse(result: QueryResult): NodeResponse {
   return { kind: 'read', index: 0, result };
 }
 
 /** Builds the call for an operation. @throws OxideError `bad_request` if the operation cannot be sent to etcd */
-export function writeCall(operation: Operation): Call<Answer> {
+export function buildWriteCall(operation: Operation): Call<NodeResponse> {
   switch (operation.kind) {
     case 'put':
     case 'deleteRange':
-      return txnCall(createTxn([], [operation]), (result) => doneWith(writtenBy(result)));
+      return buildTxnCall(createTxn([], [operation]), (result) =>
+        createWriteResponse(getWriteResult(result)),
+      );
     case 'txn':
-      return txnCall(operation, doneWith);
+      return buildTxnCall(operation, createWriteResponse);
     case 'leaseGrant':
       return leaseGrant({ ID: operation.id, TTL: operation.ttlSeconds }, ({ header, ID, TTL }) =>
-        doneWith({ kind: 'leaseGrant', revision: revisionOf(header), id: ID, ttlSeconds: TTL }),
+        createWriteResponse({ kind: 'leaseGrant', revision: getRevision(header), id: ID, ttlSeconds: TTL }),
       );
     case 'leaseRevoke':
       return leaseRevoke({ ID: operation.id }, ({ header }) =>
-        doneWith({ kind: 'leaseRevoke', revision: revisionOf(header), id: operation.id }),
+        createWriteResponse({ kind: 'leaseRevoke', revision: getRevision(header), id: operation.id }),
       );
     case 'compact':
     case 'compactAtZero':
     case 'leaseKeepAlive':
     case 'leaseClock':
-      return refuse(operation.kind);
+      return rejectUnsupported(operation.kind);
     default:
       return unreachable(operation);
   }
@@ -116,73 +118,87 @@ export function writeCall(operation: Operation): Call<Answer> {
  * @param rowsMax limits the keys in a page, since etcd cannot limit a page by bytes
  * @throws OxideError `bad_request` if the query cannot be sent to etcd
  */
-export function readCall({ query }: ReadRequest, rowsMax = Infinity): Call<Answer> {
+export function buildReadCall({ query }: ReadRequest, rowsMax = Infinity): Call<NodeResponse> {
   switch (query.kind) {
     case 'row':
-      return rangeCall(createRangeQuery(createSingleKeyRange(query.key)), ({ revision, rows: [row] }) =>
-        readWith({ kind: 'row', revision, row }),
+      return buildRangeCall(createRangeQuery(createSingleKeyRange(query.key)), ({ revision, rows: [row] }) =>
+        createReadResponse({ kind: 'row', revision, row }),
       );
     case 'range':
-      return query === NEWEST_REVISION ? txnCall(createTxn([], []), readWith) : rangeCall(query, readWith);
+      return query === NEWEST_REVISION
+        ? buildTxnCall(createTxn([], []), createReadResponse)
+        : buildRangeCall(query, createReadResponse);
     case 'page':
-      return rangeCall(pageOf(query, rowsMax), ({ revision, rows, more }) =>
-        readWith({ kind: 'page', revision: query.revision > 0 ? query.revision : revision, rows, more }),
+      return buildRangeCall(buildPageQuery(query, rowsMax), ({ revision, rows, more }) =>
+        createReadResponse({
+          kind: 'page',
+          revision: query.revision > 0 ? query.revision : revision,
+          rows,
+          more,
+        }),
       );
     case 'txn':
-      return txnCall(query, readWith);
+      return buildTxnCall(query, createReadResponse);
     case 'leaseTimeToLive':
       return timeToLive({ ID: query.id, keys: query.keys }, ({ header, TTL, grantedTTL, keys }) => {
         const lease = { grantedTtlSeconds: grantedTTL, remainingMs: 1000 * TTL, keys };
-        const revision = revisionOf(header);
-        return readWith({ kind: query.kind, revision, id: query.id, lease: TTL < 0 ? undefined : lease });
+        const revision = getRevision(header);
+        return createReadResponse({
+          kind: query.kind,
+          revision,
+          id: query.id,
+          lease: TTL < 0 ? undefined : lease,
+        });
       });
     case 'leases':
       return leases({}, ({ header, leases: found }) =>
-        readWith({ kind: 'leases', revision: revisionOf(header), ids: found.map(({ ID }) => ID) }),
+        createReadResponse({ kind: 'leases', revision: getRevision(header), ids: found.map(({ ID }) => ID) }),
       );
     case 'hash':
-      return refuse(query.kind);
+      return rejectUnsupported(query.kind);
     default:
       return unreachable(query);
   }
 }
 
-function refuse(what: Operation['kind'] | Query['kind']): never {
+function rejectUnsupported(what: Operation['kind'] | Query['kind']): never {
   throw new OxideError('bad_request', `This client cannot send "${what}" to an etcd: use etcdctl`);
 }
 
-function pageOf({ range, revision, limit }: PageQuery, rowsMax: number): RangeQuery {
+function buildPageQuery({ range, revision, limit }: PageQuery, rowsMax: number): RangeQuery {
   return { ...createRangeQuery(range), revision, limit: Math.min(limit, rowsMax) };
 }
 
-function rangeCall(
+function buildRangeCall(
   query: RangeQuery,
-  read: (result: Extract<TxnStepResult, { kind: 'range' }>) => Answer,
-): Call<Answer> {
-  return txnCall(createTxn([], [query]), ({ responses: [only] }) =>
-    only?.kind === 'range' ? read(only) : malformed(),
+  read: (result: Extract<TxnStepResult, { kind: 'range' }>) => NodeResponse,
+): Call<NodeResponse> {
+  return buildTxnCall(createTxn([], [query]), ({ responses: [only] }) =>
+    only?.kind === 'range' ? read(only) : throwMalformed(),
   );
 }
 
-function txnCall(request: Txn, read: (result: TxnResult) => Answer): Call<Answer> {
-  return txn(requestOf(request), (answer) => read(resultOf(request, answer, revisionOf(answer.header))));
+function buildTxnCall(request: Txn, read: (result: TxnResult) => NodeResponse): Call<NodeResponse> {
+  return txn(encodeTxn(request), (answer) =>
+    read(decodeTxnResult(request, answer, getRevision(answer.header))),
+  );
 }
 
 /** Returns the result of a transaction's only write. */
-function writtenBy({ responses: [only] }: TxnResult): OperationResult {
-  return only === undefined || only.kind === 'range' ? malformed() : only;
+function getWriteResult({ responses: [only] }: TxnResult): OperationResult {
+  return only === undefined || only.kind === 'range' ? throwMalformed() : only;
 }
 
-function malformed(): never {
+function throwMalformed(): never {
   throw new OxideError('unknown', 'The response from etcd is incomplete');
 }
 
-function revisionOf(header: TypeOf<typeof m.Header> | undefined): number {
+function getRevision(header: TypeOf<typeof m.Header> | undefined): number {
   return header?.revision ?? 0;
 }
 
 /** Encodes a range for etcd. etcd does not allow the empty key, so a range that is open at its start begins at `\0`. */
-export function rangeIn(range: KeyRange): { readonly key: string; readonly range_end: string } {
+export function encodeKeyRange(range: KeyRange): { readonly key: string; readonly range_end: string } {
   const { start, end = '\0' } = range;
   if (getSingleKey(range) !== undefined) return { key: start, range_end: '' };
   return { key: start === '' ? '\0' : start, range_end: end };
@@ -198,16 +214,20 @@ const TARGETS = {
 } as const;
 const RESULTS = { equal: 'EQUAL', greater: 'GREATER', less: 'LESS', notEqual: 'NOT_EQUAL' } as const;
 
-function requestOf({ compares, success, failure }: Txn): Sparse<m.TxnRequestMessage> {
-  return { compare: compares.map(compareOf), success: success.map(stepOf), failure: failure.map(stepOf) };
+function encodeTxn({ compares, success, failure }: Txn): Sparse<m.TxnRequestMessage> {
+  return {
+    compare: compares.map(encodeCompare),
+    success: success.map(encodeTxnStep),
+    failure: failure.map(encodeTxnStep),
+  };
 }
 
-function stepOf(step: TxnStep): Sparse<m.RequestOpMessage> {
+function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
   switch (step.kind) {
     case 'range':
       return {
         request_range: {
-          ...rangeIn(step.range),
+          ...encodeKeyRange(step.range),
           revision: step.revision,
           limit: step.limit,
           sort_order: ORDERS[step.sortOrder],
@@ -223,22 +243,22 @@ function stepOf(step: TxnStep): Sparse<m.RequestOpMessage> {
     case 'put': {
       const { onlyIf, ...put } = step;
       if (onlyIf !== undefined)
-        return { request_txn: requestOf(createTxn([compareValue(step.key, onlyIf.value)], [put])) };
+        return { request_txn: encodeTxn(createTxn([compareValue(step.key, onlyIf.value)], [put])) };
       const { key, value, lease, prevKv, ignoreValue, ignoreLease } = step;
       const flags = { prev_kv: prevKv, ignore_value: ignoreValue, ignore_lease: ignoreLease };
       return { request_put: { key, value, lease, ...flags } };
     }
     case 'deleteRange':
-      return { request_delete_range: { ...rangeIn(step.range), prev_kv: step.prevKv } };
+      return { request_delete_range: { ...encodeKeyRange(step.range), prev_kv: step.prevKv } };
     case 'txn':
-      return { request_txn: requestOf(step) };
+      return { request_txn: encodeTxn(step) };
     default:
       return unreachable(step);
   }
 }
 
-function compareOf(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
-  const of = { ...rangeIn(compare.range), result: RESULTS[compare.result] };
+function encodeCompare(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
+  const of = { ...encodeKeyRange(compare.range), result: RESULTS[compare.result] };
   switch (compare.kind) {
     case 'version':
       return { ...of, target: 'VERSION', version: compare.operand };
@@ -255,7 +275,7 @@ function compareOf(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
   }
 }
 
-export function rowOf(row: TypeOf<typeof m.KeyValue>): KeyValue {
+export function decodeKeyValue(row: TypeOf<typeof m.KeyValue>): KeyValue {
   return {
     key: row.key,
     createRevision: row.create_revision,
@@ -267,14 +287,18 @@ export function rowOf(row: TypeOf<typeof m.KeyValue>): KeyValue {
 }
 
 /** @param revision the revision of the whole transaction, because nested responses do not always carry one */
-function resultOf(of: Txn, { succeeded, responses }: m.TxnResponseMessage, revision: number): TxnResult {
+function decodeTxnResult(
+  of: Txn,
+  { succeeded, responses }: m.TxnResponseMessage,
+  revision: number,
+): TxnResult {
   const steps = succeeded ? of.success : of.failure;
-  if (responses.length !== steps.length) malformed();
-  const results = steps.map((step, i) => stepResult(step, at(responses, i), revision));
+  if (responses.length !== steps.length) throwMalformed();
+  const results = steps.map((step, i) => decodeStepResult(step, at(responses, i), revision));
   return { kind: 'txn', revision, succeeded, responses: results };
 }
 
-function stepResult(step: TxnStep, answer: m.ResponseOpMessage, revision: number): TxnStepResult {
+function decodeStepResult(step: TxnStep, answer: m.ResponseOpMessage, revision: number): TxnStepResult {
   const {
     response_range: read,
     response_put: put,
@@ -282,14 +306,26 @@ function stepResult(step: TxnStep, answer: m.ResponseOpMessage, revision: number
     response_txn: inner,
   } = answer;
   if (read !== undefined)
-    return { kind: 'range', revision, rows: read.kvs.map(rowOf), more: read.more, count: read.count };
-  if (put !== undefined) return { kind: 'put', revision, previous: put.prev_kv && rowOf(put.prev_kv) };
+    return {
+      kind: 'range',
+      revision,
+      rows: read.kvs.map(decodeKeyValue),
+      more: read.more,
+      count: read.count,
+    };
+  if (put !== undefined)
+    return { kind: 'put', revision, previous: put.prev_kv && decodeKeyValue(put.prev_kv) };
   if (deleted !== undefined)
-    return { kind: 'deleteRange', revision, deleted: deleted.deleted, previous: deleted.prev_kvs.map(rowOf) };
-  if (inner === undefined) return malformed();
-  if (step.kind === 'txn') return resultOf(step, inner, revision);
+    return {
+      kind: 'deleteRange',
+      revision,
+      deleted: deleted.deleted,
+      previous: deleted.prev_kvs.map(decodeKeyValue),
+    };
+  if (inner === undefined) return throwMalformed();
+  if (step.kind === 'txn') return decodeTxnResult(step, inner, revision);
   // A conditional put was sent as a nested transaction.
   const [only] = inner.responses;
-  if (inner.succeeded && only !== undefined) return stepResult(step, only, revision);
+  if (inner.succeeded && only !== undefined) return decodeStepResult(step, only, revision);
   return { kind: 'put', revision, previous: undefined, isUnmet: true };
 }

@@ -5,18 +5,18 @@ import { CODES } from '../../net/etcd-errors.ts';
 import type { Failure } from '../../net/grpc-call.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
 import { EtcdCalls, type Login } from './calls.ts';
-import { isRejected } from './failures.ts';
-import { EtcdRequests, statusBy } from './requests.ts';
+import { isLoginRejected } from './failures.ts';
+import { EtcdRequests, fetchEtcdStatus } from './requests.ts';
 import { EtcdWatches } from './watches.ts';
 import { GrpcSocket } from '../grpc-socket.ts';
-import type { Attempt, Ending, LinkWatch } from '../link.ts';
+import type { Attempt, AttemptOutcome, TransportWatch } from '../link.ts';
 import {
   type ConnectionOptions,
-  ForeignError,
+  WrongProtocolError,
   type NodeConnection,
-  SilenceError,
+  ResponseTimeoutError,
 } from '../node-connection.ts';
-import { clusterIn } from '../status-document.ts';
+import { getClusterName } from '../status-document.ts';
 
 const GONE = createErrorReply('unavailable', 'The node does not answer');
 
@@ -32,7 +32,7 @@ export class EtcdConnection implements NodeConnection {
   /** The requests that were sent and have no response yet. */
   readonly #sent: InFlight<true> = new InFlight();
   #failure: Error | undefined;
-  #why: ErrorReply = GONE;
+  #watchError: ErrorReply = GONE;
 
   /** @param login undefined if etcd has authentication disabled, or if a client certificate names the user */
   constructor(options: ConnectionOptions, login?: Login) {
@@ -41,10 +41,10 @@ export class EtcdConnection implements NodeConnection {
     this.#socket = new GrpcSocket(options, {
       ready: (http2) => {
         this.#calls = new EtcdCalls(http2, login, this.#socket);
-        void this.#begin(this.#calls);
+        void this.#handshake(this.#calls);
       },
-      foreign: () => undefined,
-      closed: (reason) => this.#closed(this.#inWords(reason)),
+      onOtherProtocol: () => undefined,
+      closed: (reason) => this.#handleClose(this.#addLeaderHint(reason)),
     });
   }
 
@@ -71,22 +71,22 @@ export class EtcdConnection implements NodeConnection {
     return false;
   }
 
-  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch {
+  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     return this.#watches.add(request, onEvent);
   }
 
   close(reason: Error, why?: ErrorReply): void {
-    if (why !== undefined) this.#why = why;
+    if (why !== undefined) this.#watchError = why;
     this.#socket.close(reason);
   }
 
   /** Adds a hint to a timeout during the handshake, because etcd responds to nothing before it has elected its first leader. */
-  #inWords(reason: Error): Error {
-    if (!(reason instanceof SilenceError) || this.#requests !== undefined) return reason;
-    return new SilenceError(`${reason.message}: does a majority of the etcd's members run?`);
+  #addLeaderHint(reason: Error): Error {
+    if (!(reason instanceof ResponseTimeoutError) || this.#requests !== undefined) return reason;
+    return new ResponseTimeoutError(`${reason.message}: does a majority of the etcd's members run?`);
   }
 
-  #closed(reason: Error): void {
+  #handleClose(reason: Error): void {
     this.#failure = reason;
     this.#calls?.close();
     this.#options.closed(reason);
@@ -94,20 +94,20 @@ export class EtcdConnection implements NodeConnection {
     this.#waiting = [];
     for (const [id] of sent) this.#end(id, { kind: 'lost', cause: reason });
     for (const { id } of waiting) this.#options.ended(id, { kind: 'unsent', cause: reason });
-    this.#watches.end(this.#why);
+    this.#watches.end(this.#watchError);
   }
 
   /** Authenticates, and checks that the member belongs to the expected cluster. No other request is sent before that. */
-  async #begin(calls: EtcdCalls): Promise<void> {
+  async #handshake(calls: EtcdCalls): Promise<void> {
     const token = await calls.renew();
-    if (token.kind === 'failed' && isRejected(token))
-      return this.close(new ForeignError('it does not accept this user and password'));
-    const status = await statusBy(calls);
-    if (status.kind === 'failed') return this.close(foreignIn(status));
+    if (token.kind === 'failed' && isLoginRejected(token))
+      return this.close(new WrongProtocolError('it does not accept this user and password'));
+    const status = await fetchEtcdStatus(calls);
+    if (status.kind === 'failed') return this.close(toHandshakeError(status));
     if (status.kind !== 'answered')
       return this.close(new Error('it closed the connection without a response'));
     const { expected } = this.#options;
-    if (expected !== undefined && clusterIn(status.answer) !== expected.cluster)
+    if (expected !== undefined && getClusterName(status.answer) !== expected.cluster)
       return this.close(new OxideError('other_cluster', expected.mismatch));
     this.#requests = new EtcdRequests(calls);
     const waiting = this.#waiting;
@@ -119,7 +119,7 @@ export class EtcdConnection implements NodeConnection {
   async #serve(requests: EtcdRequests, { id, request }: Attempt): Promise<void> {
     this.#sent.set(id, true);
     try {
-      this.#end(id, await requests.answerTo(request));
+      this.#end(id, await requests.execute(request));
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
       this.#end(id, { kind: 'answered', answer: createErrorReply(error.code, error.message) });
@@ -127,13 +127,13 @@ export class EtcdConnection implements NodeConnection {
   }
 
   /** Reports the outcome of a request, unless the request was abandoned. */
-  #end(id: number, ending: Ending): void {
+  #end(id: number, ending: AttemptOutcome): void {
     if (this.#sent.delete(id)) this.#options.ended(id, ending);
   }
 }
 
-function foreignIn({ code, text }: Failure): Error {
+function toHandshakeError({ code, text }: Failure): Error {
   return code === CODES.unimplemented.grpc
-    ? new ForeignError(`another program listens there, which answers "${text}"`)
+    ? new WrongProtocolError(`another program listens there, which answers "${text}"`)
     : new Error(text);
 }

@@ -11,14 +11,14 @@ const REASONS: ReadonlyMap<string, RejectionReason> = new Map(
     .map((reason) => [REJECTIONS[reason].message, reason]),
 );
 
-interface Meaning {
+interface KnownError {
   readonly code: ErrorCode;
   /** Replaces etcd's message with one that says what to do. */
   readonly remedy?: string;
 }
 
 /** The errors whose message says more than their gRPC code. After each of them, the call certainly had no effect. */
-const MEANINGS: ReadonlyMap<string, Meaning> = new Map([
+const KNOWN_ERRORS: ReadonlyMap<string, KnownError> = new Map([
   [
     'no leader',
     { code: 'unavailable', remedy: 'The etcd has no leader: a majority of its members must run' },
@@ -53,7 +53,7 @@ const MEANINGS: ReadonlyMap<string, Meaning> = new Map([
 ]);
 
 /** The gRPC codes that mean that a call had no effect, and that a retry would fail too. */
-const FINAL: ReadonlySet<number> = new Set(
+const PERMANENT_CODES: ReadonlySet<number> = new Set(
   [
     CODES.invalidArgument,
     CODES.notFound,
@@ -65,13 +65,16 @@ const FINAL: ReadonlySet<number> = new Set(
 );
 
 /** Translates the error of a call. @param isRead whether the call has no side effects, so that it can always be retried */
-export function failureOf({ code, text }: Failure, isRead: boolean): RejectionReason | ErrorReply {
+export function translateFailure({ code, text }: Failure, isRead: boolean): RejectionReason | ErrorReply {
   const reason = REASONS.get(text);
   if (reason !== undefined) return reason;
   if (text.startsWith('grpc: received message larger')) return 'rangeTooLarge';
-  const { code: known, remedy = text } = MEANINGS.get(text.replace(/^etcdserver: /, '')) ?? {};
+  const { code: known, remedy = text } = KNOWN_ERRORS.get(text.replace(/^etcdserver: /, '')) ?? {};
   if (known !== undefined) return createErrorReply(known, remedy);
-  return createErrorReply(FINAL.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown', text);
+  return createErrorReply(
+    PERMANENT_CODES.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown',
+    text,
+  );
 }
 
 /** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */
@@ -80,6 +83,6 @@ export function needsToken({ text }: Failure): boolean {
 }
 
 /** Whether etcd has rejected the user name or password. */
-export function isRejected({ code, text }: Failure): boolean {
+export function isLoginRejected({ code, text }: Failure): boolean {
   return code === CODES.invalidArgument.grpc && text.includes('authentication failed');
 }

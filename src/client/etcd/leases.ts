@@ -15,11 +15,11 @@ import {
 /**
  * The upper 32 bits of the lease ids that this client chooses. Other leases are never revoked, since their owners may need them.
  */
-const OWN = 0x4f78_4b56n;
+const OWN_LEASE_PREFIX = 0x4f78_4b56n;
 
-function newId(): bigint {
+function generateLeaseId(): bigint {
   const [random = 0] = crypto.getRandomValues(new Uint32Array(1));
-  return (OWN << 32n) | BigInt(random);
+  return (OWN_LEASE_PREFIX << 32n) | BigInt(random);
 }
 
 /** A write, together with the leases that must be granted before it is sent. */
@@ -29,9 +29,9 @@ export interface Leased<O> {
 }
 
 /** Assigns a new lease to each key that has a time to live. The time is rounded up, because etcd's TTLs are whole seconds. */
-export function withLeases<O extends Operation | TxnStep>(operation: O): Leased<O> {
+export function assignLeases<O extends Operation | TxnStep>(operation: O): Leased<O> {
   if (operation.kind === 'txn') {
-    const [success, failure] = [operation.success.map(withLeases), operation.failure.map(withLeases)];
+    const [success, failure] = [operation.success.map(assignLeases), operation.failure.map(assignLeases)];
     return {
       grants: [...success, ...failure].flatMap(({ grants }) => grants),
       operation: {
@@ -43,32 +43,36 @@ export function withLeases<O extends Operation | TxnStep>(operation: O): Leased<
   }
   const ttlMs = operation.kind === 'put' ? decodeKeyLeaseTtl(operation.lease) : undefined;
   if (ttlMs === undefined) return { grants: [], operation };
-  const id = newId();
+  const id = generateLeaseId();
   const grant = { kind: 'leaseGrant', id, ttlSeconds: Math.ceil(ttlMs / 1000) } as const;
   // The previous key-value shows which lease the key had, so that this lease can be revoked.
   return { grants: [grant], operation: { ...operation, lease: id, prevKv: true } };
 }
 
 /** Lists the leases that a write leaves unused: those granted for branches that did not run, and the keys' previous leases. */
-export function leasesLeft(
+export function findUnusedLeases(
   { grants, operation }: Leased<Operation>,
   result: OperationResult,
 ): readonly bigint[] {
   if (grants.length === 0) return [];
   const left = new Set(grants.map(({ id }) => id));
-  follow(operation, result, left);
+  trackLeaseUse(operation, result, left);
   return [...left];
 }
 
-function follow(step: Operation | TxnStep, result: OperationResult | TxnStepResult, left: Set<bigint>): void {
+function trackLeaseUse(
+  step: Operation | TxnStep,
+  result: OperationResult | TxnStepResult,
+  left: Set<bigint>,
+): void {
   if (step.kind === 'txn' && result.kind === 'txn') {
     for (const [i, each] of (result.succeeded ? step.success : step.failure).entries()) {
       const response = result.responses[i];
-      if (response !== undefined) follow(each, response, left);
+      if (response !== undefined) trackLeaseUse(each, response, left);
     }
   } else if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
     left.delete(step.lease);
     const { lease = 0n } = result.previous ?? {};
-    if (lease >> 32n === OWN && !step.ignoreLease) left.add(lease);
+    if (lease >> 32n === OWN_LEASE_PREFIX && !step.ignoreLease) left.add(lease);
   }
 }

@@ -4,11 +4,11 @@ import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type ReadRequest, type Request, type WriteRequest, createErrorReply } from '../../net/protocol.ts';
 import type { EtcdCalls, CallResult } from './calls.ts';
-import { MEMBERS, STATUS, operationOf, readCall, writeCall } from './codec.ts';
-import { failureOf } from './failures.ts';
-import { leasesLeft, withLeases } from './leases.ts';
-import { documentOf } from './status.ts';
-import type { Answer, Ending } from '../link.ts';
+import { MEMBERS, STATUS, decodeWriteOperation, buildReadCall, buildWriteCall } from './codec.ts';
+import { translateFailure } from './failures.ts';
+import { findUnusedLeases, assignLeases } from './leases.ts';
+import { convertEtcdStatus } from './status.ts';
+import type { NodeResponse, AttemptOutcome } from '../link.ts';
 import type { StatusDocument } from '../status-document.ts';
 
 /**
@@ -16,11 +16,11 @@ import type { StatusDocument } from '../status-document.ts';
  */
 const PAGE_ROWS_MAX = 1024;
 
-export async function statusBy(calls: EtcdCalls): Promise<CallResult<StatusDocument>> {
-  const [members, status] = await Promise.all([calls.ask(MEMBERS), calls.ask(STATUS)]);
+export async function fetchEtcdStatus(calls: EtcdCalls): Promise<CallResult<StatusDocument>> {
+  const [members, status] = await Promise.all([calls.invoke(MEMBERS), calls.invoke(STATUS)]);
   if (members.kind !== 'answered') return members;
   if (status.kind !== 'answered') return status;
-  return { kind: 'answered', answer: documentOf(members.answer, status.answer) };
+  return { kind: 'answered', answer: convertEtcdStatus(members.answer, status.answer) };
 }
 
 export class EtcdRequests {
@@ -32,17 +32,17 @@ export class EtcdRequests {
   }
 
   /** @throws OxideError `bad_request` if the request cannot be sent to etcd */
-  async answerTo(request: Request): Promise<Ending> {
+  async execute(request: Request): Promise<AttemptOutcome> {
     switch (request.kind) {
       case 'query':
         return request.query.kind === 'page'
           ? await this.#readPage(request)
-          : endingOf(await this.#calls.ask(readCall(request)), 'read');
+          : toAttemptOutcome(await this.#calls.invoke(buildReadCall(request)), 'read');
       case 'write':
         return await this.#write(request);
       case 'status':
       case 'ready':
-        return await this.#look(request.kind);
+        return await this.#readStatus(request.kind);
       case 'changeMembers':
       case 'transferLeader':
       case 'compact':
@@ -55,22 +55,22 @@ export class EtcdRequests {
     }
   }
 
-  async #look(kind: 'status' | 'ready'): Promise<Ending> {
-    const status = await statusBy(this.#calls);
-    if (status.kind !== 'answered') return endingOf(status, 'read');
+  async #readStatus(kind: 'status' | 'ready'): Promise<AttemptOutcome> {
+    const status = await fetchEtcdStatus(this.#calls);
+    if (status.kind !== 'answered') return toAttemptOutcome(status, 'read');
     const document = status.answer;
-    if (kind === 'status') return answered({ kind: 'document', document });
-    return answered(
+    if (kind === 'status') return createAnsweredOutcome({ kind: 'document', document });
+    return createAnsweredOutcome(
       document['leader'] === null
         ? createErrorReply('unavailable', 'No leader is known')
         : { kind: 'ok', index: 0 },
     );
   }
 
-  async #readPage(request: ReadRequest): Promise<Ending> {
+  async #readPage(request: ReadRequest): Promise<AttemptOutcome> {
     for (;;) {
       const rowsMax = this.#pageRows;
-      const ending = endingOf(await this.#calls.ask(readCall(request, rowsMax)), 'read');
+      const ending = toAttemptOutcome(await this.#calls.invoke(buildReadCall(request, rowsMax)), 'read');
       const result =
         ending.kind === 'answered' && 'result' in ending.answer ? ending.answer.result : undefined;
       if (result?.kind === 'refused' && result.reason === 'rangeTooLarge' && rowsMax > 1) {
@@ -85,31 +85,31 @@ export class EtcdRequests {
     }
   }
 
-  async #write(request: WriteRequest): Promise<Ending> {
-    const leased = withLeases(operationOf(request));
-    const grants = await Promise.all(leased.grants.map((grant) => this.#calls.ask(writeCall(grant))));
+  async #write(request: WriteRequest): Promise<AttemptOutcome> {
+    const leased = assignLeases(decodeWriteOperation(request));
+    const grants = await Promise.all(leased.grants.map((grant) => this.#calls.invoke(buildWriteCall(grant))));
     const missing = grants.find(({ kind }) => kind !== 'answered');
     // Nothing has been written yet, so the failure is as harmless as that of a read.
-    if (missing?.kind === 'failed') return endingOf(missing, 'read');
+    if (missing?.kind === 'failed') return toAttemptOutcome(missing, 'read');
     if (missing !== undefined) return { kind: 'unsent', cause: new Error('the etcd has granted no lease') };
-    const ending = endingOf(await this.#calls.ask(writeCall(leased.operation)), 'done');
+    const ending = toAttemptOutcome(await this.#calls.invoke(buildWriteCall(leased.operation)), 'done');
     if (ending.kind === 'answered' && ending.answer.kind === 'done')
-      for (const id of leasesLeft(leased, ending.answer.result))
-        void this.#calls.ask(writeCall({ kind: 'leaseRevoke', id }));
+      for (const id of findUnusedLeases(leased, ending.answer.result))
+        void this.#calls.invoke(buildWriteCall({ kind: 'leaseRevoke', id }));
     return ending;
   }
 }
 
-function answered(answer: Answer): Ending {
+function createAnsweredOutcome(answer: NodeResponse): AttemptOutcome {
   return { kind: 'answered', answer };
 }
 
 /** Converts the result of a call to the outcome of an attempt. A `read` has no side effects, so it can always be retried. */
-function endingOf(outcome: CallResult<Answer>, kind: 'read' | 'done'): Ending {
-  if (outcome.kind === 'answered') return answered(outcome.answer);
+function toAttemptOutcome(outcome: CallResult<NodeResponse>, kind: 'read' | 'done'): AttemptOutcome {
+  if (outcome.kind === 'answered') return createAnsweredOutcome(outcome.answer);
   if (outcome.kind !== 'failed') return { kind: outcome.kind, cause: new Error('the etcd has not answered') };
-  const failure = failureOf(outcome, kind === 'read');
-  if (typeof failure !== 'string') return answered(failure);
+  const failure = translateFailure(outcome, kind === 'read');
+  if (typeof failure !== 'string') return createAnsweredOutcome(failure);
   const result = { kind: 'refused', reason: failure, revision: 0, compactedRevision: 0 } as const;
-  return answered({ kind, index: 0, result });
+  return createAnsweredOutcome({ kind, index: 0, result });
 }

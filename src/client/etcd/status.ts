@@ -4,20 +4,20 @@ import type { MembersResponse, StatusResponse } from '../../net/etcd-messages.ts
 import type { StatusDocument } from '../status-document.ts';
 
 /** Members get small ids in the order of `etcdctl member list`, because etcd's 64-bit ids do not fit into a JavaScript number. */
-export function documentOf(
+export function convertEtcdStatus(
   { members }: TypeOf<typeof MembersResponse>,
   status: TypeOf<typeof StatusResponse>,
 ): StatusDocument {
   const ids = members.map(({ ID }) => ID).toSorted((a, b) => (a < b ? -1 : 1));
-  const numberOf = (id = 0n): number => ids.indexOf(id) + 1;
+  const toNodeId = (id = 0n): number => ids.indexOf(id) + 1;
   const all = members.map(({ ID, isLearner, peerURLs, clientURLs }) => ({
-    id: numberOf(ID),
+    id: toNodeId(ID),
     role: isLearner ? 'learner' : 'voter',
-    address: hostIn(peerURLs),
-    client: hostIn(clientURLs),
+    address: getFirstHost(peerURLs),
+    client: getFirstHost(clientURLs),
   }));
   const { header, leader, raftTerm: term, raftIndex: commit, raftAppliedIndex: applied } = status;
-  const [id, leaderId] = [numberOf(header?.member_id), numberOf(leader)];
+  const [id, leaderId] = [toNodeId(header?.member_id), toNodeId(leader)];
   const first = all.find((member) => member.id === leaderId);
   return {
     version: `etcd ${status.version}`,
@@ -31,6 +31,6 @@ export function documentOf(
 }
 
 /** Returns the first URL without its scheme. */
-function hostIn([url = '']: readonly string[]): string {
+function getFirstHost([url = '']: readonly string[]): string {
   return url.replace(/^https?:\/\//, '');
 }

@@ -19,16 +19,16 @@ import {
   createErrorReply,
 } from '../../net/protocol.ts';
 import type { EtcdCalls } from './calls.ts';
-import { rangeIn, readCall, rowOf } from './codec.ts';
-import { failureOf } from './failures.ts';
-import type { LinkWatch } from '../link.ts';
+import { encodeKeyRange, buildReadCall, decodeKeyValue } from './codec.ts';
+import { translateFailure } from './failures.ts';
+import type { TransportWatch } from '../link.ts';
 
 const PATH = '/etcdserverpb.Watch/Watch';
 const DENIED = 'permission denied';
 /** The size of the buffer for one listener. */
-const WAITING_BYTES_MAX = 1_048_576;
+const BUFFER_BYTES_MAX = 1_048_576;
 /** A fragment of a long response holds 1.5 MB plus one change, unless etcd's limits were raised. */
-const ANSWER_BYTES_MAX: number = 4 * LIMITS.resultBytesMax;
+const RESPONSE_BYTES_MAX: number = 4 * LIMITS.resultBytesMax;
 
 type Position = Required<HistoryPosition>;
 type Response = TypeOf<typeof m.WatchResponse>;
@@ -50,7 +50,7 @@ class OpenWatch {
   /** Whether the listener has received changes and has not asked for more yet. */
   isBusy = false;
   /** Whether {@link position} has moved since the last event for the listener. */
-  hasNews = false;
+  hasProgress = false;
   changes: Change[] = [];
   bytes = 0;
 
@@ -62,7 +62,7 @@ class OpenWatch {
   }
 }
 
-type WatchCalls = Pick<EtcdCalls, 'ask' | 'open' | 'token'>;
+type WatchCalls = Pick<EtcdCalls, 'invoke' | 'open' | 'token'>;
 
 export class EtcdWatches {
   readonly #watches: Set<OpenWatch> = new Set();
@@ -83,7 +83,7 @@ export class EtcdWatches {
   }
 
   /** See `Link.watch`. */
-  add(request: WatchRequest, onEvent: (event: WatchEvent) => void): LinkWatch {
+  add(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     const watch = new OpenWatch(request, onEvent);
     this.#watches.add(watch);
     this.#open(watch);
@@ -119,15 +119,15 @@ export class EtcdWatches {
     if (this.#stream !== undefined) return this.#stream;
     const calls = this.#calls();
     if (calls === undefined) return undefined;
-    const answers = new MessageSplitter(ANSWER_BYTES_MAX, (bytes) =>
-      this.#take(m.WatchResponse.decode(bytes)),
+    const responses = new MessageSplitter(RESPONSE_BYTES_MAX, (bytes) =>
+      this.#handleResponse(m.WatchResponse.decode(bytes)),
     );
     let failure: Failure | undefined;
     const stream = calls.open(PATH, {
       head: (fields) => (failure ??= parseFailure(fields)),
       data: (chunk) => {
         try {
-          answers.push(chunk);
+          responses.push(chunk);
         } catch (error) {
           if (!(error instanceof OxideError)) throw error;
           this.end(createErrorReply('unavailable', error.message));
@@ -153,7 +153,7 @@ export class EtcdWatches {
     const { position, request } = watch;
     if (position !== undefined) watch.sent = { after: position.after, skip: 0 };
     const create = {
-      ...rangeIn(request.range),
+      ...encodeKeyRange(request.range),
       start_revision: position === undefined ? 0 : position.after + 1,
       progress_notify: true,
       prev_kv: request.prevKv,
@@ -173,19 +173,20 @@ export class EtcdWatches {
     watch.id = 0;
   }
 
-  #take(answer: Response): void {
-    const watch = this.#byId.get(answer.watch_id);
+  #handleResponse(response: Response): void {
+    const watch = this.#byId.get(response.watch_id);
     if (watch === undefined) return;
-    const revision = answer.header?.revision ?? 0;
-    if (answer.canceled) {
+    const revision = response.header?.revision ?? 0;
+    if (response.canceled) {
       this.#byId.delete(watch.id);
       watch.id = 0;
-      const end = endOf(answer, revision);
-      if (this.#token !== '' && answer.cancel_reason.includes(DENIED)) return void this.#denied(watch, end);
+      const end = toCancelEvent(response, revision);
+      if (this.#token !== '' && response.cancel_reason.includes(DENIED))
+        return void this.#handlePermissionDenied(watch, end);
       this.#watches.delete(watch);
       return watch.onEvent(end);
     }
-    if (!answer.created) return this.#takeChanges(watch, answer, revision);
+    if (!response.created) return this.#bufferChanges(watch, response, revision);
     if (watch.position === undefined) watch.position = watch.sent = { after: revision, skip: 0 };
     if (watch.hasBegun) return;
     watch.hasBegun = true;
@@ -196,21 +197,25 @@ export class EtcdWatches {
    * Handles a "permission denied" error. The member checks a new watch against the stream's token, which may merely have expired.
    * Any unary call detects that, and renews the token.
    */
-  async #denied(watch: OpenWatch, end: WatchEvent): Promise<void> {
+  async #handlePermissionDenied(watch: OpenWatch, end: WatchEvent): Promise<void> {
     const calls = this.#calls();
-    await calls?.ask(readCall({ kind: 'query', query: NEWEST_REVISION }));
+    await calls?.invoke(buildReadCall({ kind: 'query', query: NEWEST_REVISION }));
     if (calls?.token !== this.#token)
       this.end(createErrorReply('unavailable', 'The token of the user has expired'));
     else if (this.#watches.delete(watch)) watch.onEvent(end);
   }
 
-  #takeChanges(watch: OpenWatch, { events, fragment }: Response, revision: number): void {
+  #bufferChanges(watch: OpenWatch, { events, fragment }: Response, revision: number): void {
     for (const { kv, prev_kv: previous } of events) {
       if (kv === undefined) continue;
-      watch.sent = next(watch.sent, kv.mod_revision);
+      watch.sent = advancePosition(watch.sent, kv.mod_revision);
       if (!isBefore(watch.position, watch.sent)) continue;
       watch.position = watch.sent;
-      watch.changes.push(previous === undefined ? rowOf(kv) : { ...rowOf(kv), previous: rowOf(previous) });
+      watch.changes.push(
+        previous === undefined
+          ? decodeKeyValue(kv)
+          : { ...decodeKeyValue(kv), previous: decodeKeyValue(previous) },
+      );
       watch.bytes += kv.key.length + kv.value.length + (previous?.value.length ?? 0);
     }
     // A fragment may end in the middle of a revision. The revision in the header shows the progress of the watch only if the
@@ -218,17 +223,17 @@ export class EtcdWatches {
     const { after } = watch.sent;
     if (!fragment) watch.sent = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
     if (isBefore(watch.position, watch.sent)) watch.position = watch.sent;
-    watch.hasNews = true;
+    watch.hasProgress = true;
     this.#deliver(watch);
-    if (watch.bytes > WAITING_BYTES_MAX) this.#close(watch);
+    if (watch.bytes > BUFFER_BYTES_MAX) this.#close(watch);
   }
 
   /** Gives the listener the buffered changes, if it has requested more. */
   #deliver(watch: OpenWatch): void {
     const { position, changes } = watch;
-    if (watch.isBusy || !watch.hasNews || position === undefined) return;
+    if (watch.isBusy || !watch.hasProgress || position === undefined) return;
     watch.isBusy = true;
-    watch.hasNews = false;
+    watch.hasProgress = false;
     watch.changes = [];
     watch.bytes = 0;
     if (this.#watches.has(watch)) this.#open(watch);
@@ -238,7 +243,7 @@ export class EtcdWatches {
 }
 
 /** Returns the position after one more change. */
-function next({ after, skip }: Position, revision: number): Position {
+function advancePosition({ after, skip }: Position, revision: number): Position {
   return revision === after + 1 ? { after, skip: skip + 1 } : { after: revision - 1, skip: 1 };
 }
 
@@ -248,12 +253,12 @@ function isBefore(one: Position | undefined, other: Position): boolean {
 }
 
 /** Converts etcd's reason for cancelling a watch to an event. */
-function endOf(
+function toCancelEvent(
   { compact_revision: compactedRevision, cancel_reason: text }: Response,
   revision: number,
 ): WatchEvent {
   if (compactedRevision > 0) return { kind: 'refused', reason: 'compacted', revision, compactedRevision };
-  const failure = failureOf(
+  const failure = translateFailure(
     { kind: 'failed', code: 0, text: text.replace(/^rpc error: .* desc = /, '') },
     true,
   );

@@ -33,7 +33,7 @@ import {
   createTxn,
 } from '../../kv/operation.ts';
 import { LOCK, TIME } from './reserved-keys.ts';
-import type { Footprint } from '../transaction.ts';
+import type { ReadWriteSet } from '../transaction.ts';
 
 /** Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators. */
 export interface TransactionId {
@@ -65,23 +65,23 @@ export interface Lock extends ReturnType<typeof LOCK_LINE> {
 }
 
 /** Returns the key range that holds the locks on the keys in a range. */
-export function locksIn({ start, end }: KeyRange): KeyRange {
+export function getLockRange({ start, end }: KeyRange): KeyRange {
   return { start: LOCK + start, end: end === undefined ? getPrefixEnd(LOCK) : LOCK + end };
 }
 
 /** Builds the condition that no key in a range is locked. */
-export function isFree(range: KeyRange): Compare {
-  return compareEmpty(locksIn(range));
+export function buildUnlockedCompare(range: KeyRange): Compare {
+  return compareEmpty(getLockRange(range));
 }
 
 /** Builds the put that holds the future lease of a key. The list is empty if the key will not expire. */
-export function timeFor(key: string, { writes }: Footprint): readonly Put[] {
+export function buildLeasePuts(key: string, { writes }: ReadWriteSet): readonly Put[] {
   const lease = writes.get(key)?.lease ?? 0n;
   return lease === 0n ? [] : [createPut(TIME + key, '', lease)];
 }
 
 /** Builds the put that locks a key for a transaction. */
-export function lockFor(id: TransactionId, key: string, { reads, writes }: Footprint): Put {
+export function buildLockPut(id: TransactionId, key: string, { reads, writes }: ReadWriteSet): Put {
   const { coordinator, number, home } = id;
   const put = writes.get(key);
   const does = !writes.has(key) ? 'read' : put === undefined ? 'delete' : put.ignoreLease ? 'update' : 'put';
@@ -90,33 +90,34 @@ export function lockFor(id: TransactionId, key: string, { reads, writes }: Footp
   return createPut(LOCK + key, `${line}\n${put?.value ?? ''}`);
 }
 
-export function lockIn(shard: number, key: string, value: string, lockedAt: number): Lock {
+export function parseLock(shard: number, key: string, value: string, lockedAt: number): Lock {
   const end = value.indexOf('\n');
-  const line = tryValidate(LOCK_LINE, parseJson(value.slice(0, Math.max(0, end)))) ?? foreign({ key });
+  const line =
+    tryValidate(LOCK_LINE, parseJson(value.slice(0, Math.max(0, end)))) ?? throwUnreadableKey({ key });
   return { ...line, shard, key: key.slice(LOCK.length), value: value.slice(end + 1), lockedAt };
 }
 
 /** Parses the locks among these key-values, and ignores all other keys. */
-export function locksOf(shard: number, rows: readonly KeyValue[]): readonly Lock[] {
+export function parseLocks(shard: number, rows: readonly KeyValue[]): readonly Lock[] {
   const locks = rows.filter(({ key }) => key.startsWith(LOCK));
-  return locks.map(({ key, value, modRevision }) => lockIn(shard, key, latin1(value), modRevision));
+  return locks.map(({ key, value, modRevision }) => parseLock(shard, key, latin1(value), modRevision));
 }
 
 /**
  * Builds the transaction that releases a lock, unless the lock is already gone.
  *
- * @param times undefined to roll the write back. To apply the write, pass the keys from {@link timeFor} that have not expired
+ * @param times undefined to roll the write back. To apply the write, pass the keys from {@link buildLeasePuts} that have not expired
  */
-export function endOf(lock: Lock, times: readonly KeyValue[] | undefined): Txn {
+export function buildReleaseTxn(lock: Lock, times: readonly KeyValue[] | undefined): Txn {
   const time = lock.isTimed === true ? [createDelete(TIME + lock.key)] : [];
-  const writes = times === undefined ? [] : writesOf(lock, times);
+  const writes = times === undefined ? [] : buildCommittedWrites(lock, times);
   return createTxn(
     [compareModRevision(LOCK + lock.key, lock.lockedAt)],
     [createDelete(LOCK + lock.key), ...writes, ...time],
   );
 }
 
-function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
+function buildCommittedWrites(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
   const { does, key, value, revision = 0, isTimed = false } = lock;
   switch (does) {
     case 'read':
@@ -145,7 +146,7 @@ function writesOf(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
 }
 
 /** Throws for a lock or record that this protocol did not write: its meaning is unknown. */
-export function foreign({ key }: Pick<KeyValue, 'key'>): never {
+export function throwUnreadableKey({ key }: Pick<KeyValue, 'key'>): never {
   const message = `Cannot read ${describeValue(key)}, which another program has written: delete it in its cluster`;
   throw new OxideError('unavailable', message);
 }

@@ -16,19 +16,19 @@ export const RECORD = '\0coordinator\0';
 
 /** A key must leave space for the lock prefix, because its lock is a key too. */
 const KEY_BYTES_MAX = LIMITS.keyBytesMax - LOCK.length;
-/** Describes the rules of {@link fitsShards} for error messages. */
-export const SHARDS_TAKE = `over shards a key is not empty, does not begin with \\0, and has at most ${KEY_BYTES_MAX} bytes`;
+/** Describes the rules of {@link isValidShardedKey} for error messages. */
+export const SHARDED_KEY_RULES = `over shards a key is not empty, does not begin with \\0, and has at most ${KEY_BYTES_MAX} bytes`;
 
 /** Whether users may use this key in a sharded store. */
-export function fitsShards(key: string): boolean {
+export function isValidShardedKey(key: string): boolean {
   return key !== '' && !key.startsWith('\0') && key.length <= KEY_BYTES_MAX;
 }
 
-export function isOwn(key: string): boolean {
+export function isReservedKey(key: string): boolean {
   return [MARK, LOCK, TIME, RECORD].some((prefix) => key.startsWith(prefix));
 }
 
 /** Narrows a range so that it excludes the reserved keys. */
-export function forUsers({ start, end }: KeyRange): KeyRange {
+export function excludeReservedKeys({ start, end }: KeyRange): KeyRange {
   return { start: start === '' ? '\x01' : start, end };
 }

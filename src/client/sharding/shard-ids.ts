@@ -23,20 +23,20 @@ import { createRejectionError } from '../../net/rejection.ts';
 import type { Clock } from '../clock.ts';
 import { MARK } from './reserved-keys.ts';
 import type { Attempt, TransactionHost } from '../transaction.ts';
-import { TwoPhaseCommit, rowsOf } from './two-phase.ts';
+import { TwoPhaseCommit, collectKeyValues } from './two-phase.ts';
 
 export interface ShardHost extends TransactionHost {
   /** Connects to the cluster, unless the client is already connected. */
   readonly open?: () => Promise<void>;
 }
 
-interface Mark {
+interface ShardMark {
   readonly number: number;
   /** The numbers of all shards. The text is empty until the clusters have agreed on them. */
   readonly all: string;
 }
 
-const LOOK = createRangeQuery(createPrefixRange(MARK));
+const READ_MARK = createRangeQuery(createPrefixRange(MARK));
 
 /**
  * Maps shard numbers, in ascending order, to these clusters. An unreachable cluster is represented by its error. New clusters are
@@ -45,23 +45,23 @@ const LOOK = createRangeQuery(createPrefixRange(MARK));
  * @throws OxideError `bad_request` unless the clusters belong together, or the error of an unreachable cluster if the marks of
  * the others do not account for it
  */
-export async function shardsAmong<T extends ShardHost>(
+export async function discoverShards<T extends ShardHost>(
   clusters: readonly T[],
   clock: Clock,
 ): Promise<ReadonlyMap<number, T | OxideError>> {
-  const looks = await Promise.all(clusters.map(markOf));
-  const marks = looks.map((look) => (look instanceof OxideError ? undefined : look));
-  const failures = looks.filter((look) => look instanceof OxideError);
-  if (failures.length > 0) return knownAmong(clusters, marks, failures);
+  const results = await Promise.all(clusters.map(readMark));
+  const marks = results.map((markOrError) => (markOrError instanceof OxideError ? undefined : markOrError));
+  const failures = results.filter((markOrError) => markOrError instanceof OxideError);
+  if (failures.length > 0) return inferShardsFromMarks(clusters, marks, failures);
   const numbers = await Promise.all(
-    clusters.map(async (cluster, i) => marks[i]?.number ?? (await newNumber(cluster, i))),
+    clusters.map(async (cluster, i) => marks[i]?.number ?? (await assignShardNumber(cluster, i))),
   );
-  if (new Set(numbers).size < numbers.length) refuseThem('one of them is given twice');
+  if (new Set(numbers).size < numbers.length) rejectClusters('one of them is given twice');
   const order = numbers.toSorted((a, b) => a - b);
   const shards = new Map(order.map((number) => [number, at(clusters, numbers.indexOf(number))]));
-  const protocol = new TwoPhaseCommit(shards, { shardOf: numberOfMark, clock });
+  const protocol = new TwoPhaseCommit(shards, { findShard: parseShardNumber, clock });
   try {
-    await protocol.transact((tx) => agree(tx, numbers, order.join(' ')));
+    await protocol.transact((tx) => agreeOnShards(tx, numbers, order.join(' ')));
     return shards;
   } catch (error) {
     // A client that died with the same wrong list may have left locks, which no client with the right list could resolve.
@@ -76,9 +76,9 @@ export async function shardsAmong<T extends ShardHost>(
  * Maps the shards from the marks of the reachable clusters. If the marks do not match the list, this throws the first failure,
  * because the mismatch cannot be diagnosed without all clusters.
  */
-function knownAmong<T>(
+function inferShardsFromMarks<T>(
   clusters: readonly T[],
-  marks: readonly (Mark | undefined)[],
+  marks: readonly (ShardMark | undefined)[],
   failures: readonly OxideError[],
 ): ReadonlyMap<number, T | OxideError> {
   const failure = at(failures, 0);
@@ -91,22 +91,22 @@ function knownAmong<T>(
   return shards;
 }
 
-async function agree(tx: Attempt, numbers: readonly number[], all: string): Promise<void> {
+async function agreeOnShards(tx: Attempt, numbers: readonly number[], all: string): Promise<void> {
   const marks = await Promise.all(numbers.map((number) => tx.getText(MARK + number)));
   const [unmarked, other] = [marks.indexOf(''), marks.findIndex((mark) => mark !== all)];
   if (marks.every((mark) => mark === '')) for (const number of numbers) tx.set(MARK + number, all);
-  else if (unmarked >= 0) refuseThem(`cluster ${unmarked + 1} is not a shard, but others are`);
+  else if (unmarked >= 0) rejectClusters(`cluster ${unmarked + 1} is not a shard, but others are`);
   else if (other >= 0)
-    refuseThem(
+    rejectClusters(
       `cluster ${other + 1} belongs to a different set of shards: list exactly the clusters of that set`,
     );
 }
 
 /** Reads a cluster's mark. Returns undefined for a new cluster, and the error for an unreachable one. */
-async function markOf(cluster: ShardHost): Promise<Mark | OxideError | undefined> {
+async function readMark(cluster: ShardHost): Promise<ShardMark | OxideError | undefined> {
   try {
     await cluster.open?.();
-    return markIn(await cluster.query(createTxn([], [LOOK])));
+    return parseMark(await cluster.query(createTxn([], [READ_MARK])));
   } catch (error) {
     if (error instanceof OxideError) return error;
     throw error;
@@ -114,26 +114,31 @@ async function markOf(cluster: ShardHost): Promise<Mark | OxideError | undefined
 }
 
 /** Assigns a shard number to an empty cluster. @param i the cluster's index in the user's list, for error messages */
-async function newNumber(cluster: ShardHost, i: number): Promise<number> {
+async function assignShardNumber(cluster: ShardHost, i: number): Promise<number> {
   const mark = createPut(`${MARK}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
-  const txn = { ...createTxn([compareEmpty(createPrefixRange(''))], [mark, LOOK]), failure: [LOOK] };
-  const found = markIn(await cluster.operate(txn));
+  const txn = {
+    ...createTxn([compareEmpty(createPrefixRange(''))], [mark, READ_MARK]),
+    failure: [READ_MARK],
+  };
+  const found = parseMark(await cluster.operate(txn));
   return (
     found?.number ??
-    refuseThem(`cluster ${i + 1} has keys of its own: \`export\` them, and \`import\` them into new shards`)
+    rejectClusters(
+      `cluster ${i + 1} has keys of its own: \`export\` them, and \`import\` them into new shards`,
+    )
   );
 }
 
-function markIn(result: QueryResult | OperationResult): Mark | undefined {
+function parseMark(result: QueryResult | OperationResult): ShardMark | undefined {
   if (result.kind !== 'txn') throw createRejectionError(result);
-  const [row] = rowsOf(result);
-  return row && { number: numberOfMark({ start: row.key }), all: latin1(row.value) };
+  const [row] = collectKeyValues(result);
+  return row && { number: parseShardNumber({ start: row.key }), all: latin1(row.value) };
 }
 
-function numberOfMark({ start }: Pick<KeyRange, 'start'>): number {
+function parseShardNumber({ start }: Pick<KeyRange, 'start'>): number {
   return Number(start.slice(MARK.length));
 }
 
-function refuseThem(why: string): never {
+function rejectClusters(why: string): never {
   throwBadRequest(`These clusters are not shards of one store: ${why}`);
 }

@@ -18,18 +18,18 @@ import { crc32 } from '../../lib/crc32.ts';
 import { type OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
 import { type KeyRange, createPrefixRange, getSingleKey } from '../../lib/key-range.ts';
 import { type NoOptions, checkFunction, checkNoOptions } from '../../lib/options.ts';
-import { untilAborted } from '../abort.ts';
-import { type Clock, settledIn } from '../clock.ts';
-import { casFrom, latin1Of, putFrom } from '../data.ts';
+import { iterateAbortable } from '../abort.ts';
+import { type Clock, waitAtMost } from '../clock.ts';
+import { buildCasOperation, parseData, buildSetOperation } from '../data.ts';
 import { deleteInBatches } from '../delete-range.ts';
 import { Locks, warnIfLockEnded } from '../lock.ts';
-import { asTheyCome, inOrder } from '../merge.ts';
-import { SHARDS_TAKE, fitsShards, forUsers } from './reserved-keys.ts';
+import { mergeByArrival, mergeSorted } from '../merge.ts';
+import { SHARDED_KEY_RULES, isValidShardedKey, excludeReservedKeys } from './reserved-keys.ts';
 import { rethrow } from '../rethrow.ts';
-import { PagedScan, type StoreScan, rowsOf, scanned } from '../scan.ts';
-import { shardsAmong } from './shard-ids.ts';
+import { PagedScan, type StoreScan, flattenPages, captureScanArguments } from '../scan.ts';
+import { discoverShards } from './shard-ids.ts';
 import { StoreClient } from '../store-client.ts';
-import { type Attempt, type Committed, type TransactionHost, adding } from '../transaction.ts';
+import { type Attempt, type Committed, type TransactionHost, prepareIncrement } from '../transaction.ts';
 import { TwoPhaseCommit } from './two-phase.ts';
 import { checkWatch } from '../watch.ts';
 
@@ -55,14 +55,14 @@ const TAG = /^[^{]*\{([^}]+)\}/;
  * await client.set('user/{42}/name', 'Ada');
  */
 export function sharded(clients: readonly ClusterClient[]): ClusterClient {
-  const stores = storesOf(clients);
+  const stores = checkStoreClients(clients);
   if (stores.length < 2)
     throwBadRequest('sharded() takes two clients or more, from cluster.client() or connect()');
   return new ShardedClient(stores);
 }
 
 /** Narrows the type of the clients. @throws OxideError `bad_request` for a client that this package did not create */
-export function storesOf(clients: readonly ClusterClient[]): readonly StoreClient[] {
+export function checkStoreClients(clients: readonly ClusterClient[]): readonly StoreClient[] {
   return clients.map((client) =>
     client instanceof StoreClient
       ? client
@@ -78,7 +78,7 @@ class Shards {
   /** The shards in order of their numbers; empty before `open`. A shard that has not responded yet has a placeholder. */
   readonly #hosts: Map<number, TransactionHost> = new Map();
   /** The discovery of the shards that is in progress. All concurrent calls share it. */
-  #look: Promise<ReadonlyMap<number, StoreClient | OxideError>> | undefined;
+  #discovery: Promise<ReadonlyMap<number, StoreClient | OxideError>> | undefined;
   /** The number of watches that wait for their next change. */
   #waitingWatches = 0;
   /** Whether the timer of {@link settleWhile} is running. */
@@ -89,43 +89,43 @@ class Shards {
   constructor(clients: readonly StoreClient[]) {
     this.clients = clients;
     this.clock = at(clients, 0).clock;
-    const shardOf = (range: KeyRange): number => {
-      const [shard, second] = this.shardsOf(range);
+    const findShard = (range: KeyRange): number => {
+      const [shard, second] = this.listShards(range);
       return shard !== undefined && second === undefined
         ? shard
         : throwBadRequest(
             'In a transaction over shards, scan() needs a prefix that contains a complete {tag}',
           );
     };
-    this.protocol = new TwoPhaseCommit(this.#hosts, { shardOf, clock: this.clock });
+    this.protocol = new TwoPhaseCommit(this.#hosts, { findShard, clock: this.clock });
   }
 
   /** Checks before the first request that the clusters belong together. The shards that hold `range` must be reachable. */
   async open(range?: KeyRange): Promise<this> {
-    if (this.#hosts.size === 0) await this.#lookAtAll();
-    for (const shard of range === undefined ? [] : this.shardsOf(range))
+    if (this.#hosts.size === 0) await this.#discover();
+    for (const shard of range === undefined ? [] : this.listShards(range))
       if (!(this.#hosts.get(shard) instanceof StoreClient)) await this.#reach(shard);
     return this;
   }
 
-  #lookAtAll(): Promise<ReadonlyMap<number, StoreClient | OxideError>> {
-    const look = async (): Promise<ReadonlyMap<number, StoreClient | OxideError>> => {
-      const found = await shardsAmong(this.clients, this.clock);
+  #discover(): Promise<ReadonlyMap<number, StoreClient | OxideError>> {
+    const discover = async (): Promise<ReadonlyMap<number, StoreClient | OxideError>> => {
+      const found = await discoverShards(this.clients, this.clock);
       for (const [shard, store] of found) {
         if (store instanceof StoreClient) this.#hosts.set(shard, store);
-        else if (!this.#hosts.has(shard)) this.#hosts.set(shard, this.#awaited(shard));
+        else if (!this.#hosts.has(shard)) this.#hosts.set(shard, this.#createPlaceholder(shard));
       }
       return found;
     };
-    this.#look ??= look().finally(() => (this.#look = undefined));
-    return this.#look.catch(rethrow);
+    this.#discovery ??= discover().finally(() => (this.#discovery = undefined));
+    return this.#discovery.catch(rethrow);
   }
 
   /**
    * Creates the placeholder for an unreachable shard. Another cluster may come up at its address, so each use checks all clusters
    * again.
    */
-  #awaited(shard: number): TransactionHost {
+  #createPlaceholder(shard: number): TransactionHost {
     return {
       query: async (query) => (await this.#reach(shard)).query(query),
       operate: async (operation) => (await this.#reach(shard)).operate(operation),
@@ -134,7 +134,7 @@ class Shards {
 
   /** @throws OxideError if the shard is unreachable */
   async #reach(shard: number): Promise<StoreClient> {
-    const found = defined((await this.#lookAtAll()).get(shard), 'shard');
+    const found = defined((await this.#discover()).get(shard), 'shard');
     return found instanceof StoreClient ? found : rethrow(found);
   }
 
@@ -162,22 +162,22 @@ class Shards {
   async #settle(shard: number): Promise<void> {
     if (this.#settling.has(shard)) return;
     this.#settling.add(shard);
-    await this.protocol.settle(shard, forUsers(createPrefixRange(''))).catch(ignoreExpectedError);
+    await this.protocol.settle(shard, excludeReservedKeys(createPrefixRange(''))).catch(ignoreExpectedError);
     this.#settling.delete(shard);
   }
 
   /** Returns the client of a shard, which must have responded before. */
-  storeOf(shard: number): StoreClient {
+  getClient(shard: number): StoreClient {
     const host = this.#hosts.get(shard);
     assert(host instanceof StoreClient, 'The shard has answered');
     return host;
   }
 
   /** Lists the shards that may hold keys of a range. @throws OxideError `bad_request` for reserved keys */
-  shardsOf(range: KeyRange): readonly number[] {
+  listShards(range: KeyRange): readonly number[] {
     const { start, end } = range;
     const key = getSingleKey(range);
-    if (key === undefined ? start.startsWith('\0') : !fitsShards(key)) refuseKey();
+    if (key === undefined ? start.startsWith('\0') : !isValidShardedKey(key)) rejectKey();
     const [tagged = '', tag] = TAG.exec(start) ?? [];
     const isOfTag = end !== undefined && end <= (getPrefixEnd(tagged) ?? '');
     const hashed = isOfTag ? tag : key;
@@ -206,29 +206,29 @@ class ShardedKeys implements FencedClient {
   /* Arguments are validated and copied at the call, so that a retry does not see later changes to the caller's buffers. */
 
   async set(key: Data, value: Data, options?: SetOptions): Promise<number> {
-    const put = putFrom(keyFrom(key), value, options);
+    const put = buildSetOperation(parseShardedKey(key), value, options);
     return (await this.#transact((tx) => tx.put(put))).revision;
   }
 
   async get(key: Data, options?: NoOptions): Promise<Buffer | undefined> {
     checkNoOptions('get()', options);
-    const name = keyFrom(key);
+    const name = parseShardedKey(key);
     return this.#run((tx) => tx.get(name));
   }
 
   async getText(key: Data, options?: NoOptions): Promise<string | undefined> {
     checkNoOptions('getText()', options);
-    const name = keyFrom(key);
+    const name = parseShardedKey(key);
     return this.#run((tx) => tx.getText(name));
   }
 
   async delete(key: Data, options?: NoOptions): Promise<boolean> {
     checkNoOptions('delete()', options);
-    const name = keyFrom(key);
+    const name = parseShardedKey(key);
     return this.#run(async (tx) => {
-      const isThere = (await tx.get(name)) !== undefined;
-      if (isThere) tx.delete(name);
-      return isThere;
+      const exists = (await tx.get(name)) !== undefined;
+      if (exists) tx.delete(name);
+      return exists;
     });
   }
 
@@ -238,12 +238,12 @@ class ShardedKeys implements FencedClient {
     value: Data,
     options?: SetOptions,
   ): Promise<boolean> {
-    const put = casFrom(keyFrom(key), expected, value, options);
+    const put = buildCasOperation(parseShardedKey(key), expected, value, options);
     return this.#run((tx) => tx.cas(put));
   }
 
   async increment(key: Data, by = 1, options?: NoOptions): Promise<number> {
-    return this.#run(adding(keyFrom(key), by, options));
+    return this.#run(prepareIncrement(parseShardedKey(key), by, options));
   }
 
   async transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: NoOptions): Promise<T> {
@@ -262,7 +262,7 @@ class ShardedKeys implements FencedClient {
     const { protocol } = await this.#shards.open();
     return protocol.transact(async (tx) => {
       const value = await run(tx);
-      if (fence !== undefined && tx.hasWrites && (await tx.revisionOf(fence.key)) !== fence.token)
+      if (fence !== undefined && tx.hasWrites && (await tx.readModRevision(fence.key)) !== fence.token)
         throw fence.lose();
       return value;
     });
@@ -271,16 +271,16 @@ class ShardedKeys implements FencedClient {
   async clear(prefix: Data, options?: NoOptions): Promise<number> {
     warnIfLockEnded();
     checkNoOptions('clear()', options);
-    const range = forUsers(createPrefixRange(latin1Of(prefix, 'prefix')));
+    const range = excludeReservedKeys(createPrefixRange(parseData(prefix, 'prefix')));
     if (this.#fence !== undefined)
       throwBadRequest('A sharded client cannot clear() within a lock: delete keys in transactions');
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
-    this.#shards.protocol.demandApart(deletion);
+    this.#shards.protocol.checkNoSelfConflict(deletion);
     const shards = await this.#shards.open();
-    const cleared = shards.shardsOf(range).map((shard) =>
+    const cleared = shards.listShards(range).map((shard) =>
       deleteInBatches(
         range,
-        (query) => shards.storeOf(shard).query(query),
+        (query) => shards.getClient(shard).query(query),
         async (batch) => {
           const result = await shards.protocol.write(shard, batch, { ...deletion, range: batch });
           return result.kind === 'deleteRange' ? result.deleted : 0;
@@ -292,12 +292,12 @@ class ShardedKeys implements FencedClient {
 
   scan(prefix: Data, options: ScanOptions = {}): Scan {
     warnIfLockEnded();
-    const given = scanned(prefix, options);
+    const given = captureScanArguments(prefix, options);
     const scans = (): ReturnType<ShardedKeys['scans']> => this.scans(given().range, given().limit);
     return new PagedScan(async function* merged() {
       let left = given().limit ?? Infinity;
-      for await (const row of inOrder(
-        (await scans()).map(({ pages }) => rowsOf(pages)),
+      for await (const row of mergeSorted(
+        (await scans()).map(({ pages }) => flattenPages(pages)),
         ({ key }) => key,
       )) {
         yield { revision: 0, rows: [row] };
@@ -311,11 +311,11 @@ class ShardedKeys implements FencedClient {
    * keys.
    */
   async scans(given: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
-    const range = forUsers(given);
+    const range = excludeReservedKeys(given);
     const shards = await this.#shards.open(range);
-    const scans = shards.shardsOf(range).map(async (shard) => {
+    const scans = shards.listShards(range).map(async (shard) => {
       await shards.protocol.settle(shard, range);
-      return shards.storeOf(shard).scans(range, limit);
+      return shards.getClient(shard).scans(range, limit);
     });
     return (await Promise.all(scans)).flat();
   }
@@ -323,21 +323,23 @@ class ShardedKeys implements FencedClient {
   watch(prefix: Data, options: WatchOptions = {}): AsyncIterable<KeyChange> {
     const begin = async (): Promise<readonly AsyncIterator<KeyChange>[]> => {
       checkWatch(options);
-      const name = latin1Of(prefix, 'prefix');
-      const [start, range] = [fromLatin1(name), forUsers(createPrefixRange(name))];
-      const among = (await this.#shards.open(range)).shardsOf(range);
+      const name = parseData(prefix, 'prefix');
+      const [start, range] = [fromLatin1(name), excludeReservedKeys(createPrefixRange(name))];
+      const among = (await this.#shards.open(range)).listShards(range);
       if (among.length > 1 && (options.after ?? 0) !== 0)
         throwBadRequest(
           'watch() over shards can resume after a revision only if the prefix contains a complete {tag}',
         );
-      return among.map((shard) => this.#shards.storeOf(shard).watch(start, options)[Symbol.asyncIterator]());
+      return among.map((shard) =>
+        this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator](),
+      );
     };
-    const changes = asTheyCome(begin(), ({ key }) => key[0] !== 0);
+    const changes = mergeByArrival(begin(), ({ key }) => key[0] !== 0);
     const settled: AsyncIterableIterator<KeyChange> = {
       ...changes,
       next: () => this.#shards.settleWhile(changes.next()),
     };
-    return untilAborted(options, settled);
+    return iterateAbortable(options, settled);
   }
 }
 
@@ -355,11 +357,11 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
     this.#locks = new Locks({
       operate: async (txn) => {
         const { range } = at(txn.compares, 0);
-        const shard = at((await shards.open(range)).shardsOf(range), 0);
+        const shard = at((await shards.open(range)).listShards(range), 0);
         return protocol.write(shard, range, txn);
       },
-      subscribe: (request) => shards.storeOf(at(shards.shardsOf(request.range), 0)).subscribe(request),
-      fenced: (key, token, lose) => new ShardedKeys(shards, { key, token, lose }),
+      subscribe: (request) => shards.getClient(at(shards.listShards(request.range), 0)).subscribe(request),
+      createFencedClient: (key, token, lose) => new ShardedKeys(shards, { key, token, lose }),
       clock,
     });
     this.#endSweeps = clock.every(SWEEP_MS, () => void this.sweep().catch(ignoreExpectedError), false);
@@ -383,7 +385,7 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
     this.#endSweeps();
     await this.#locks.close();
     // If this times out, other clients resolve the remaining locks.
-    await settledIn(CLOSE_MS_MAX, this.#shards.protocol.close());
+    await waitAtMost(CLOSE_MS_MAX, this.#shards.protocol.close());
     await Promise.all(this.#shards.clients.map((client) => client.close()));
   }
 
@@ -393,11 +395,11 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
 }
 
 /** Validates and copies a key. @throws OxideError `bad_request` if a sharded store does not allow the key */
-function keyFrom(data: Data): Uint8Array {
-  const key = latin1Of(data, 'key');
-  return fitsShards(key) ? fromLatin1(key) : refuseKey();
+function parseShardedKey(data: Data): Uint8Array {
+  const key = parseData(data, 'key');
+  return isValidShardedKey(key) ? fromLatin1(key) : rejectKey();
 }
 
-function refuseKey(): never {
-  throwBadRequest(`Cannot use this key: ${SHARDS_TAKE}`);
+function rejectKey(): never {
+  throwBadRequest(`Cannot use this key: ${SHARDED_KEY_RULES}`);
 }

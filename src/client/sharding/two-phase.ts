@@ -43,38 +43,38 @@ import { pause } from '../clock.ts';
 import {
   type Lock,
   type TransactionId,
-  endOf,
-  foreign,
-  isFree,
-  lockFor,
-  lockIn,
-  locksIn,
-  locksOf,
-  timeFor,
+  buildReleaseTxn,
+  throwUnreadableKey,
+  buildUnlockedCompare,
+  buildLockPut,
+  parseLock,
+  getLockRange,
+  parseLocks,
+  buildLeasePuts,
 } from './key-locks.ts';
 import { LOCK, RECORD, TIME } from './reserved-keys.ts';
 import {
   type Attempt,
   type Committed,
   Conflict,
-  type Footprint,
+  type ReadWriteSet,
   type TransactOptions,
   type TransactionHost,
   type View,
-  demandApart,
+  checkNoSelfConflict,
   transact,
 } from '../transaction.ts';
-import { Turns } from '../key-queue.ts';
+import { KeyQueues } from '../key-queue.ts';
 
 /** How long an undecided transaction may block another, which then aborts it. */
-const PATIENCE_MS = 3000;
+const ABORT_AFTER_MS = 3000;
 const PAUSE_MS_MAX = 64;
 /** The limit on a transaction's keys per shard. Each key needs two compares, and a store accepts 128 in one transaction. */
 const KEYS_MAX = 60;
 
-export interface TwoPhaseOptions extends Omit<TransactOptions, 'turns'> {
+export interface TwoPhaseOptions extends Omit<TransactOptions, 'queues'> {
   /** Returns the shard that holds all keys of a range. */
-  readonly shardOf: (range: KeyRange) => number;
+  readonly findShard: (range: KeyRange) => number;
   /** Returns a coordinator name that was never used before, on any machine. By default, names are random. */
   readonly newName?: () => string;
 }
@@ -100,7 +100,7 @@ interface ShardPart {
 type CommitState = 'undecided' | 'committed' | 'aborted' | 'forgotten';
 
 /** A shard rejected a write, because a key that was read has changed or a key is locked. */
-class Refused extends Conflict {
+class ShardConflict extends Conflict {
   readonly shard: number;
   /** The locks that were in the way. */
   readonly rows: readonly KeyValue[];
@@ -115,7 +115,7 @@ class Refused extends Conflict {
 export class TwoPhaseCommit {
   readonly #shards: ReadonlyMap<number, TransactionHost>;
   readonly #options: TwoPhaseOptions;
-  readonly #turns: Turns = new Turns();
+  readonly #turns: KeyQueues = new KeyQueues();
   /** The coordinators that are not running a transaction. */
   readonly #idle: Coordinator[] = [];
   /** The third phases that are still running after their callers got a response. */
@@ -131,29 +131,29 @@ export class TwoPhaseCommit {
 
   /** Runs {@link transact} across the shards. The returned revision belongs to the shard of the first key that is written. */
   transact<T>(run: (transaction: Attempt) => T | Promise<T>): Promise<Committed<T>> {
-    return transact((attempt) => this.#view(attempt), run, { ...this.#options, turns: this.#turns });
+    return transact((attempt) => this.#createView(attempt), run, { ...this.#options, queues: this.#turns });
   }
 
-  #view(attempt: number): View {
+  #createView(attempt: number): View {
     return {
       isFixed: false,
-      demand: (range) => void this.#options.shardOf(range),
-      read: (range) => this.#look(this.#options.shardOf(range), [range]),
+      checkRange: (range) => void this.#options.findShard(range),
+      read: (range) => this.#readCommitted(this.#options.findShard(range), [range]),
       commit: async (footprint) => {
         try {
           return await this.#commit(footprint, attempt);
         } catch (error) {
           // The transaction holds no locks any more, so waiting cannot deadlock.
-          if (error instanceof Refused) await this.#makeWay(error);
+          if (error instanceof ShardConflict) await this.#waitForLocks(error);
           throw error;
         }
       },
     };
   }
 
-  /** See {@link demandApart}. */
-  demandApart(write: DeleteRange): void {
-    demandApart(this.#turns, write);
+  /** See {@link checkNoSelfConflict}. */
+  checkNoSelfConflict(write: DeleteRange): void {
+    checkNoSelfConflict(this.#turns, write);
   }
 
   /** Writes to a range of one shard, as soon as nothing there is locked. */
@@ -163,19 +163,19 @@ export class TwoPhaseCommit {
       try {
         return at((await this.#write(part)).responses, 0);
       } catch (error) {
-        if (!(error instanceof Refused)) throw error;
-        await this.#makeWay(error);
+        if (!(error instanceof ShardConflict)) throw error;
+        await this.#waitForLocks(error);
       }
     }
   }
 
-  async #commit(footprint: Footprint, attempt: number): Promise<number> {
-    const parts = this.#partsOf(footprint);
+  async #commit(footprint: ReadWriteSet, attempt: number): Promise<number> {
+    const parts = this.#splitByShard(footprint);
     const home = parts.at(-1);
     if (home === undefined) return 0;
-    if (footprint.writes.size === 0 && (await this.#wasAtOnce(parts, footprint, attempt))) return 0;
+    if (footprint.writes.size === 0 && (await this.#validateReads(parts, footprint, attempt))) return 0;
     if (parts.length === 1) return (await this.#write(home)).revision;
-    const last = await this.#coordinatorAt(home.shard);
+    const last = await this.#acquireCoordinator(home.shard);
     const id = { ...last, number: last.number + 1 };
     const locks = await this.#prepare(parts.slice(0, -1), id, footprint, attempt);
     const revision = await this.#decide(home, id, locks);
@@ -190,15 +190,15 @@ export class TwoPhaseCommit {
   async #prepare(
     parts: readonly ShardPart[],
     id: Coordinator,
-    footprint: Footprint,
+    footprint: ReadWriteSet,
     attempt: number,
   ): Promise<readonly Lock[]> {
     const locks: Lock[] = [];
     const lock = async (part: ShardPart): Promise<void> => {
-      const writes = part.ranges.map(({ start }) => lockFor(id, start, footprint));
-      const times = part.ranges.flatMap(({ start }) => timeFor(start, footprint));
+      const writes = part.ranges.map(({ start }) => buildLockPut(id, start, footprint));
+      const times = part.ranges.flatMap(({ start }) => buildLeasePuts(start, footprint));
       const { revision } = await this.#write({ ...part, writes: [...writes, ...times] });
-      locks.push(...writes.map(({ key, value }) => lockIn(part.shard, key, value, revision)));
+      locks.push(...writes.map(({ key, value }) => parseLock(part.shard, key, value, revision)));
     };
     // The first attempt locks all shards in parallel. Retries lock them in order, so that one of two conflicting transactions
     // wins.
@@ -209,7 +209,7 @@ export class TwoPhaseCommit {
       // The transaction number is used up, so that a lock that arrives late is not mistaken for one of the next transaction.
       this.#idle.push(id);
       await this.#undo(locks);
-      withoutEffect(no.reason);
+      rethrowAsUncommitted(no.reason);
     }
     return locks;
   }
@@ -231,7 +231,7 @@ export class TwoPhaseCommit {
       }
       await this.#undo(locks);
       // Another client may have written "aborted" to the record, or swept it.
-      const row = error instanceof Refused ? error.rows.find(({ key }) => key === record) : undefined;
+      const row = error instanceof ShardConflict ? error.rows.find(({ key }) => key === record) : undefined;
       if (row !== undefined) this.#idle.push({ ...id, revision: row.modRevision });
       throw isLost ? new Conflict() : error;
     }
@@ -265,7 +265,7 @@ export class TwoPhaseCommit {
       const timed = own.filter(({ isTimed }) => isCommitted && isTimed === true);
       const ranges = timed.map(({ key }) => createSingleKeyRange(TIME + key));
       const times = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).rows;
-      const steps = own.map((lock) => endOf(lock, isCommitted ? times : undefined));
+      const steps = own.map((lock) => buildReleaseTxn(lock, isCommitted ? times : undefined));
       await this.#operate(shard, createTxn([], steps));
     };
     await Promise.all(Array.from(new Set(locks.map(({ shard }) => shard)), end));
@@ -274,14 +274,14 @@ export class TwoPhaseCommit {
   /**
    * Reads ranges of one shard at one revision. It never waits, because the old values are valid while a transaction is undecided.
    */
-  async #look(shard: number, ranges: readonly KeyRange[]): Promise<Rows> {
+  async #readCommitted(shard: number, ranges: readonly KeyRange[]): Promise<RangeRead> {
     for (;;) {
-      const { revision, rows: found } = await this.#read(shard, [...ranges, ...ranges.map(locksIn)]);
+      const { revision, rows: found } = await this.#read(shard, [...ranges, ...ranges.map(getLockRange)]);
       const rows = found.filter(({ key }) => !key.startsWith(LOCK));
-      const ended = locksOf(shard, found).map(async (lock) => {
+      const ended = parseLocks(shard, found).map(async (lock) => {
         // A locked key can still expire. A reader that sees this is ordered after the transaction that read the key, so that one
         // must end first.
-        const isExpired = lock.revision !== undefined && lock.revision !== revisionIn(rows, lock.key);
+        const isExpired = lock.revision !== undefined && lock.revision !== findModRevision(rows, lock.key);
         return (lock.does !== 'read' || isExpired) && this.#endIfDecided(lock, isExpired);
       });
       // A transaction that is undecided now was also undecided at the time of the read.
@@ -294,32 +294,36 @@ export class TwoPhaseCommit {
    *
    * @throws Conflict if a key has changed since it was read
    */
-  async #wasAtOnce(parts: readonly ShardPart[], { reads }: Footprint, attempt: number): Promise<boolean> {
+  async #validateReads(
+    parts: readonly ShardPart[],
+    { reads }: ReadWriteSet,
+    attempt: number,
+  ): Promise<boolean> {
     if (reads.size === 1) return true;
-    const look = async ({ shard, ranges }: ShardPart): Promise<void> => {
-      const { rows } = await this.#look(shard, ranges);
+    const reread = async ({ shard, ranges }: ShardPart): Promise<void> => {
+      const { rows } = await this.#readCommitted(shard, ranges);
       const keys = [...ranges.map(({ start }) => start), ...rows.map(({ key }) => key)];
-      const isSame = keys.every((key) => (reads.get(key) ?? 0) === revisionIn(rows, key));
+      const isSame = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(rows, key));
       if (!isSame) throw new Conflict();
     };
     // A key with the same revision did not change in between. An absent key may have been created and deleted again, so all
     // absent keys must be read together.
     const [first, second] = parts.filter(({ ranges }) => ranges.some(({ start }) => reads.get(start) === 0));
     if (second !== undefined || attempt > 3) return false;
-    if (first !== undefined) await look(first);
-    await Promise.all(parts.filter((part) => part !== first).map(look));
+    if (first !== undefined) await reread(first);
+    await Promise.all(parts.filter((part) => part !== first).map(reread));
     return true;
   }
 
   /** Waits until the locks that caused a rejection are gone. */
-  async #makeWay({ shard, rows }: Pick<Refused, 'shard' | 'rows'>): Promise<void> {
-    await Promise.all(locksOf(shard, rows).map((lock) => this.#endInTime(lock)));
+  async #waitForLocks({ shard, rows }: Pick<ShardConflict, 'shard' | 'rows'>): Promise<void> {
+    await Promise.all(parseLocks(shard, rows).map((lock) => this.#resolveLock(lock)));
   }
 
   /** Resolves a lock once its transaction is decided, and aborts a transaction that stays undecided for too long. */
-  async #endInTime(lock: Lock): Promise<void> {
+  async #resolveLock(lock: Lock): Promise<void> {
     const { clock } = this.#options;
-    const untilMs = clock.nowMs() + PATIENCE_MS;
+    const untilMs = clock.nowMs() + ABORT_AFTER_MS;
     let ms = 1;
     while (!(await this.#endIfDecided(lock, clock.nowMs() >= untilMs))) {
       await pause(clock, ms);
@@ -330,28 +334,28 @@ export class TwoPhaseCommit {
   /**
    * Resolves a lock if its transaction is decided, and returns whether the lock is gone.
    *
-   * @param isImpatient whether to abort an undecided transaction
+   * @param shouldAbort whether to abort an undecided transaction
    */
-  async #endIfDecided(lock: Lock, isImpatient: boolean): Promise<boolean> {
+  async #endIfDecided(lock: Lock, shouldAbort: boolean): Promise<boolean> {
     try {
-      const outcome = await this.#outcomeOf(lock, isImpatient);
+      const outcome = await this.#readOutcome(lock, shouldAbort);
       if (outcome !== 'undecided') await this.#end([lock], outcome === 'committed');
       return outcome !== 'undecided';
     } catch (error) {
-      return withoutEffect(error);
+      return rethrowAsUncommitted(error);
     }
   }
 
-  /** Reads the state of a transaction from its record. @param isImpatient whether to abort an undecided transaction */
-  async #outcomeOf(id: TransactionId, isImpatient: boolean): Promise<CommitState> {
+  /** Reads the state of a transaction from its record. @param shouldAbort whether to abort an undecided transaction */
+  async #readOutcome(id: TransactionId, shouldAbort: boolean): Promise<CommitState> {
     for (;;) {
       const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD + id.coordinator)])).rows;
       if (record === undefined) return 'forgotten';
       const [, last, outcome] =
-        /^(\d+)(?: (committed|aborted))?$/.exec(latin1(record.value)) ?? foreign(record);
+        /^(\d+)(?: (committed|aborted))?$/.exec(latin1(record.value)) ?? throwUnreadableKey(record);
       if (Number(last) > id.number) return 'forgotten';
       if (Number(last) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
-      if (!isImpatient) return 'undecided';
+      if (!shouldAbort) return 'undecided';
       const abort = createPut(record.key, `${id.number} aborted`);
       await this.#operate(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abort]));
     }
@@ -363,7 +367,7 @@ export class TwoPhaseCommit {
    * @throws OxideError `unknown` if the outcome cannot be determined
    */
   async #isCommitted(id: TransactionId): Promise<boolean> {
-    const [answer] = await Promise.allSettled([this.#outcomeOf(id, true)]);
+    const [answer] = await Promise.allSettled([this.#readOutcome(id, true)]);
     const outcome = answer.status === 'fulfilled' ? answer.value : 'undecided';
     if (outcome === 'committed' || outcome === 'aborted') return outcome === 'committed';
     const message = 'The transaction may or may not have happened: the shard that decides does not answer';
@@ -371,12 +375,12 @@ export class TwoPhaseCommit {
   }
 
   /** Takes an idle coordinator or creates a new one. Its record exists before the first lock that refers to it. */
-  async #coordinatorAt(home: number): Promise<Coordinator> {
+  async #acquireCoordinator(home: number): Promise<Coordinator> {
     const idle = this.#idle.findIndex((each) => each.home === home);
     if (idle >= 0) return at(this.#idle.splice(idle, 1), 0);
     const coordinator = this.#options.newName?.() ?? crypto.randomUUID().slice(0, 13);
     const record = createTxn([], [createPut(RECORD + coordinator, '0')]);
-    const { revision } = await this.#operate(home, record).catch(withoutEffect);
+    const { revision } = await this.#operate(home, record).catch(rethrowAsUncommitted);
     return { coordinator, number: 0, home, revision };
   }
 
@@ -384,23 +388,23 @@ export class TwoPhaseCommit {
    * Splits a transaction by shard. All clients lock the shards in the same order and decide on the last, so that one of two
    * conflicting transactions wins.
    */
-  #partsOf({ reads, prefixes, writes }: Footprint): readonly ShardPart[] {
+  #splitByShard({ reads, prefixes, writes }: ReadWriteSet): readonly ShardPart[] {
     const parts = new Map<number, { ranges: KeyRange[]; compares: Compare[]; writes: TxnStep[] }>();
-    const partWith = (range: KeyRange) => {
-      const shard = this.#options.shardOf(range);
+    const addToPart = (range: KeyRange) => {
+      const shard = this.#options.findShard(range);
       const part = parts.get(shard) ?? { ranges: [], compares: [], writes: [] };
       part.ranges.push(range);
       parts.set(shard, part);
       return part;
     };
     for (const key of new Set([...reads.keys(), ...writes.keys()])) {
-      const part = partWith(createSingleKeyRange(key));
+      const part = addToPart(createSingleKeyRange(key));
       const revision = reads.get(key);
       if (revision !== undefined) part.compares.push(compareModRevision(key, revision));
       if (writes.has(key)) part.writes.push(writes.get(key) ?? createDelete(key));
     }
     for (const [prefix, revision] of prefixes)
-      partWith(createPrefixRange(prefix)).compares.push(
+      addToPart(createPrefixRange(prefix)).compares.push(
         compareUnchangedSince(createPrefixRange(prefix), revision),
       );
     if (prefixes.size > 0 && parts.size > 1)
@@ -413,9 +417,9 @@ export class TwoPhaseCommit {
 
   /** Applies decided transactions in a range of one shard, for readers that ignore locks. */
   async settle(shard: number, range: KeyRange): Promise<void> {
-    const { rows } = await this.#read(shard, [locksIn(range)], true);
+    const { rows } = await this.#read(shard, [getLockRange(range)], true);
     await Promise.all(
-      rows.map(({ key }) => this.#look(shard, [createSingleKeyRange(key.slice(LOCK.length))])),
+      rows.map(({ key }) => this.#readCommitted(shard, [createSingleKeyRange(key.slice(LOCK.length))])),
     );
   }
 
@@ -434,24 +438,28 @@ export class TwoPhaseCommit {
     const records = await all(RECORD);
     const locks = await all(LOCK);
     const ended = locks.map(async ({ key, shard }) => {
-      await this.#makeWay({ shard, rows: (await this.#read(shard, [createSingleKeyRange(key)])).rows });
+      await this.#waitForLocks({ shard, rows: (await this.#read(shard, [createSingleKeyRange(key)])).rows });
     });
     await Promise.all(ended);
     const last = this.#swept;
     this.#swept = new Map(records.map(({ key, modRevision }) => [key, modRevision]));
     const unused = records.filter(({ key, modRevision }) => last.get(key) === modRevision);
-    await Promise.all(unused.map(({ shard, key, modRevision }) => this.#forget(shard, key, modRevision)));
+    await Promise.all(
+      unused.map(({ shard, key, modRevision }) => this.#deleteRecord(shard, key, modRevision)),
+    );
   }
 
   /** Waits for the third phases that are still running, and deletes this client's records. */
   async close(): Promise<void> {
     await Promise.all(this.#finishing);
     const idle = this.#idle.splice(0);
-    await Promise.all(idle.map((each) => this.#forget(each.home, RECORD + each.coordinator, each.revision)));
+    await Promise.all(
+      idle.map((each) => this.#deleteRecord(each.home, RECORD + each.coordinator, each.revision)),
+    );
   }
 
   /** Deletes a record, unless it has been used again. */
-  #forget(home: number, key: string, revision: number): Promise<TxnResult> {
+  #deleteRecord(home: number, key: string, revision: number): Promise<TxnResult> {
     return this.#operate(home, createTxn([compareModRevision(key, revision)], [createDelete(key)]));
   }
 
@@ -463,44 +471,44 @@ export class TwoPhaseCommit {
    */
   async #write(part: ShardPart, also: readonly KeyRange[] = []): Promise<TxnResult> {
     const { shard, ranges, writes: success } = part;
-    const compares = [...ranges.map(isFree), ...part.compares];
-    const failure = [...ranges.map(locksIn), ...also].map(createRangeQuery);
+    const compares = [...ranges.map(buildUnlockedCompare), ...part.compares];
+    const failure = [...ranges.map(getLockRange), ...also].map(createRangeQuery);
     const result = await this.#operate(shard, { kind: 'txn', compares, success, failure });
-    if (!result.succeeded) throw new Refused(shard, rowsOf(result));
+    if (!result.succeeded) throw new ShardConflict(shard, collectKeyValues(result));
     return result;
   }
 
-  #host(shard: number): TransactionHost {
+  #getHost(shard: number): TransactionHost {
     const message = `A key is locked by a transaction that shard ${shard} decides, but this client does not have that shard`;
     return this.#shards.get(shard) ?? throwBadRequest(message);
   }
 
   async #operate(shard: number, txn: Txn): Promise<TxnResult> {
-    const result = await this.#host(shard).operate(txn);
+    const result = await this.#getHost(shard).operate(txn);
     return result.kind === 'txn' ? result : Promise.reject(createRejectionError(result, 'write'));
   }
 
-  async #read(shard: number, ranges: readonly KeyRange[], keysOnly = false): Promise<Rows> {
+  async #read(shard: number, ranges: readonly KeyRange[], keysOnly = false): Promise<RangeRead> {
     const steps = ranges.map((range) => ({ ...createRangeQuery(range), keysOnly }));
-    const result = await this.#host(shard).query(createTxn([], steps));
+    const result = await this.#getHost(shard).query(createTxn([], steps));
     if (result.kind !== 'txn') throw createRejectionError(result);
-    return { revision: result.revision, rows: rowsOf(result) };
+    return { revision: result.revision, rows: collectKeyValues(result) };
   }
 }
 
 /** Collects all key-values that a transaction has read. */
-export function rowsOf({ responses }: TxnResult): readonly KeyValue[] {
+export function collectKeyValues({ responses }: TxnResult): readonly KeyValue[] {
   return responses.flatMap((each) => (each.kind === 'range' ? each.rows : []));
 }
 
-type Rows = Pick<RangeResult, 'revision' | 'rows'>;
+type RangeRead = Pick<RangeResult, 'revision' | 'rows'>;
 
-function revisionIn(rows: readonly KeyValue[], key: string): number {
+function findModRevision(rows: readonly KeyValue[], key: string): number {
   return rows.find((row) => row.key === key)?.modRevision ?? 0;
 }
 
 /** Rethrows the error of a request that cannot have committed the transaction, so `unknown` becomes `unavailable`. */
-function withoutEffect(error: unknown): never {
+function rethrowAsUncommitted(error: unknown): never {
   const isUnknown = error instanceof OxideError && error.code === 'unknown';
   throw isUnknown ? new OxideError('unavailable', error.message, { cause: error }) : error;
 }

@@ -6,7 +6,7 @@ import {
   simulateConnections,
 } from '../../client/connect.ts';
 import { TIMEOUT_MS_DEFAULT } from '../../client/dispatcher.ts';
-import { PortLink } from '../../client/port-link.ts';
+import { PortTransport } from '../../client/port-link.ts';
 import type { StatusDocument } from '../../client/status-document.ts';
 import { at } from '../../lib/assert.ts';
 import { isObject } from '../../lib/validate.ts';
@@ -64,7 +64,7 @@ function newClientAt(
   process: SimProcess,
   options: ConnectOptions,
 ): RemoteCluster {
-  const link = new PortLink();
+  const link = new PortTransport();
   const { timeoutMs = TIMEOUT_MS_DEFAULT, atMostOnce = false } = options;
   const client = new RemoteCluster(link, {
     timeoutMs,
@@ -77,7 +77,7 @@ function newClientAt(
     // Returns the status in the format that it has over the network.
     async status(): Promise<StatusDocument> {
       process.store.hasShownNodes = true;
-      const answer = await client.askStatus();
+      const answer = await client.fetchStatus();
       if (answer.kind === 'document') return answer.document;
       // The round trip through JSON turns infinite numbers into null, as the network would.
       const document: unknown = JSON.parse(JSON.stringify(toStatusDocument(answer.status)));

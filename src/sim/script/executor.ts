@@ -1,5 +1,5 @@
 /** Executes the user's actions on a cluster, and reports the result of each. */
-import { type Clock, WORLD_CLOCK } from '../../client/clock.ts';
+import { type Clock, SYSTEM_CLOCK } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
 import { StoreClient } from '../../client/store-client.ts';
 import type { ShownCluster, TimeControl } from '../time-travel/api.ts';
@@ -82,7 +82,7 @@ export class Stage implements ActContext {
   constructor(cluster: ShownCluster, testServer?: TestServerContext) {
     this.#testServer = testServer;
     this.cluster = cluster;
-    this.clock = cluster.time ?? WORLD_CLOCK;
+    this.clock = cluster.time ?? SYSTEM_CLOCK;
     this.#hasJoinedLate = (cluster.time?.commands().length ?? 0) > 0;
     this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
     this.#fullHistory = cluster.onVisit && new ClientHistory(this.clock);

@@ -1,5 +1,5 @@
 /** The clients of a cluster in virtual time. Their requests and replies are events of the run. */
-import { PortLink } from '../../client/port-link.ts';
+import { PortTransport } from '../../client/port-link.ts';
 import { StoreClient } from '../../client/store-client.ts';
 import { FROM_CLIENT, FROM_NODE } from '../../net/codec.ts';
 import type { FramePort } from '../../net/frame-port.ts';
@@ -45,8 +45,8 @@ const ALWAYS_CONNECTED: Program = { isConnected: true, deliver: (run) => run() }
 export class VirtualClients {
   readonly #run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'act'>;
   readonly #time: VirtualTime;
-  readonly #open: Map<StoreClient, PortLink> = new Map();
-  readonly #programs: Map<PortLink, Program> = new Map();
+  readonly #open: Map<StoreClient, PortTransport> = new Map();
+  readonly #programs: Map<PortTransport, Program> = new Map();
   /** The clients for membership changes, which are closed when another run begins. */
   readonly #bound: Set<StoreClient> = new Set();
   /** Unanswered requests with their callbacks and the times at which they were sent. */
@@ -73,7 +73,7 @@ export class VirtualClients {
 
   /** Opens a client, which the caller may close. If `isBound` is true, the client is closed when another run begins. */
   open(options: ClientOptions, isBound = false): StoreClient {
-    const link = new PortLink(options.node);
+    const link = new PortTransport(options.node);
     const client: StoreClient = new StoreClient(link, {
       ...options,
       onClose: () => {
@@ -90,13 +90,13 @@ export class VirtualClients {
   }
 
   /** Connects the transport of a client to the nodes, until {@link disconnect} is called. */
-  connect(link: PortLink, program: Program): void {
+  connect(link: PortTransport, program: Program): void {
     this.#programs.set(link, program);
     for (const { id } of this.#run.scheduler.up) link.attach(id, this.#newPort(id, program));
-    link.leaderChanged(this.#leader);
+    link.setLeader(this.#leader);
   }
 
-  disconnect(link: PortLink): void {
+  disconnect(link: PortTransport): void {
     this.#programs.delete(link);
   }
 
@@ -117,7 +117,7 @@ export class VirtualClients {
   setLeader(leader: number): void {
     if (leader === this.#leader) return;
     this.#leader = leader;
-    this.#inform((link) => link.leaderChanged(leader));
+    this.#inform((link) => link.setLeader(leader));
   }
 
   /** Replaces the connections of a program, so that its requests in flight are lost. */
@@ -128,7 +128,7 @@ export class VirtualClients {
       });
   }
 
-  #inform(update: (link: PortLink, program: Program) => void): void {
+  #inform(update: (link: PortTransport, program: Program) => void): void {
     for (const [link, program] of this.#programs) program.deliver(() => update(link, program));
   }
 
@@ -144,8 +144,8 @@ export class VirtualClients {
       await betweenSlices();
     }
     for (const [client, link] of this.#open) {
-      client.startOver(why);
-      link.startOver();
+      client.resetSession(why);
+      link.reset();
     }
     this.#leader = 0;
     for (const watches of this.#watches.values()) watches.close(createErrorReply('unavailable', why));

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
-import { failureOf } from '../../../src/client/etcd/failures.ts';
+import { translateFailure } from '../../../src/client/etcd/failures.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { EtcdError, REJECTIONS } from '../../../src/net/etcd-errors.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
@@ -173,7 +173,7 @@ test('an etcd that issues no token because it has no leader is not mistaken for 
   });
   const client = await open(etcd, { user: 'ann', password: 'secret' });
   expect(await client.status()).toMatchObject({ version: 'etcd 3.5.0' });
-  expect(failureOf({ kind: 'failed', code: 14, text: NO_LEADER }, false)).toEqual(
+  expect(translateFailure({ kind: 'failed', code: 14, text: NO_LEADER }, false)).toEqual(
     createErrorReply('unavailable', 'The etcd has no leader: a majority of its members must run'),
   );
 });

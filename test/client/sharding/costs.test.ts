@@ -17,7 +17,7 @@ function benchOf(): Bench {
 /** Creates a client that puts each key on the shard that its first character names. It dies after `writes` writes. */
 function client(bench: Bench, name: string, writes?: number): TwoPhaseCommit {
   return new TwoPhaseCommit(new Map(bench.seenBy(writes).entries()), {
-    shardOf: ({ start }) => Number(start[0]),
+    findShard: ({ start }) => Number(start[0]),
     newName: () => name,
     clock: bench.clock,
   });

@@ -2,7 +2,7 @@
  * Tests that new clusters become shards of one store, even if clients die or have wrong lists (src/client/sharding/shard-ids.ts).
  */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { shardsAmong } from '../../../src/client/sharding/shard-ids.ts';
+import { discoverShards } from '../../../src/client/sharding/shard-ids.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
@@ -42,7 +42,7 @@ async function use(
   list: readonly number[],
 ): Promise<boolean> {
   try {
-    await shardsAmong(
+    await discoverShards(
       list.map((i) => at(clusters, i)),
       bench.clock,
     );
@@ -61,7 +61,9 @@ test('at whichever step a client dies, the next client finishes marking the shar
     const bench = new Bench(3, () => 5);
     const tookMs = await bench.run(() => use(bench, bench.seenBy(writes), [0, 1, 2]));
     outcomes.push(tookMs < Infinity);
-    expect(await bench.run(() => shardsAmong(bench.seenBy().toReversed(), bench.clock))).toBeLessThan(4000);
+    expect(await bench.run(() => discoverShards(bench.seenBy().toReversed(), bench.clock))).toBeLessThan(
+      4000,
+    );
   }
   expect(outcomes.slice(0, 4)).toEqual([false, false, false, false]);
   expect(outcomes.at(-1)).toBe(true);
@@ -81,13 +83,13 @@ test('while one cluster is unreachable, either the others know its shard number 
       const some = all.with(missing, { query: away, operate: away });
       let found: readonly (readonly [number, unknown])[] | undefined;
       const look = async (): Promise<void> => {
-        found = [...(await shardsAmong(some, bench.clock))];
+        found = [...(await discoverShards(some, bench.clock))];
       };
       await bench.run(() => look().catch(ignoreExpectedError));
       known.push(found !== undefined);
       if (found === undefined) continue;
       const whole = async (): Promise<void> => {
-        const shards = [...(await shardsAmong(all, bench.clock))];
+        const shards = [...(await discoverShards(all, bench.clock))];
         expect(found).toEqual(
           shards.map(([number, host]) => [number, host === all[missing] ? expect.any(OxideError) : host]),
         );

@@ -152,7 +152,7 @@ export class World {
       },
     };
     const store = new Protocol(new Map(this.shards.map((_, shard) => [shard, this.#linkOf(client, shard)])), {
-      shardOf: ({ start }) => this.#shardOf(start),
+      findShard: ({ start }) => this.#shardOf(start),
       newName: () => `${name}.${++client.coordinators}`,
       clock,
       ...(attemptsMax && { attemptsMax }),
