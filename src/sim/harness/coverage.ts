@@ -14,15 +14,18 @@ interface Progress {
 }
 
 /** The number of initial runs, which discover the fault injection points. */
-const BEGINNING = 3;
+const INITIAL_RUNS = 3;
 /** The safety margin of the suggested timeout, since the machine has other work too. */
-const AMPLE = 1.5;
+const SAFETY_FACTOR = 1.5;
 /** The factor by which to suggest raising the timeout if not even one run has ended. */
-const MORE = 4;
+const FALLBACK_FACTOR = 4;
 
 /** Creates the error that says what was not covered, how much time the simulation needs, and how to set the timeout. */
 export function createIncompleteError({ spentMs, tried, places, isLoading, lines }: Progress): OxideError {
-  const factor = places === undefined ? MORE : (AMPLE * (places + BEGINNING)) / (tried + BEGINNING);
+  const factor =
+    places === undefined
+      ? FALLBACK_FACTOR
+      : (SAFETY_FACTOR * (places + INITIAL_RUNS)) / (tried + INITIAL_RUNS);
   const seconds = 5 * Math.ceil((factor * spentMs) / 5000);
   const spent = `${spentMs / 1000} s`;
   const advice = `How far a simulation gets depends on the machine. This one stopped after ${spent}, before a test runner would time out.

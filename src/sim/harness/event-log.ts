@@ -8,7 +8,7 @@ import { sanitize } from '../../lib/text.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 import { RunHash } from '../engine/run-hash.ts';
-import { Numbering } from './ids.ts';
+import { IdNormalizer } from './ids.ts';
 
 /** An event of a process. A `step` means that its code resumed after a timer or a response. */
 export type ProcessEvent =
@@ -34,8 +34,8 @@ export const TIMER = 'a timer';
 export class EventLog {
   #entries: LoggedEvent[] = [];
   readonly #hash: RunHash = new RunHash();
-  readonly #shape: RunHash = new RunHash();
-  readonly #ids: Numbering = new Numbering();
+  readonly #structureHash: RunHash = new RunHash();
+  readonly #ids: IdNormalizer = new IdNormalizer();
   /** How many entries the hashes cover. */
   #hashed = 0;
 
@@ -53,9 +53,9 @@ export class EventLog {
     for (const { atMs, who, what } of this.#entries.slice(this.#hashed)) {
       this.#hash.number(atMs);
       this.#hash.text(who);
-      this.#hash.text(this.#ids.of(contentOf(what)));
-      this.#shape.number(atMs);
-      this.#shape.text(`${who} ${what.kind === 'text' ? '' : what.reply?.kind}`);
+      this.#hash.text(this.#ids.normalize(serializeEvent(what)));
+      this.#structureHash.number(atMs);
+      this.#structureHash.text(`${who} ${what.kind === 'text' ? '' : what.reply?.kind}`);
     }
     this.#hashed = this.#entries.length;
   }
@@ -72,21 +72,22 @@ export class EventLog {
   }
 
   /** A hash that is the same for runs with the same kinds of events at the same times, even if values differ. */
-  get shape(): string {
+  get structureHash(): string {
     this.#addToHashes();
-    return this.#shape.hex();
+    return this.#structureHash.hex();
   }
 
   /**
    * Labels each step of a process with its fault injection point, which consists of the completed request and the one before. The
    * iterations of a loop therefore get the same labels.
    */
-  placesOf(name: string): readonly string[] {
+  listInjectionPoints(name: string): readonly string[] {
     let before = '';
     return this.#entries.flatMap(({ who, what }) => {
       if (who !== name || what.kind !== 'step') return [];
       // Random ids are removed, so that a loop that generates a new id each time keeps the same label.
-      const text = what.request === undefined ? TIMER : new Numbering().of(requestText(what.request));
+      const text =
+        what.request === undefined ? TIMER : new IdNormalizer().normalize(formatRequest(what.request));
       const now = text.replaceAll(/\d+/g, '#');
       const place = `${before} → ${now}`;
       before = now;
@@ -95,18 +96,18 @@ export class EventLog {
   }
 
   /** Describes the first event that differs between this run and another. */
-  differenceTo(other: EventLog): string {
-    const [ids, otherIds] = [new Numbering(), new Numbering()];
+  describeDifference(other: EventLog): string {
+    const [ids, otherIds] = [new IdNormalizer(), new IdNormalizer()];
     const isOther = (entry: LoggedEvent, at: number): boolean =>
-      ids.of(signOf(entry)) !== otherIds.of(signOf(other.#entries[at]));
+      ids.normalize(summarizeEntry(entry)) !== otherIds.normalize(summarizeEntry(other.#entries[at]));
     const i = this.#entries.findIndex(isOther);
     const one = this.#entries[i] ?? other.#entries[this.#entries.length];
-    return `${signOf(one)} against ${signOf(other.#entries[i])}`;
+    return `${summarizeEntry(one)} against ${summarizeEntry(other.#entries[i])}`;
   }
 }
 
 /** Serializes an event with all its data, for comparison. */
-function contentOf(what: ProcessEvent): string {
+function serializeEvent(what: ProcessEvent): string {
   if (what.kind === 'text') return what.text;
   const { request, reply } = what;
   const sent = request && (decodeWriteOperation(request)?.operation ?? request);
@@ -117,57 +118,57 @@ function contentOf(what: ProcessEvent): string {
   });
 }
 
-function signOf(entry: LoggedEvent | undefined): string {
+function summarizeEntry(entry: LoggedEvent | undefined): string {
   if (entry === undefined) return 'the end';
   const { atMs, who, what } = entry;
   const text =
-    what.kind === 'text' ? what.text : what.request === undefined ? TIMER : requestText(what.request);
+    what.kind === 'text' ? what.text : what.request === undefined ? TIMER : formatRequest(what.request);
   return `"${atMs.toFixed(3)} ${who} ${text}"`;
 }
 
 /** Formats an event as one line. The line is empty for timers, and for the internal requests of clients. */
-export function textOf(what: ProcessEvent): string {
+export function formatEvent(what: ProcessEvent): string {
   if (what.kind === 'text') return what.text;
   const { request, reply } = what;
   if (request === undefined || reply === undefined) return '';
-  const sent = requestText(request);
+  const sent = formatRequest(request);
   if (reply.kind === 'error') return sent === '' ? '' : `${sent} → ${reply.message}`;
   if (reply.kind === 'read') {
-    const isShownAlone = sent === '' || (request.kind === 'query' && isLook(request.query));
-    return isShownAlone ? sent : `${sent} → ${foundIn(reply.result)}`;
+    const isShownAlone = sent === '' || (request.kind === 'query' && isRevisionQuery(request.query));
+    return isShownAlone ? sent : `${sent} → ${formatReadResult(reply.result)}`;
   }
   if (reply.kind !== 'done') return sent;
-  if (!isRefused(reply.result)) return sent;
+  if (!isConditionUnmet(reply.result)) return sent;
   return sent.startsWith('locks ') ? '' : `${sent} → refused: something else is there`;
 }
 
 /** Returns whether the condition of an operation did not hold. */
-function isRefused(result: OperationResult): boolean {
+function isConditionUnmet(result: OperationResult): boolean {
   return result.kind === 'txn' ? !result.succeeded : result.kind === 'put' && result.isUnmet === true;
 }
 
 /** Returns whether a query only reads a key's revision, like Redis's `WATCH`. */
-function isLook(query: Query): boolean {
+function isRevisionQuery(query: Query): boolean {
   return query.kind === 'range' && query.keysOnly;
 }
 
 /** Describes a request in terms of the client's methods. The text is empty for the client's internal requests. */
-function requestText(request: Request): string {
-  if (request.kind === 'query') return queryText(request.query);
+function formatRequest(request: Request): string {
+  if (request.kind === 'query') return formatQuery(request.query);
   const operation = decodeWriteOperation(request)?.operation;
-  return operation === undefined ? '' : operationText(operation);
+  return operation === undefined ? '' : formatOperation(operation);
 }
 
-function queryText(query: Query): string {
+function formatQuery(query: Query): string {
   switch (query.kind) {
     case 'row':
-      return query.key === '' ? '' : `get ${shown(query.key)}`;
+      return query.key === '' ? '' : `get ${formatData(query.key)}`;
     case 'range':
     case 'page': {
       const key = getSingleKey(query.range);
       if (key === '') return '';
-      if (key === undefined) return `scan ${shown(query.range.start)}`.trimEnd();
-      return `${isLook(query) ? 'watch' : 'get'} ${shown(key)}`;
+      if (key === undefined) return `scan ${formatData(query.range.start)}`.trimEnd();
+      return `${isRevisionQuery(query) ? 'watch' : 'get'} ${formatData(key)}`;
     }
     case 'txn':
     case 'leaseTimeToLive':
@@ -180,43 +181,45 @@ function queryText(query: Query): string {
 }
 
 /** Operations on locks are transactions that compare the revision at which the key was created. */
-function operationText(operation: Operation): string {
+function formatOperation(operation: Operation): string {
   if (operation.kind === 'put' && !operation.ignoreValue) {
     const { key, value, onlyIf } = operation;
     const condition =
-      onlyIf === undefined ? '' : ` if it is ${onlyIf.value === undefined ? 'absent' : shown(onlyIf.value)}`;
-    return `${shown(key)}=${shown(value)}${condition}`;
+      onlyIf === undefined
+        ? ''
+        : ` if it is ${onlyIf.value === undefined ? 'absent' : formatData(onlyIf.value)}`;
+    return `${formatData(key)}=${formatData(value)}${condition}`;
   }
   if (operation.kind !== 'txn') return describeCommand(createWriteRequest(operation).command);
   const [held] = operation.compares;
   const [first] = operation.success;
   if (held?.kind !== 'createRevision' || first === undefined)
-    return operation.success.map(stepText).join(', ');
-  const lock = shown(held.range.start);
+    return operation.success.map(formatStep).join(', ');
+  const lock = formatData(held.range.start);
   if (first.kind === 'put' && first.key === held.range.start)
     return held.operand === 0 ? `locks ${lock}` : '';
   if (first.kind === 'deleteRange' && first.range.start === held.range.start) return `frees ${lock}`;
-  return `${operation.success.map(stepText).join(', ')} with ${lock}`;
+  return `${operation.success.map(formatStep).join(', ')} with ${lock}`;
 }
 
-function stepText(step: TxnStep): string {
-  return step.kind === 'range' ? queryText(step) : operationText(step);
+function formatStep(step: TxnStep): string {
+  return step.kind === 'range' ? formatQuery(step) : formatOperation(step);
 }
 
-function foundIn(result: QueryResult): string {
-  if (result.kind === 'row') return result.row === undefined ? 'nothing' : valueText(result.row.value);
+function formatReadResult(result: QueryResult): string {
+  if (result.kind === 'row') return result.row === undefined ? 'nothing' : formatValue(result.row.value);
   if (result.kind !== 'range' && result.kind !== 'page') return result.kind;
   const [row] = result.rows;
   if (row === undefined) return 'nothing';
-  return result.rows.length === 1 ? valueText(row.value) : `${result.rows.length} keys`;
+  return result.rows.length === 1 ? formatValue(row.value) : `${result.rows.length} keys`;
 }
 
-function valueText(value: Uint8Array): string {
+function formatValue(value: Uint8Array): string {
   const text = sanitize(decodeUtf8Lossy(value));
   return text.length > VALUE_CHARS_MAX ? `${text.slice(0, VALUE_CHARS_MAX)}…` : text;
 }
 
 /** Formats a key or value, and truncates it if it is long. */
-function shown(data: string): string {
-  return valueText(fromLatin1(data));
+function formatData(data: string): string {
+  return formatValue(fromLatin1(data));
 }

@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { types } from 'node:util';
 import { getErrorMessage } from '../../lib/errors.ts';
-import { isOfUser } from './real-resources.ts';
+import { isUserFrame } from './real-resources.ts';
 import type { RunResult } from './run.ts';
 
 interface Repetition {
-  /** Repeats the run with only the named faults. See `RunChoice` for `isLogged`. */
-  readonly again: (only?: ReadonlySet<string>, isLogged?: boolean) => Promise<RunResult>;
+  /** Repeats the run with only the named faults. See `RunOptions` for `isLogged`. */
+  readonly rerun: (only?: ReadonlySet<string>, isLogged?: boolean) => Promise<RunResult>;
   /** The lines that opened real resources (see `RealResources`). */
   readonly places: ReadonlySet<string>;
   /** Whether the run has a single fault, and is known to pass without it. */
@@ -17,17 +17,18 @@ interface Repetition {
 }
 
 /** Returns the error of a failed run, extended with the events that led to it. */
-export async function explained(
+export async function explainFailure(
   seed: number,
   failed: RunResult,
-  { again, places, isSimple }: Repetition,
+  { rerun, places, isSimple }: Repetition,
 ): Promise<unknown> {
-  const second = await again(undefined, isSimple);
-  if (second.log.shape !== failed.log.shape)
-    return extended(failed.error, unlike(seed, failed, second, places));
-  const shown = isSimple ? second : await again(await minimizeFaults(failed, again), true);
+  const second = await rerun(undefined, isSimple);
+  if (second.log.structureHash !== failed.log.structureHash)
+    return appendToError(failed.error, describeNondeterminism(seed, failed, second, places));
+  const shown = isSimple ? second : await rerun(await minimizeFaults(failed, rerun), true);
   // The failure may depend on global state of the first runs.
-  if (!shown.isFailed) return extended(failed.error, unlike(seed, failed, shown, places));
+  if (!shown.isFailed)
+    return appendToError(failed.error, describeNondeterminism(seed, failed, shown, places));
   const { error, atMs, story, faults, text } = shown;
   const seconds = (atMs / 1000).toFixed(3);
   const ofAll = faults.length === failed.faults.length ? '' : ` of its ${failed.faults.length}`;
@@ -35,8 +36,8 @@ export async function explained(
     faults.length === 0
       ? 'without faults'
       : `with ${faults.length}${ofAll} fault${faults.length === 1 && ofAll === '' ? '' : 's'}`;
-  const real = places.size === 0 ? '' : `It uses something real:\n${listed(places)}\n\n`;
-  return extended(
+  const real = places.size === 0 ? '' : `It uses something real:\n${formatList(places)}\n\n`;
+  return appendToError(
     error,
     `Seed ${seed} fails after ${seconds} s of virtual time, ${cause}:
 
@@ -52,40 +53,46 @@ Watch the store:       npx oxide-kv replay ${save(`seed-${seed}-${failed.log.has
  * Removes faults for as long as the run fails with the same error: first all, then halves, and at last single ones (Zeller and
  * Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). It has no time limit, so every machine gives the same report.
  */
-async function minimizeFaults(failed: RunResult, again: Repetition['again']): Promise<ReadonlySet<string>> {
+async function minimizeFaults(failed: RunResult, rerun: Repetition['rerun']): Promise<ReadonlySet<string>> {
   let needed = failed.faults;
   for (let size = needed.length; size > 0; size = Math.min(Math.floor(size / 2), needed.length)) {
     // The last faults are removed first, because most of them began after the damage was done.
     for (let end = needed.length; end > 0; end -= size) {
       const fewer = [...needed.slice(0, Math.max(0, end - size)), ...needed.slice(end)];
-      const tried = await again(new Set(fewer));
-      if (tried.isFailed && originOf(tried.error) === originOf(failed.error)) needed = fewer;
+      const tried = await rerun(new Set(fewer));
+      if (tried.isFailed && findErrorOrigin(tried.error) === findErrorOrigin(failed.error)) needed = fewer;
     }
   }
   return new Set(needed);
 }
 
 /** Identifies an error by the line that threw it, because its message may contain other numbers in another run. */
-function originOf(error: unknown): string {
+function findErrorOrigin(error: unknown): string {
   const lines = types.isNativeError(error) ? (error.stack ?? '').split('\n') : [];
-  return lines.find(isOfUser) ?? getErrorMessage(error);
+  return lines.find(isUserFrame) ?? getErrorMessage(error);
 }
 
-const CHANGING =
+const NONDETERMINISM_HINT =
   'Either something outside of the test changes from run to run, such as a counter or random numbers that a library caches, or code saved a reference to a function such as randomUUID before the simulation began';
 
 /** Returns the warning that values differ between two runs, although their events are the same. */
-export function changing(one: RunResult, other: RunResult): string {
-  return `Values change from run to run of a simulation: ${one.log.differenceTo(other.log)}. ${CHANGING}`;
+export function describeChangingValues(one: RunResult, other: RunResult): string {
+  return `Values change from run to run of a simulation: ${one.log.describeDifference(other.log)}. ${NONDETERMINISM_HINT}`;
 }
 
 /** Returns the error message for two runs of a seed that differ, with possible reasons. */
-export function unlike(seed: number, one: RunResult, other: RunResult, places: ReadonlySet<string>): string {
-  const why = places.size === 0 ? `${CHANGING}.` : `It uses something real:\n${listed(places)}`;
-  return `Seed ${seed} cannot be repeated: one run has ${one.log.differenceTo(other.log)}.\n${why}\n`;
+export function describeNondeterminism(
+  seed: number,
+  one: RunResult,
+  other: RunResult,
+  places: ReadonlySet<string>,
+): string {
+  const why =
+    places.size === 0 ? `${NONDETERMINISM_HINT}.` : `It uses something real:\n${formatList(places)}`;
+  return `Seed ${seed} cannot be repeated: one run has ${one.log.describeDifference(other.log)}.\n${why}\n`;
 }
 
-export function listed(places: ReadonlySet<string>): string {
+export function formatList(places: ReadonlySet<string>): string {
   return [...places].map((place) => `  ${place}`).join('\n');
 }
 
@@ -99,7 +106,7 @@ function save(name: string, text: string): string {
 }
 
 /** Appends text to an error's message. The error is changed in place, so that a test runner still shows its line and its diff. */
-function extended(error: unknown, text: string): unknown {
+function appendToError(error: unknown, text: string): unknown {
   if (!types.isNativeError(error)) return new Error(`${getErrorMessage(error)}\n\n${text}`, { cause: error });
   const { message, stack = '' } = error;
   const value = `${message}\n\n${text}`;

@@ -26,13 +26,13 @@ export interface ProcessEnvironment {
 }
 
 /** Replaces a Node.js function in a simulated process. `real` is the original function, bound to the receiver `self`. */
-export type StandIn = (
+export type Fake = (
   env: ProcessEnvironment,
   args: readonly unknown[],
   real: (...args: readonly unknown[]) => unknown,
   self: unknown,
 ) => unknown;
-export type StandIns = Readonly<Record<string, StandIn>>;
+export type Fakes = Readonly<Record<string, Fake>>;
 
 /** A request for one or two random elements is taken to be for a decision, and a longer one for an id. */
 const ID_LENGTH_MIN = 3;
@@ -81,20 +81,20 @@ function randomInt(env: ProcessEnvironment, args: readonly unknown[]): unknown {
   return toCallback(env, args, min + (id.readUIntBE(0, id.length) % (end - min)));
 }
 
-const randomBytes: StandIn = (env, args) => toCallback(env, args, fill(env, Buffer.alloc(Number(args[0]))));
+const randomBytes: Fake = (env, args) => toCallback(env, args, fill(env, Buffer.alloc(Number(args[0]))));
 
 /** Fakes for the random number functions of `node:crypto` and of the global `crypto`. */
-export const CHANCE: StandIns = {
+export const RANDOM_FAKES: Fakes = {
   randomUUID: randomUuid,
   getRandomValues: (env, [into]) => fill(env, into),
   randomBytes,
   pseudoRandomBytes: randomBytes,
-  randomFill: (env, args) => toCallback(env, args, fill(env, ...placeIn(args))),
-  randomFillSync: (env, args) => fill(env, ...placeIn(args)),
+  randomFill: (env, args) => toCallback(env, args, fill(env, ...parseFillArguments(args))),
+  randomFillSync: (env, args) => fill(env, ...parseFillArguments(args)),
   randomInt,
 };
 
-function placeIn([into, ...place]: readonly unknown[]): [unknown, ...unknown[]] {
+function parseFillArguments([into, ...place]: readonly unknown[]): [unknown, ...unknown[]] {
   return [into, ...place.filter((each) => typeof each === 'number')];
 }
 
@@ -119,22 +119,22 @@ function instant(env: ProcessEnvironment): unknown {
   return call(getValueAtPath(globalThis, 'Temporal', 'Instant'), 'fromEpochMilliseconds', env.wallMs());
 }
 
-const inZone: StandIn = (env, [zone = new Intl.DateTimeFormat().resolvedOptions().timeZone]) =>
+const inZone: Fake = (env, [zone = new Intl.DateTimeFormat().resolvedOptions().timeZone]) =>
   call(instant(env), 'toZonedDateTimeISO', zone);
-const partOf =
-  (method: string): StandIn =>
+const createTemporalFake =
+  (method: string): Fake =>
   (...of) =>
     call(inZone(...of), method);
 
 /** Fakes for `Temporal.Now`, which only newer versions of Node.js have. */
-export const TEMPORAL_NOW: StandIns = {
+export const TEMPORAL_NOW: Fakes = {
   instant,
   zonedDateTimeISO: inZone,
-  plainDateTimeISO: partOf('toPlainDateTime'),
-  plainDateISO: partOf('toPlainDate'),
-  plainTimeISO: partOf('toPlainTime'),
+  plainDateTimeISO: createTemporalFake('toPlainDateTime'),
+  plainDateISO: createTemporalFake('toPlainDate'),
+  plainTimeISO: createTemporalFake('toPlainTime'),
 };
 
-const print: StandIn = (env, args) => env.print(format(...args));
+const print: Fake = (env, args) => env.print(format(...args));
 /** Console output becomes part of the event log. */
-export const CONSOLE: StandIns = { log: print, info: print, debug: print, warn: print, error: print };
+export const CONSOLE: Fakes = { log: print, info: print, debug: print, warn: print, error: print };

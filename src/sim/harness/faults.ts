@@ -6,7 +6,7 @@
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
-import { type Holder, Locks } from './locks.ts';
+import { type Holder, LockTracker } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
 import { type EventLog, TIMER } from './event-log.ts';
 import type { SimulatedStore } from './simulated-store.ts';
@@ -45,7 +45,7 @@ export type FaultPlan =
   | { readonly kind: 'seed'; readonly seed: number; readonly only: ReadonlySet<string> | undefined };
 
 /** Returns whether the store's nodes get faults too, which they do in about half of the runs with random faults. */
-export function harmsNodes(plan: FaultPlan): boolean {
+export function hasNodeFaults(plan: FaultPlan): boolean {
   return plan.kind === 'seed' && new Random(`${plan.seed}/faults/nodes`).chance(0.5);
 }
 
@@ -59,7 +59,7 @@ const NODE_REST_MS = 1000;
 
 /** The next fault of a process, which is valid until the process restarts. */
 interface PlannedFault {
-  readonly life: number;
+  readonly bootId: number;
   /** Counts the faults since the process last started, from 1. */
   readonly nth: number;
   readonly atStep: number;
@@ -68,12 +68,12 @@ interface PlannedFault {
 
 interface Reporting {
   readonly log: (text: string) => void;
-  readonly locks: Locks;
+  readonly locks: LockTracker;
 }
 
 export class Faults {
   /** The names of the faults that were injected. */
-  readonly done: string[] = [];
+  readonly injected: string[] = [];
   readonly #plan: FaultPlan;
   readonly #store: SimulatedStore;
   readonly #reporting: Reporting;
@@ -95,36 +95,36 @@ export class Faults {
     const random = this.#random('kinds');
     const kinds = ALL_FAULTS.filter(() => random.chance(0.6));
     this.#kinds = kinds.length > 0 ? kinds : ALL_FAULTS;
-    if (harmsNodes(plan)) this.#disturbNodes(random);
+    if (hasNodeFaults(plan)) this.#injectNodeFaults(random);
   }
 
   /** Called before each step of a process. */
-  stepping(supervised: SupervisedProcess): void {
+  beforeStep(supervised: SupervisedProcess): void {
     const plan = this.#plan;
     if (this.#isOver || plan.kind === 'none' || supervised.isDone) return;
-    const { name, life, process } = supervised;
+    const { name, bootId, process } = supervised;
     if (plan.kind === 'single') {
       const { single } = plan;
-      if (name === single.process && life === 1 && process.steps === single.step)
+      if (name === single.process && bootId === 1 && process.steps === single.step)
         this.#inject(supervised, single.fault, single.ms, `${name}.${single.step}`);
       return;
     }
     let planned = this.#planned.get(supervised);
-    if (planned?.life !== life) planned = this.#planNext(supervised, 1);
+    if (planned?.bootId !== bootId) planned = this.#planNext(supervised, 1);
     if (process.steps < planned.atStep) return;
     const { nth, random } = planned;
     this.#planNext(supervised, nth + 1);
     const fault = random.pick(this.#kinds);
     const ttlMs =
-      fault === 'isolate' ? 0 : (this.#reporting.locks.ttlsOf(name, this.#store.time.nowMs())[0] ?? 0);
+      fault === 'isolate' ? 0 : (this.#reporting.locks.listTtls(name, this.#store.time.nowMs())[0] ?? 0);
     const msMax = Math.max(FAULTS[fault].msMax, ttlMs + SINGLE_MS_MIN);
     const ms = MS_MIN * (msMax / MS_MIN) ** random.ratio();
     if (fault !== 'crash' || supervised.restarts)
-      this.#inject(supervised, fault, ms, `${name}${life}.${nth}`);
+      this.#inject(supervised, fault, ms, `${name}${bootId}.${nth}`);
   }
 
   /** Whether some fault is still active. */
-  get isOn(): boolean {
+  get isActive(): boolean {
     return this.#ends.size > 0;
   }
 
@@ -139,16 +139,16 @@ export class Faults {
   }
 
   #planNext(supervised: SupervisedProcess, nth: number): PlannedFault {
-    const { name, life, process } = supervised;
-    const random = this.#random(`${name}${life}.${nth}`);
+    const { name, bootId, process } = supervised;
+    const random = this.#random(`${name}${bootId}.${nth}`);
     const atStep = process.steps + Math.floor(STEPS_MAX ** random.ratio());
-    const planned = { life, nth, atStep, random };
+    const planned = { life: bootId, nth, atStep, random };
     this.#planned.set(supervised, planned);
     return planned;
   }
 
   /** Injects faults into one node after the other. */
-  #disturbNodes(random: Random): void {
+  #injectNodeFaults(random: Random): void {
     const gapMs = NODE_GAP_MS * random.pick([0.25, 1, 1, 4]);
     const next = (nth: number, restMs: number): void =>
       this.#store.alarm(restMs - Math.log(1 - random.ratio()) * gapMs, () => {
@@ -165,7 +165,7 @@ export class Faults {
 
   #inject(target: Target, fault: Fault, ms: number, name: string): void {
     if (this.#plan.kind === 'seed' && this.#plan.only?.has(name) === false) return;
-    this.done.push(name);
+    this.injected.push(name);
     const { text, end } = FAULTS[fault];
     this.totalMs += ms;
     this.#reporting.log(`${target.name} ${text} for ${Math.round(ms)} ms`);
@@ -187,18 +187,18 @@ const SINGLE_MS_MIN = 2000;
  *
  * @param log the events of a run without faults
  */
-export function singleFaults(
+export function listSingleFaults(
   log: EventLog,
   processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[],
 ): readonly LongFault[] {
   return (['freeze', 'crash', 'isolate'] as const).flatMap((fault) =>
     processes.flatMap(({ name, restarts }) => {
       if (fault === 'crash' && !restarts) return [];
-      const places = log.placesOf(name);
+      const places = log.listInjectionPoints(name);
       // A step that was caused by a timer has no response to lose.
       const chosen = [...new Set(places)].filter((place) => fault !== 'isolate' || !place.endsWith(TIMER));
       const steps = chosen.map((place) => places.indexOf(place) + 1);
-      return durationsAt(log, name, steps).map((all, i) => {
+      return computeDurations(log, name, steps).map((all, i) => {
         const [ms = 0, ...shorterMs] =
           fault === 'isolate' ? [Math.min(FAULTS.isolate.msMax, all[0] ?? 0)] : all;
         return { process: name, step: at(steps, i), fault, ms, shorterMs };
@@ -208,16 +208,20 @@ export function singleFaults(
 }
 
 /** For each of these steps of a process, computes the fault durations that outlast its locks, longest first. */
-function durationsAt(log: EventLog, name: string, steps: readonly number[]): readonly (readonly number[])[] {
+function computeDurations(
+  log: EventLog,
+  name: string,
+  steps: readonly number[],
+): readonly (readonly number[])[] {
   const holder: Holder = { name };
-  const locks = new Locks();
+  const locks = new LockTracker();
   const chosen = new Set(steps);
   let step = 0;
   return log.entries.flatMap(({ who, what, atMs }) => {
     if (who !== name || what.kind !== 'step') return [];
     const { request, reply } = what;
-    if (request !== undefined && reply !== undefined) locks.answered({ holder, atMs }, request, reply);
+    if (request !== undefined && reply !== undefined) locks.recordResponse({ holder, atMs }, request, reply);
     step += 1;
-    return chosen.has(step) ? [[...locks.ttlsOf(name, atMs), 0].map((ttlMs) => ttlMs + SINGLE_MS_MIN)] : [];
+    return chosen.has(step) ? [[...locks.listTtls(name, atMs), 0].map((ttlMs) => ttlMs + SINGLE_MS_MIN)] : [];
   });
 }

@@ -11,17 +11,17 @@ import { types } from 'node:util';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import {
-  CHANCE,
+  RANDOM_FAKES,
   CONSOLE,
   type ProcessEnvironment,
-  type StandIn,
-  type StandIns,
+  type Fake,
+  type Fakes,
   TEMPORAL_NOW,
   hrtime,
   uptime,
 } from './fakes.ts';
 import { PERFORMANCE } from './timeline.ts';
-import { PROMISES, SCHEDULER, TIMERS, abortAfter, timerOf } from './timers.ts';
+import { PROMISES, SCHEDULER, TIMERS, abortAfter, findTimer } from './timers.ts';
 
 /** The environment of the running code, or undefined if that code is not simulated. */
 export const CALLER: AsyncLocalStorage<ProcessEnvironment> = new AsyncLocalStorage<ProcessEnvironment>();
@@ -37,7 +37,7 @@ interface Replaced {
 
 /** The replacements that are installed, oldest first. `users` counts the simulations that need them. */
 const replaced: Replaced[] = [];
-const standIns: WeakSet<object> = new WeakSet();
+const installedFakes: WeakSet<object> = new WeakSet();
 let users = 0;
 
 function put(owner: object, name: string, by: PropertyDescriptor): void {
@@ -52,23 +52,23 @@ function putValue(owner: object, name: string, value: object): void {
 }
 
 /** Replaces `owner[name]` for simulated callers. All others still get the real function. */
-function replace(owner: object, name: string, simulated: StandIn): void {
+function replace(owner: object, name: string, simulated: Fake): void {
   const real: unknown = Reflect.get(owner, name);
-  if (typeof real !== 'function' || standIns.has(real)) return;
+  if (typeof real !== 'function' || installedFakes.has(real)) return;
   // A property that cannot be replaced is skipped. Node.js implements it by calling another function, which is replaced.
   if (Object.getOwnPropertyDescriptor(owner, name)?.configurable === false) return;
-  const standIn = function (this: unknown, ...args: unknown[]): unknown {
+  const fake = function (this: unknown, ...args: unknown[]): unknown {
     const env = CALLER.getStore();
-    const goOn = (...given: readonly unknown[]): unknown => Reflect.apply(real, this, given);
-    return env === undefined ? goOn(...args) : simulated(env, args, goOn, this);
+    const callReal = (...given: readonly unknown[]): unknown => Reflect.apply(real, this, given);
+    return env === undefined ? callReal(...args) : simulated(env, args, callReal, this);
   };
   // The properties of the function are copied, because `promisify` needs them.
-  Object.defineProperties(standIn, Object.getOwnPropertyDescriptors(real));
-  standIns.add(standIn);
-  putValue(owner, name, standIn);
+  Object.defineProperties(fake, Object.getOwnPropertyDescriptors(real));
+  installedFakes.add(fake);
+  putValue(owner, name, fake);
 }
 
-function replaceAll(owner: unknown, by: StandIns): void {
+function replaceAll(owner: unknown, by: Fakes): void {
   // Not every realm has all of these objects.
   if (typeof owner !== 'object' && typeof owner !== 'function') return;
   for (const [name, simulated] of Object.entries(by)) replace(owner ?? {}, name, simulated);
@@ -77,29 +77,30 @@ function replaceAll(owner: unknown, by: StandIns): void {
 function replaceClearing(owner: object): void {
   for (const name of ['clearTimeout', 'clearInterval', 'clearImmediate']) {
     const real: unknown = Reflect.get(owner, name);
-    if (typeof real !== 'function' || standIns.has(real)) continue;
+    if (typeof real !== 'function' || installedFakes.has(real)) continue;
     const clear = (given: unknown): void =>
-      void (timerOf(given, CALLER.getStore())?.close() ?? Reflect.apply(real, undefined, [given]));
-    standIns.add(clear);
+      void (findTimer(given, CALLER.getStore())?.close() ?? Reflect.apply(real, undefined, [given]));
+    installedFakes.add(clear);
     putValue(owner, name, clear);
   }
 }
 
 /** Returns the arguments for the real `Date`. A simulated caller that passes none gets the time of its own wall clock. */
-function dated(args: readonly unknown[]): readonly unknown[] {
+function resolveDateArguments(args: readonly unknown[]): readonly unknown[] {
   const env = args.length === 0 ? CALLER.getStore() : undefined;
   return env === undefined ? args : [env.wallMs()];
 }
 
 function replaceDate(realm: object): void {
   const real: unknown = Reflect.get(realm, 'Date');
-  if (typeof real !== 'function' || standIns.has(real)) return;
+  if (typeof real !== 'function' || installedFakes.has(real)) return;
   replaceAll(real, { now: (env) => env.wallMs() });
   const date = new Proxy(real, {
-    construct: (target, args, newTarget): object => Reflect.construct(target, dated(args), newTarget),
-    apply: (target) => String(Reflect.construct(target, dated([]))),
+    construct: (target, args, newTarget): object =>
+      Reflect.construct(target, resolveDateArguments(args), newTarget),
+    apply: (target) => String(Reflect.construct(target, resolveDateArguments([]))),
   });
-  standIns.add(date);
+  installedFakes.add(date);
   putValue(realm, 'Date', date);
   putValue(Reflect.get(real, 'prototype'), 'constructor', date);
 }
@@ -113,14 +114,14 @@ function replaceProperty(
   const was = Object.getOwnPropertyDescriptor(owner, name);
   if (was === undefined) return;
   const get: unknown = Reflect.get(was, 'get');
-  if (typeof get === 'function' && standIns.has(get)) return;
-  const standIn = function (this: unknown): unknown {
+  if (typeof get === 'function' && installedFakes.has(get)) return;
+  const fake = function (this: unknown): unknown {
     const env = CALLER.getStore();
     const real = (): unknown => (typeof get === 'function' ? Reflect.apply(get, this, []) : was.value);
     return env === undefined ? real() : simulated(env, real);
   };
-  standIns.add(standIn);
-  put(owner, name, { get: standIn });
+  installedFakes.add(fake);
+  put(owner, name, { get: fake });
 }
 
 /** Makes `Intl.DateTimeFormat` use the simulated time when it is given no date. */
@@ -134,7 +135,7 @@ function replaceFormats({ prototype }: typeof Intl.DateTimeFormat): void {
 }
 
 /** Gives responses a `Date` header in virtual time. Node.js would take it from a clock of its own. */
-const writeHead: StandIn = (env, args, real, response) => {
+const writeHead: Fake = (env, args, real, response) => {
   if (response instanceof Object && Reflect.get(response, 'sendDate') === true) {
     const call = (method: string, ...of: readonly string[]): unknown =>
       Reflect.apply(Reflect.get(response, method), response, of);
@@ -144,7 +145,7 @@ const writeHead: StandIn = (env, args, real, response) => {
 };
 
 /** Vitest keeps timers of its own for functions such as `vi.waitFor()`. */
-function timersOfVitest(): unknown {
+function findVitestTimers(): unknown {
   const symbol = Object.getOwnPropertySymbols(globalThis).find(
     ({ description }) => description === 'vitest:SAFE_TIMERS',
   );
@@ -152,7 +153,7 @@ function timersOfVitest(): unknown {
 }
 
 function replaceEverything(realm: object): void {
-  const kept = timersOfVitest();
+  const kept = findVitestTimers();
   for (const owner of [globalThis, realm, timers, ...(isObject(kept) ? [kept] : [])]) {
     replaceAll(owner, TIMERS);
     replaceClearing(owner);
@@ -162,14 +163,14 @@ function replaceEverything(realm: object): void {
     replaceAll(of('AbortSignal'), { timeout: abortAfter });
     replaceAll(of('Math'), { random: (env) => env.random.ratio() });
     replaceAll(of('performance'), PERFORMANCE);
-    replaceAll(of('crypto'), CHANCE);
+    replaceAll(of('crypto'), RANDOM_FAKES);
     replaceAll(of('console'), CONSOLE);
     replaceAll(getValueAtPath(of('Temporal'), 'Now'), TEMPORAL_NOW);
     replaceDate(owner);
   }
   replaceAll(timersPromises, PROMISES);
   replaceAll(timersPromises.scheduler, SCHEDULER);
-  replaceAll(nodeCrypto, CHANCE);
+  replaceAll(nodeCrypto, RANDOM_FAKES);
   const clock = Reflect.getPrototypeOf(performance);
   if (clock !== null) replaceProperty(clock, 'timeOrigin', (env) => env.wallMs() - env.nowMs());
   replaceFormats(Intl.DateTimeFormat);

@@ -2,10 +2,10 @@
 import { Random } from '../../lib/random.ts';
 
 /** A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed. */
-export type Mark = Uint8Array;
+export type IdMask = Uint8Array;
 
 /** The mask for runs that may repeat the ids of other runs. */
-const NO_MARK: Mark = new Uint8Array(16);
+const NO_MASK: IdMask = new Uint8Array(16);
 /** The run counter starts at a random value, because earlier programs may have left files that are named after their ids. */
 let run = Math.floor(Math.random() * 4096 ** 4);
 
@@ -14,11 +14,11 @@ let run = Math.floor(Math.random() * 4096 ** 4);
  * the low half of a 4-byte word. This makes short ids and prefixes of long ids unique too, while the high half, which comes from
  * the seed, decides how ids sort.
  */
-export function newMark(): Mark {
+export function createIdMask(): IdMask {
   run = (run + 1) % 4096 ** 4;
-  const mark = new DataView(new ArrayBuffer(16));
-  for (let i = 0; i < 4; i++) mark.setUint32(4 * i, Math.floor(run / 4096 ** i) % 4096);
-  return new Uint8Array(mark.buffer);
+  const mask = new DataView(new ArrayBuffer(16));
+  for (let i = 0; i < 4; i++) mask.setUint32(4 * i, Math.floor(run / 4096 ** i) % 4096);
+  return new Uint8Array(mask.buffer);
 }
 
 /**
@@ -26,16 +26,16 @@ export function newMark(): Mark {
  */
 export class Ids {
   readonly #random: Random;
-  readonly #mark: Mark;
+  readonly #mask: IdMask;
 
-  constructor(seed: string, mark: Mark = NO_MARK) {
+  constructor(seed: string, mask: IdMask = NO_MASK) {
     this.#random = new Random(`${seed}/ids`);
-    this.#mark = mark;
+    this.#mask = mask;
   }
 
   fill(bytes: Uint8Array): void {
     for (let i = 0; i < bytes.length; i++)
-      bytes[i] = this.#random.int(0, 255) ^ (this.#mark[i % this.#mark.length] ?? 0);
+      bytes[i] = this.#random.int(0, 255) ^ (this.#mask[i % this.#mask.length] ?? 0);
   }
 }
 
@@ -47,10 +47,10 @@ const MIXED = /^(?=.*[a-z])(?=.*[A-Z]).{20}/;
 const HEX = /(?<![\da-f])(?:[\da-f]{2}){4,}(?![\da-f])(?:-(?:[\da-f]{2}){2,})*/gi;
 
 /** Replaces each random id by a number, in order of appearance. Texts that differ only in their ids become equal. */
-export class Numbering {
+export class IdNormalizer {
   readonly #numbers: Map<string, number> = new Map();
 
-  of(text: string): string {
+  normalize(text: string): string {
     return text.replaceAll(WORD, (word: string, random?: string) =>
       random !== undefined || MIXED.test(word)
         ? this.#number(word)

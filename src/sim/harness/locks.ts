@@ -36,18 +36,18 @@ interface Caller {
 /** A key that lives longer than this is taken to be data, such as a record of served requests, and not a lock. */
 const LOCK_MS_MAX = 3_600_000;
 
-export class Locks {
+export class LockTracker {
   readonly #held: Map<string, Lock> = new Map();
 
   /** Must be called with each response of the store, even if the process never receives it. */
-  answered(caller: Caller, request: Request, reply: Reply): void {
+  recordResponse(caller: Caller, request: Request, reply: Reply): void {
     if (reply.kind !== 'done') return;
     const operation = decodeWriteOperation(request)?.operation;
     if (operation !== undefined) this.#follow(operation, reply.result, caller);
   }
 
   /** Lists the TTLs of the locks that a process holds, longest first. */
-  ttlsOf(name: string, atMs: number): readonly number[] {
+  listTtls(name: string, atMs: number): readonly number[] {
     const own = [...this.#held.values()].filter(
       ({ holder, ttlMs, untilMs }) => holder.name === name && ttlMs <= LOCK_MS_MAX && untilMs > atMs,
     );
@@ -71,7 +71,7 @@ export class Locks {
       for (const each of gone) if (contains(step.range, each)) this.#held.delete(each);
     }
     if (step.kind !== 'txn' || result.kind !== 'txn') return;
-    const keys = new Set(result.succeeded ? step.compares.flatMap(absentKey) : []);
+    const keys = new Set(result.succeeded ? step.compares.flatMap(findAbsentKey) : []);
     for (const [i, each] of (result.succeeded ? step.success : step.failure).entries()) {
       const response = result.responses[i];
       if (response !== undefined) this.#follow(each, response, caller, keys);
@@ -94,7 +94,7 @@ export class Locks {
 }
 
 /** Returns the key that a condition requires to be absent, or an empty list. */
-function absentKey(compare: Compare): readonly string[] {
+function findAbsentKey(compare: Compare): readonly string[] {
   const { kind, range, result, operand } = compare;
   const key = getSingleKey(range);
   const isAbsent = kind !== 'value' && kind !== 'lease' && result === 'equal' && operand === 0;

@@ -2,19 +2,19 @@
 import { getValueAtPath } from '../../lib/validate.ts';
 
 /** The resources that the module loader uses: files, or the thread of a custom loader. */
-const OF_LOADERS = /^(?:FSReq|MessagePort)/;
+const LOADER_RESOURCES = /^(?:FSReq|MessagePort)/;
 
-function openCount(): number {
-  return process.getActiveResourcesInfo().filter((name) => OF_LOADERS.test(name)).length;
+function countLoaderResources(): number {
+  return process.getActiveResourcesInfo().filter((name) => LOADER_RESOURCES.test(name)).length;
 }
 
 /** An instance must be created while no module is loading. */
 export class Modules {
-  readonly #openBefore: number = openCount();
+  readonly #openBefore: number = countLoaderResources();
 
   get areLoading(): boolean {
     // Vitest has a second loader.
     const resolving = getValueAtPath(globalThis, '__vitest_worker__', 'resolvingModules');
-    return (resolving instanceof Set && resolving.size > 0) || openCount() > this.#openBefore;
+    return (resolving instanceof Set && resolving.size > 0) || countLoaderResources() > this.#openBefore;
   }
 }

@@ -4,7 +4,7 @@ import { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { Program } from '../time-travel/virtual-clients.ts';
 import { CALLER } from './globals.ts';
-import { Ids, type Mark } from './ids.ts';
+import { Ids, type IdMask } from './ids.ts';
 import type { Holder } from './locks.ts';
 import type { ProcessEnvironment } from './fakes.ts';
 import type { ProcessEvent } from './event-log.ts';
@@ -23,22 +23,22 @@ const PID_MAX = 4_194_304;
 /** Receives the events of a process. */
 export interface Observer {
   /** Called when the store has responded. The process may receive the response now, later or never. */
-  answered(request: Request, reply: Reply): void;
+  onResponse(request: Request, reply: Reply): void;
   /** Called before each step, so that a fault can come first. */
-  stepping(): void;
-  happened(what: ProcessEvent): void;
+  beforeStep(): void;
+  onEvent(what: ProcessEvent): void;
   /** Called when the process has an uncaught error. */
-  failed(error: unknown): void;
+  onError(error: unknown): void;
   /** Called when the process has called `process.exit()`. */
-  exited(code: number): void;
+  onExit(code: number): void;
 }
 
 /** Identifies one start of a process. */
-interface Life {
+interface Boot {
   /** Counts the starts of the process, from 1. */
-  readonly life: number;
+  readonly bootId: number;
   /** The run's mask for random ids. */
-  readonly mark?: Mark | undefined;
+  readonly mask?: IdMask | undefined;
 }
 
 /** A simulated process from one start to its end. A restart creates a new instance. */
@@ -70,13 +70,13 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   #readCount = 0;
   #aheadMs = 0;
   /** The callbacks that became due while the process was frozen. */
-  #late: { readonly run: () => void; readonly isTimer: boolean }[] = [];
+  #deferred: { readonly run: () => void; readonly isTimer: boolean }[] = [];
 
-  constructor(name: string, { life, mark }: Life, store: SimulatedStore, observer: Observer) {
-    const seed = `${store.seed}/${name}/${life}`;
+  constructor(name: string, { bootId, mask }: Boot, store: SimulatedStore, observer: Observer) {
+    const seed = `${store.seed}/${name}/${bootId}`;
     this.name = name;
     this.random = new Random(seed);
-    this.ids = new Ids(seed, mark);
+    this.ids = new Ids(seed, mask);
     this.pid = new Random(`${seed}/pid`).int(2, PID_MAX);
     this.store = store;
     this.#observer = observer;
@@ -141,27 +141,27 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   }
 
   print(text: string): void {
-    if (!this.isDead) this.#observer.happened({ kind: 'text', text });
+    if (!this.isDead) this.#observer.onEvent({ kind: 'text', text });
   }
 
   fail(error: unknown): void {
-    if (!this.isDead) this.#observer.failed(error);
+    if (!this.isDead) this.#observer.onError(error);
   }
 
   exit(code: number): never {
-    if (!this.isDead) this.#observer.exited(code);
+    if (!this.isDead) this.#observer.onExit(code);
     // Throwing stops the code after the call. The process is dead, so the error has no other effect.
     throw new Error(`The process has ended with code ${code}`);
   }
 
   deliver(run: () => void, request?: Request, reply?: Reply): void {
     const isStep = request !== undefined;
-    if (request !== undefined && reply !== undefined) this.#observer.answered(request, reply);
+    if (request !== undefined && reply !== undefined) this.#observer.onResponse(request, reply);
     if (!isStep) this.hasWaited = true;
     this.#readCount = 0;
     this.#resume(
       () => {
-        if (isStep) this.#observer.happened({ kind: 'step', request, reply });
+        if (isStep) this.#observer.onEvent({ kind: 'step', request, reply });
         run();
       },
       { isStep, isTimer: false },
@@ -177,8 +177,8 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     if (!this.#isFrozen) return;
     this.#isFrozen = false;
     // Node.js runs timers first. Each call is an event of its own, so that promises run in between.
-    const late = this.#late.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
-    this.#late = [];
+    const late = this.#deferred.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
+    this.#deferred = [];
     for (const { run, isTimer } of late)
       this.store.alarm(0, () => this.#resume(run, { isStep: false, isTimer }));
   }
@@ -222,7 +222,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
       else if (stop() && isStep) this.timerCount -= 1;
       if (isStep) {
         this.hasWaited = true;
-        this.#observer.happened({ kind: 'step' });
+        this.#observer.onEvent({ kind: 'step' });
       }
       run();
     };
@@ -244,11 +244,11 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     if (isStep && !this.#isFrozen) {
       this.steps += 1;
       this.lastStepMs = this.nowMs();
-      this.#observer.stepping();
+      this.#observer.beforeStep();
       // A fault at this step may have disconnected the process, in which case the response is lost.
       if (!isTimer && !this.isConnected) return;
     }
-    if (this.#isFrozen) this.#late.push({ run, isTimer });
+    if (this.#isFrozen) this.#deferred.push({ run, isTimer });
     else if (!this.isDead) this.store.time.runClientCode(() => CALLER.run(this, () => this.#attempt(run)));
   }
 

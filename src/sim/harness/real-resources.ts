@@ -53,7 +53,7 @@ export class RealResources {
   /** Whether simulated code has used any real resource. */
   hasSeen = false;
   /** Whether a wait for a process to load has timed out before. */
-  #isInVain = false;
+  #hasLoadTimedOut = false;
   /** The work in progress and the open resources, by async id. */
   readonly #open: Map<number, Resource> = new Map();
   /** The line of user code that opened each resource, by async id. */
@@ -66,7 +66,7 @@ export class RealResources {
       // Node.js uses such timers itself.
       if (type === 'Timeout' && !holdsProcess(resource)) return;
       // Work that Node.js does later for a call has no line of its own.
-      const line = callingLine() ?? this.#lines.get(executionAsyncId());
+      const line = findCallingLine() ?? this.#lines.get(executionAsyncId());
       if (line !== undefined) this.#lines.set(id, line);
       if (INNER.test(type)) return;
       this.hasSeen = true;
@@ -79,9 +79,9 @@ export class RealResources {
     },
     after: (id) => {
       // A compression calls back once for each chunk.
-      if (this.#open.get(id)?.type !== 'ZLIB') this.#ended(id);
+      if (this.#open.get(id)?.type !== 'ZLIB') this.#forget(id);
     },
-    destroy: (id) => this.#ended(id),
+    destroy: (id) => this.#forget(id),
   });
 
   constructor() {
@@ -97,7 +97,7 @@ export class RealResources {
   }
 
   /** Waits in real time until nothing is awaited. It gives up only on resources that may never respond. */
-  async rest(code: Code): Promise<void> {
+  async waitForWork(code: Code): Promise<void> {
     let [patienceMs, sinceMs] = [0, 0];
     while (!code.isStopped) {
       const presentMs = this.#getPatienceMs(code);
@@ -106,7 +106,7 @@ export class RealResources {
       if (presentMs !== patienceMs) [patienceMs, sinceMs] = [presentMs, performance.now()];
       this.hasSeen = true;
       if (performance.now() - sinceMs > patienceMs && !this.modules.areLoading) {
-        this.#isInVain = code.isLoading;
+        this.#hasLoadTimedOut = code.isLoading;
         for (const [id, { type }] of this.#open) if (type !== 'ZLIB') this.#open.delete(id);
         return;
       }
@@ -115,13 +115,13 @@ export class RealResources {
   }
 
   #getPatienceMs(code: Code): number {
-    let ms = !this.#isInVain && code.isLoading ? WAIT_MS_MAX : 0;
+    let ms = !this.#hasLoadTimedOut && code.isLoading ? WAIT_MS_MAX : 0;
     for (const resource of this.#open.values()) ms = Math.max(ms, getPatienceMs(resource, code));
     return ms;
   }
 
   /** Forgets what was seen so far, and returns whether any resource was used. */
-  startOver(): boolean {
+  reset(): boolean {
     const { hasSeen } = this;
     this.hasSeen = false;
     this.places.clear();
@@ -137,7 +137,7 @@ export class RealResources {
     this.#open.clear();
   }
 
-  #ended(id: number): void {
+  #forget(id: number): void {
     this.#open.delete(id);
     this.#lines.delete(id);
   }
@@ -175,20 +175,22 @@ function holdsProcess(resource: object): boolean {
 }
 
 /** Returns the line of user code that is running, as a stack frame ("at …"). */
-function callingLine(): string | undefined {
+function findCallingLine(): string | undefined {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = FRAMES_MAX;
   const lines = (new Error('place').stack ?? '').split('\n').slice(1);
   Error.stackTraceLimit = stackTraceLimit;
-  return lines.find(isOfUser)?.trim();
+  return lines.find(isUserFrame)?.trim();
 }
 
 /** The folder of this package. */
-const OWN = new URL('../../..', import.meta.url).pathname;
+const PACKAGE_ROOT = new URL('../../..', import.meta.url).pathname;
 
 /** Whether a line of a stack trace is user code. */
-export function isOfUser(line: string): boolean {
+export function isUserFrame(line: string): boolean {
   return (
-    /^\s+at .*:\d+:\d+\)?$/.test(line) && !/node:|node_modules/.test(line) && !line.includes(`${OWN}src/`)
+    /^\s+at .*:\d+:\d+\)?$/.test(line) &&
+    !/node:|node_modules/.test(line) &&
+    !line.includes(`${PACKAGE_ROOT}src/`)
   );
 }

@@ -2,20 +2,20 @@
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import type { FaultControls, ProcessContext, SimulatedProcess, Simulation, SpawnOptions } from './api.ts';
 import { type FaultPlan, Faults } from './faults.ts';
-import type { Mark } from './ids.ts';
-import { Locks } from './locks.ts';
+import type { IdMask } from './ids.ts';
+import { LockTracker } from './locks.ts';
 import { SupervisedProcess } from './supervised-process.ts';
 import type { RealResources } from './real-resources.ts';
 import { type Observer, SimProcess } from './process.ts';
-import { clientOf } from './simulated-client.ts';
-import { type ProcessEvent, type EventLog, textOf } from './event-log.ts';
-import { serviceOn } from './service.ts';
+import { createSimulatedClient } from './simulated-client.ts';
+import { type ProcessEvent, type EventLog, formatEvent } from './event-log.ts';
+import { wrapService } from './service.ts';
 import { SimulatedStore } from './simulated-store.ts';
-import { Story, getStoreOrder } from './story.ts';
+import { FailureTrace, getStoreOrder } from './story.ts';
 
 export type Body = (simulation: Simulation) => unknown;
 
-export interface RunChoice {
+export interface RunOptions {
   /** Seeds the store, and all random numbers. */
   readonly seed: number;
   readonly nodes: number;
@@ -25,11 +25,11 @@ export interface RunChoice {
   /** Aborts the run, which then throws the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /** Makes the random ids of this run differ from those of all other runs. */
-  readonly mark?: Mark;
+  readonly mask?: IdMask;
   /** Receives all events. */
   readonly log: EventLog;
   /** Receives the events for the failure report, which the caller may need even if the run is aborted. */
-  readonly story?: Story;
+  readonly story?: FailureTrace;
   /** Virtual time waits for the real work that this object tracks. */
   readonly resources?: RealResources | undefined;
   /** Whether the events are also added to the store's recording for `oxide-kv replay`. */
@@ -42,7 +42,7 @@ export interface RunResult {
   readonly atMs: number;
   /** Identical runs have logs with the same hash. */
   readonly log: EventLog;
-  readonly story: Story;
+  readonly story: FailureTrace;
   /** The names of the faults that were injected. */
   readonly faults: readonly string[];
   /** Whether the run ended while a fault was still active. */
@@ -59,12 +59,12 @@ export interface RunResult {
 /** The default number of nodes in the store. */
 export const NODES = 3;
 /** The number of nodes if none of them gets a fault. Clients get the same responses from one node, in half the time. */
-export const NODES_UNHARMED = 1;
+export const NODES_WITHOUT_FAULTS = 1;
 /** More virtual time than any test needs. A longer run could not be replayed. */
 const RUN_MS_MAX = 86_400_000;
 
 /** Runs the body once. */
-export async function play(choice: RunChoice, body: Body): Promise<RunResult> {
+export async function play(choice: RunOptions, body: Body): Promise<RunResult> {
   const run = new Run(choice);
   try {
     return await run.play(body);
@@ -74,29 +74,29 @@ export async function play(choice: RunChoice, body: Body): Promise<RunResult> {
 }
 
 class Run {
-  readonly #choice: RunChoice;
+  readonly #options: RunOptions;
   readonly #store: SimulatedStore;
   readonly #faults: Faults;
   readonly #log: EventLog;
-  readonly #story: Story;
-  readonly #locks: Locks = new Locks();
+  readonly #story: FailureTrace;
+  readonly #locks: LockTracker = new LockTracker();
   /** The process that runs the test body. */
   readonly #test: SimProcess;
   readonly #supervised: SupervisedProcess[] = [];
-  #ending: Pick<RunResult, 'isFailed' | 'error'> | undefined;
+  #outcome: Pick<RunResult, 'isFailed' | 'error'> | undefined;
 
-  constructor(choice: RunChoice) {
-    this.#choice = choice;
+  constructor(choice: RunOptions) {
+    this.#options = choice;
     this.#log = choice.log;
-    this.#story = choice.story ?? new Story();
+    this.#story = choice.story ?? new FailureTrace();
     this.#store = new SimulatedStore(choice.seed, choice.nodes);
     this.#faults = new Faults(choice.faults, this.#store, {
       log: (text) => this.#record('fault', { kind: 'text', text }),
       locks: this.#locks,
     });
     this.#test = this.#newProcess('test', 1, {
-      stepping: () => undefined,
-      exited: () =>
+      beforeStep: () => undefined,
+      onExit: () =>
         this.#fail(new Error('The test calls process.exit(), which would end the test runner too')),
     });
   }
@@ -106,31 +106,31 @@ class Run {
     const { time } = store;
     await store.begin();
     this.#test.start(async () => {
-      await body(this.#simulation());
-      this.#ending ??= { isFailed: false, error: undefined };
+      await body(this.#createSimulation());
+      this.#outcome ??= { isFailed: false, error: undefined };
     });
-    const { resources, signal } = this.#choice;
-    let ending = this.#ending;
+    const { resources, signal } = this.#options;
+    let ending = this.#outcome;
     while (ending === undefined) {
       const endMs = this.#endMs;
-      const mustLook = (): boolean =>
-        this.#ending !== undefined ||
+      const shouldStop = (): boolean =>
+        this.#outcome !== undefined ||
         this.isStopped ||
         resources?.isAwaited(this) === true ||
         this.#endMs !== endMs;
-      const isInTime = await time.runFor(endMs - time.nowMs(), mustLook);
-      await resources?.rest(this);
+      const isInTime = await time.runFor(endMs - time.nowMs(), shouldStop);
+      await resources?.waitForWork(this);
       signal?.throwIfAborted();
       if (!isInTime && endMs === this.#endMs) this.#fail(new Error(this.#timeoutText));
-      ending = this.#ending;
+      ending = this.#outcome;
     }
     return {
       ...ending,
       atMs: time.nowMs(),
       log: this.#log,
       story: this.#story,
-      faults: this.#faults.done,
-      isCutShort: this.#faults.isOn,
+      faults: this.#faults.injected,
+      isCutShort: this.#faults.isActive,
       hasShownNodes: store.clusters.some(({ hasShownNodes }) => hasShownNodes),
       processes: this.#supervised,
       abandoned: this.#findAbandoned(),
@@ -149,7 +149,7 @@ class Run {
       test.lastStepMs < this.#store.time.nowMs() ||
       this.#supervised.some(({ isDone }) => isDone);
     return this.#supervised
-      .filter(({ isDone, life, process }) => !isDone && life === 1 && !process.isStopped)
+      .filter(({ isDone, bootId, process }) => !isDone && bootId === 1 && !process.isStopped)
       .filter(({ process }) => !hasTestWaited || (process.steps === 0 && !process.hasWaited))
       .map(({ name }) => name);
   }
@@ -168,44 +168,44 @@ class Run {
   get #endMs(): number {
     const { timerCount, lastStepMs } = this.#test;
     if (timerCount > 0) return RUN_MS_MAX;
-    return Math.min(RUN_MS_MAX, lastStepMs + this.#choice.hangTimeoutMs + this.#faults.totalMs);
+    return Math.min(RUN_MS_MAX, lastStepMs + this.#options.hangTimeoutMs + this.#faults.totalMs);
   }
 
   get #timeoutText(): string {
-    const seconds = this.#choice.hangTimeoutMs / 1000;
+    const seconds = this.#options.hangTimeoutMs / 1000;
     return `The test hangs: it has waited for ${seconds} s of virtual time without any progress. If it may wait that long, set hangTimeoutMs`;
   }
 
   get isLoading(): boolean {
-    return this.#ending === undefined && this.#processes.some((each) => each.isLoading && !each.isDead);
+    return this.#outcome === undefined && this.#processes.some((each) => each.isLoading && !each.isDead);
   }
 
   get isStopped(): boolean {
-    return this.#choice.signal?.aborted === true;
+    return this.#options.signal?.aborted === true;
   }
 
   get isIdle(): boolean {
     const isAsked = this.#store.clusters.some(({ clients }) => clients.hasPending);
-    if (this.#ending !== undefined || isAsked) return false;
+    if (this.#outcome !== undefined || isAsked) return false;
     return this.#processes.every(({ isDead, timerCount }) => isDead || timerCount === 0);
   }
 
   #fail(error: unknown): void {
-    this.#ending ??= { isFailed: true, error };
+    this.#outcome ??= { isFailed: true, error };
   }
 
-  #newProcess(name: string, life: number, own: Pick<Observer, 'stepping' | 'exited'>): SimProcess {
-    const { mark } = this.#choice;
-    const process: SimProcess = new SimProcess(name, { life, mark }, this.#store, {
+  #newProcess(name: string, bootId: number, own: Pick<Observer, 'beforeStep' | 'onExit'>): SimProcess {
+    const { mask } = this.#options;
+    const process: SimProcess = new SimProcess(name, { bootId, mask }, this.#store, {
       ...own,
-      answered: (request, reply) => {
-        this.#locks.answered({ holder: process, atMs: this.#store.time.nowMs() }, request, reply);
+      onResponse: (request, reply) => {
+        this.#locks.recordResponse({ holder: process, atMs: this.#store.time.nowMs() }, request, reply);
         // The revisions of different clusters cannot be compared.
         const order = this.#store.clusters.length === 1 ? getStoreOrder(request, reply) : undefined;
         this.#report(name, { kind: 'step', request, reply }, order);
       },
-      happened: (what) => this.#record(name, what),
-      failed: (error) => {
+      onEvent: (what) => this.#record(name, what),
+      onError: (error) => {
         const text = `ends with an error: ${getErrorMessage(error)}`;
         if (name !== 'test') this.#record(name, { kind: 'text', text });
         this.#fail(error);
@@ -222,19 +222,19 @@ class Run {
   /** Adds an event to the report. A request is added when the store responds, even if its process is paused or dead. */
   #report(who: string, what: ProcessEvent, order?: number): void {
     this.#story.add({ atMs: this.#store.time.nowMs(), who, what, order });
-    const text = this.#choice.isLogged === true ? textOf(what) : '';
+    const text = this.#options.isLogged === true ? formatEvent(what) : '';
     if (text !== '') this.#store.act({ kind: 'command', text: `${who}: ${text}` });
   }
 
-  #simulation(): Simulation {
-    const client = clientOf(this.#test);
+  #createSimulation(): Simulation {
+    const client = createSimulatedClient(this.#test);
     const store = this.#store;
     const nodes = store.nodes.map((node) => ({
       id: node.id,
       get isLeader() {
         return node.isLeader;
       },
-      ...this.#logged(node.name, node),
+      ...this.#logControls(node.name, node),
     }));
     return {
       name: 'test',
@@ -244,7 +244,7 @@ class Run {
         return nodes;
       },
       spawn: (name, run, options) => this.#spawn(name, run, options),
-      service: (object) => serviceOn(this.#test, object),
+      service: (object) => wrapService(this.#test, object),
       settle: async () => {
         this.#faults.end();
         for (const cluster of this.#store.clusters) cluster.act({ kind: 'heal' });
@@ -263,24 +263,24 @@ class Run {
     const supervised: SupervisedProcess = new SupervisedProcess({
       name,
       restarts,
-      begin: (life) =>
-        this.#newProcess(name, life, {
-          stepping: () => this.#faults.stepping(supervised),
-          exited: (code) => {
+      begin: (bootId) =>
+        this.#newProcess(name, bootId, {
+          beforeStep: () => this.#faults.beforeStep(supervised),
+          onExit: (code) => {
             this.#record(name, { kind: 'text', text: `exits with code ${code}` });
             if (code === 0 || restarts) supervised.exit();
             else this.#fail(new Error(`${name} exits with code ${code}`));
           },
         }),
-      run: (process) => run({ name, client: clientOf(process) }),
+      run: (process) => run({ name, client: createSimulatedClient(process) }),
     });
     this.#supervised.push(supervised);
     this.#test.isLoading = false;
-    return { name, done: supervised.done, ...this.#logged(name, supervised) };
+    return { name, done: supervised.done, ...this.#logControls(name, supervised) };
   }
 
   /** Wraps fault controls so that each use is logged. */
-  #logged(name: string, controls: FaultControls): FaultControls {
+  #logControls(name: string, controls: FaultControls): FaultControls {
     const logged = (fault: keyof FaultControls) => (): void => {
       this.#record('test', { kind: 'text', text: `${fault} ${name}` });
       controls[fault]();

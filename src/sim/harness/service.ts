@@ -7,23 +7,23 @@ import { SimProcess } from './process.ts';
  * Makes the methods of an object run in another process. Their results reach the caller as messages would: they are delayed while
  * the caller is paused, and dropped once it is dead.
  */
-export function serviceOn<T extends object>(env: SimProcess, object: T): T {
+export function wrapService<T extends object>(env: SimProcess, object: T): T {
   return new Proxy(object, {
     get: (_, name): unknown => {
       const value: unknown = Reflect.get(object, name, object);
       if (typeof value !== 'function') return value;
       return (...args: readonly unknown[]): unknown => {
         const caller = CALLER.getStore();
-        const answer: unknown = CALLER.run(env, () => Reflect.apply(value, object, args));
-        return caller instanceof SimProcess && types.isPromise(answer) ? heardBy(caller, answer) : answer;
+        const result: unknown = CALLER.run(env, () => Reflect.apply(value, object, args));
+        return caller instanceof SimProcess && types.isPromise(result) ? deliverTo(caller, result) : result;
       };
     },
   });
 }
 
-function heardBy(caller: SimProcess, answer: Promise<unknown>): Promise<unknown> {
+function deliverTo(caller: SimProcess, result: Promise<unknown>): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    answer.then(
+    result.then(
       (value) => caller.timer(0, () => resolve(value), false),
       (error: unknown) => caller.timer(0, () => reject(error), false),
     );

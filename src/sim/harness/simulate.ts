@@ -11,14 +11,14 @@ import {
 } from '../../lib/validate.ts';
 import { RunHash } from '../engine/run-hash.ts';
 import type { SimulateOptions, SimulationReport } from './api.ts';
-import { changing, explained, listed, unlike } from './explain.ts';
-import { type FaultPlan, type LongFault, harmsNodes, singleFaults } from './faults.ts';
+import { describeChangingValues, explainFailure, formatList, describeNondeterminism } from './explain.ts';
+import { type FaultPlan, type LongFault, hasNodeFaults, listSingleFaults } from './faults.ts';
 import { CALLER, simulateGlobals } from './globals.ts';
-import { newMark } from './ids.ts';
+import { createIdMask } from './ids.ts';
 import { RealResources } from './real-resources.ts';
-import { type Body, NODES, NODES_UNHARMED, type RunResult, play } from './run.ts';
+import { type Body, NODES, NODES_WITHOUT_FAULTS, type RunResult, play } from './run.ts';
 import { EventLog } from './event-log.ts';
-import { Story } from './story.ts';
+import { FailureTrace } from './story.ts';
 import { describeAbandoned, createIncompleteError } from './coverage.ts';
 
 const RULES: OptionValidators<SimulateOptions> = {
@@ -32,7 +32,7 @@ const RULES: OptionValidators<SimulateOptions> = {
 /** The default timeout of a test in common test runners. */
 const TIMEOUT_MS = 5000;
 /** The fraction of the timeout after which the simulation stops and reports its result. */
-const VERDICT = 0.9;
+const DEADLINE_FRACTION = 0.9;
 /** After all single faults, runs with random faults continue up to this total number of runs and this much real time. */
 const RUNS = 200;
 const SPARE_MS = 3000;
@@ -69,7 +69,8 @@ export async function simulate(options: SimulateOptions, body: Body): Promise<Si
   const leave = simulateGlobals(isObject(realm) ? realm : globalThis);
   const search = new Search(others, body);
   try {
-    const chosen = seedsIn(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
+    const chosen =
+      parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
     return await (chosen === undefined ? search.runInTime(timeoutMs) : search.run(chosen));
   } finally {
     search.close();
@@ -77,7 +78,7 @@ export async function simulate(options: SimulateOptions, body: Body): Promise<Si
   }
 }
 
-function seedsIn(text: string | undefined): readonly [number, number] | undefined {
+function parseSeedRange(text: string | undefined): readonly [number, number] | undefined {
   if (text === undefined || text === '') return undefined;
   const seed = Number(text);
   if (Number.isSafeInteger(seed) && seed > 0) return [seed, seed];
@@ -103,14 +104,14 @@ class Search {
    */
   #plans: (LongFault | undefined)[] = [];
   /** The number of nodes in runs that inject no faults into nodes. */
-  #nodes = NODES_UNHARMED;
+  #nodes = NODES_WITHOUT_FAULTS;
   #runs = 0;
   /** The number of single faults tried so far. */
   #tried = 0;
   #virtualMs = 0;
   readonly #hash: RunHash = new RunHash();
   /** The events of the current run. */
-  #story = new Story();
+  #story = new FailureTrace();
   /** Real resources are tracked only while runs use some, since tracking makes runs slow. */
   #resources: RealResources | undefined = new RealResources();
 
@@ -128,7 +129,7 @@ class Search {
   async runInTime(timeoutMs: number): Promise<SimulationReport> {
     const beganMs = performance.now();
     const isTimeLeft = (): boolean => performance.now() < beganMs + SPARE_MS;
-    this.#deadlineMs = beganMs + VERDICT * timeoutMs;
+    this.#deadlineMs = beganMs + DEADLINE_FRACTION * timeoutMs;
     this.#startTimer();
     try {
       await this.#run((seed) => this.#isPlanned(seed) || (seed <= RUNS && isTimeLeft()));
@@ -140,7 +141,7 @@ class Search {
       const isLoading = this.#resources?.modules.areLoading === true;
       if (places === undefined || tried < places)
         throw createIncompleteError({
-          spentMs: VERDICT * timeoutMs,
+          spentMs: DEADLINE_FRACTION * timeoutMs,
           tried,
           places,
           isLoading,
@@ -167,8 +168,8 @@ class Search {
     for (let seed = 1; isWanted(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, first)) {
       const result = await (seed === 1 ? this.#begin() : this.#try(seed));
       this.#count(result);
-      if (seed === 2) this.#look(result);
-      if (this.#singleOf(seed) !== undefined) this.#tried += 1;
+      if (seed === 2) this.#planFaults(result);
+      if (this.#getSingleFault(seed) !== undefined) this.#tried += 1;
     }
   }
 
@@ -192,54 +193,55 @@ class Search {
   async #begin(): Promise<RunResult> {
     // The very first run may be loading modules, so its failure does not count.
     let before = await this.#play(1);
-    this.#look(before);
+    this.#planFaults(before);
     for (let left = REPEATS_MAX; ; left--) {
-      this.#lookAgain();
-      const calm = await this.#try(1);
+      this.#resetResourceTracking();
+      const baseline = await this.#try(1);
       const places = new Set(this.#resources?.places);
-      this.#look(calm);
-      if (calm.log.shape === before.log.shape) {
-        if (calm.log.hash !== before.log.hash) process.emitWarning(changing(before, calm));
-        this.#lookAgain();
-        if (places.size > 0) process.emitWarning(`A simulation uses something real:\n${listed(places)}`);
-        if (calm.abandoned.length > 0) process.emitWarning(describeAbandoned(calm.abandoned));
-        return calm;
+      this.#planFaults(baseline);
+      if (baseline.log.structureHash === before.log.structureHash) {
+        if (baseline.log.hash !== before.log.hash)
+          process.emitWarning(describeChangingValues(before, baseline));
+        this.#resetResourceTracking();
+        if (places.size > 0) process.emitWarning(`A simulation uses something real:\n${formatList(places)}`);
+        if (baseline.abandoned.length > 0) process.emitWarning(describeAbandoned(baseline.abandoned));
+        return baseline;
       }
-      if (left === 0) throw new Error(unlike(1, before, calm, places));
-      before = calm;
+      if (left === 0) throw new Error(describeNondeterminism(1, before, baseline, places));
+      before = baseline;
     }
   }
 
   /** Plans faults for each point where a process waits. */
-  #look(result: RunResult): void {
+  #planFaults(result: RunResult): void {
     if (result.isFailed) return;
     this.#faultless = result;
     const { log, processes, hasShownNodes } = result;
     if (hasShownNodes) this.#nodes = NODES;
-    this.#plans = [undefined, ...(this.#options.faults === false ? [] : singleFaults(log, processes))];
+    this.#plans = [undefined, ...(this.#options.faults === false ? [] : listSingleFaults(log, processes))];
   }
 
   /** Stops tracking real resources once a run has used none. */
-  #lookAgain(): void {
-    if (this.#resources?.startOver() !== false) return;
+  #resetResourceTracking(): void {
+    if (this.#resources?.reset() !== false) return;
     this.#resources.close();
     this.#resources = undefined;
   }
 
   async #try(seed: number): Promise<RunResult> {
     const result = await this.#play(seed);
-    if (!result.isFailed) return this.#isShortened(seed, result) ? this.#try(seed) : result;
+    if (!result.isFailed) return this.#tryShortenFault(seed, result) ? this.#try(seed) : result;
     // A failure is explained even beyond the time limit.
     clearTimeout(this.#timer);
     if (await this.#hasMissedResources(seed)) {
       this.#startTimer();
       return this.#try(seed);
     }
-    throw await explained(seed, result, {
-      again: (only, isLogged) => this.#play(seed, only, isLogged),
+    throw await explainFailure(seed, result, {
+      rerun: (only, isLogged) => this.#play(seed, only, isLogged),
       places: this.#resources?.places ?? new Set(),
       // A run with a single fault is known to pass without that fault.
-      isSimple: this.#singleOf(seed) !== undefined,
+      isSimple: this.#getSingleFault(seed) !== undefined,
     });
   }
 
@@ -250,7 +252,7 @@ class Search {
     if (this.#resources !== undefined) return false;
     this.#resources = new RealResources();
     await this.#play(seed);
-    this.#lookAgain();
+    this.#resetResourceTracking();
     return this.#resources !== undefined;
   }
 
@@ -258,15 +260,15 @@ class Search {
    * Shortens a fault that outlasted the test, and returns whether it did. A process must resume for its late actions to be
    * tested.
    */
-  #isShortened(seed: number, { isCutShort }: RunResult): boolean {
-    const single = this.#singleOf(seed);
+  #tryShortenFault(seed: number, { isCutShort }: RunResult): boolean {
+    const single = this.#getSingleFault(seed);
     const [ms, ...shorterMs] = single?.shorterMs ?? [];
     if (!isCutShort || single === undefined || ms === undefined) return false;
     this.#plans[seed - 2] = { ...single, ms, shorterMs };
     return true;
   }
 
-  #singleOf(seed: number): LongFault | undefined {
+  #getSingleFault(seed: number): LongFault | undefined {
     return this.#isPlanned(seed) ? this.#plans[seed - 2] : undefined;
   }
 
@@ -278,15 +280,15 @@ class Search {
     const { hangTimeoutMs = HANG_TIMEOUT_MS } = this.#options;
     const { signal } = this.#stop;
     signal.throwIfAborted();
-    const faults = this.#planOf(seed, only);
+    const faults = this.#getFaultPlan(seed, only);
     // A single fault needs the seed of the run in which its injection point was found.
     const runSeed = faults.kind === 'seed' ? seed : 1;
-    const { nodes = seed === 1 || harmsNodes(faults) ? NODES : this.#nodes } = this.#options;
-    this.#story = new Story();
+    const { nodes = seed === 1 || hasNodeFaults(faults) ? NODES : this.#nodes } = this.#options;
+    this.#story = new FailureTrace();
     return play(
       {
         seed: runSeed,
-        mark: newMark(),
+        mask: createIdMask(),
         nodes,
         faults,
         hangTimeoutMs,
@@ -300,8 +302,8 @@ class Search {
     );
   }
 
-  #planOf(seed: number, only: ReadonlySet<string> | undefined): FaultPlan {
-    const single = this.#singleOf(seed);
+  #getFaultPlan(seed: number, only: ReadonlySet<string> | undefined): FaultPlan {
+    const single = this.#getSingleFault(seed);
     if (single !== undefined) return { kind: 'single', single };
     if (this.#isPlanned(seed)) return { kind: 'none' };
     return { kind: 'seed', seed, only: this.#options.faults === false ? new Set() : only };

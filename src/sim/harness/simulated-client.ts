@@ -21,25 +21,25 @@ import type { SimulatedStore } from './simulated-store.ts';
  *
  * @param owner the process that gets calls made outside of any process
  */
-export function clientOf(
+export function createSimulatedClient(
   owner: SimProcess,
   count = 1,
   options: ConnectOptions = {},
 ): RemoteCluster | RemoteShards {
   const clients = new WeakMap<SimProcess, RemoteCluster | RemoteShards>();
-  const processNow = (): SimProcess => {
+  const getCurrentProcess = (): SimProcess => {
     const caller = CALLER.getStore();
     return caller instanceof SimProcess ? caller : owner;
   };
-  const clientAt = (process: SimProcess): RemoteCluster | RemoteShards => {
-    const client = clients.get(process) ?? newClient(process, count, options);
+  const getClient = (process: SimProcess): RemoteCluster | RemoteShards => {
+    const client = clients.get(process) ?? createProcessClient(process, count, options);
     clients.set(process, client);
     return client;
   };
-  return new Proxy(clientAt(processNow()), {
+  return new Proxy(getClient(getCurrentProcess()), {
     get: (_, name): unknown => {
-      const process = processNow();
-      const client = clientAt(process);
+      const process = getCurrentProcess();
+      const client = getClient(process);
       const value: unknown = Reflect.get(client, name, client);
       if (typeof value !== 'function') return value;
       process.isLoading = false;
@@ -48,18 +48,18 @@ export function clientOf(
   });
 }
 
-function newClient(
+function createProcessClient(
   process: SimProcess,
   count: number,
   options: ConnectOptions,
 ): RemoteCluster | RemoteShards {
   const clients = Array.from({ length: count }, (_, i) =>
-    newClientAt(process.store.cluster(i), process, options),
+    createClusterClient(process.store.cluster(i), process, options),
   );
   return count === 1 ? at(clients, 0) : new RemoteShards(clients);
 }
 
-function newClientAt(
+function createClusterClient(
   { clients }: SimulatedStore,
   process: SimProcess,
   options: ConnectOptions,
@@ -88,5 +88,5 @@ function newClientAt(
 
 simulateConnections((count, options) => {
   const caller = CALLER.getStore();
-  return caller instanceof SimProcess ? clientOf(caller, count, options) : undefined;
+  return caller instanceof SimProcess ? createSimulatedClient(caller, count, options) : undefined;
 });

@@ -16,9 +16,9 @@ const QUIESCE_AFTER_MS = 1;
 /**
  * Processes start when the store has had a leader for a while, as in production. A new leader logs the lease clock more often.
  */
-const BEGIN_MS = 5000;
+const WARM_UP_MS = 5000;
 /** This is less than the time between any two events. */
-const JUST_MS = 1e-6;
+const EPSILON_MS = 1e-6;
 
 /** The store has no `close` method. It stops when its `time` is closed. */
 export class SimulatedStore {
@@ -91,7 +91,7 @@ export class SimulatedStore {
 
   /** Waits until the store has a leader. */
   async begin(): Promise<void> {
-    await this.time.runFor(BEGIN_MS, () => false);
+    await this.time.runFor(WARM_UP_MS, () => false);
   }
 
   /** Calls back after `ms`, before all other events of that moment. */
@@ -104,7 +104,7 @@ export class SimulatedStore {
     const { scheduler } = this;
     const first = at(this.clusters, 0);
     if (first === this) return;
-    scheduler.run(this.time.nowMs() - JUST_MS);
+    scheduler.run(this.time.nowMs() - EPSILON_MS);
     const { nextMs } = scheduler;
     if (nextMs >= this.#dueMs) return;
     this.#dueMs = nextMs;

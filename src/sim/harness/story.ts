@@ -3,14 +3,14 @@ import type { OperationResult, TxnStepResult } from '../../kv/operation.ts';
 import { at } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
-import { type LoggedEvent, textOf } from './event-log.ts';
+import { type LoggedEvent, formatEvent } from './event-log.ts';
 
-interface StoryEvent extends LoggedEvent {
+interface TraceEntry extends LoggedEvent {
   /** See {@link getStoreOrder}. */
   readonly order: number | undefined;
 }
 
-type Line = StoryEvent & { readonly text: string };
+type Line = TraceEntry & { readonly text: string };
 
 /** At this number of events, the older half is dropped. */
 const EVENTS_MAX = 50_000;
@@ -19,10 +19,10 @@ const TEXT_COLUMN = 23;
 /** The longest loop, in lines, whose repetitions are left out. */
 const LOOP_LINES_MAX = 4;
 
-export class Story {
-  readonly #events: StoryEvent[] = [];
+export class FailureTrace {
+  readonly #events: TraceEntry[] = [];
 
-  add(event: StoryEvent): void {
+  add(event: TraceEntry): void {
     if (this.#events.length >= EVENTS_MAX) this.#events.splice(0, EVENTS_MAX / 2);
     this.#events.push(event);
   }
@@ -32,7 +32,7 @@ export class Story {
     const recent = new Map<string, readonly string[]>();
     const lines: string[] = [];
     let again = 0;
-    for (const { atMs, who, text } of arrange(this.#events)) {
+    for (const { atMs, who, text } of sortByStoreOrder(this.#events)) {
       // After a fault a repetition may matter.
       if (who === 'fault') recent.clear();
       const last = recent.get(who) ?? [];
@@ -58,11 +58,11 @@ export class Story {
  * Sorts requests into the order in which the store executed them, because responses can overtake each other. A request that moves
  * forward takes the time of the first request that it passes, which is the closest known bound.
  */
-function arrange(events: readonly StoryEvent[]): readonly Line[] {
+function sortByStoreOrder(events: readonly TraceEntry[]): readonly Line[] {
   const lines: Line[] = [];
   for (const event of events) {
     const { who, order } = event;
-    const text = textOf(event.what);
+    const text = formatEvent(event.what);
     if (text === '') continue;
     if (order === undefined) {
       lines.push({ ...event, text });

@@ -5,11 +5,11 @@ import type { SimProcess } from './process.ts';
 /** The delay after which a supervisor restarts a process that has exited. */
 const RESTART_MS = 100;
 
-interface MemberOptions {
+interface SupervisedProcessOptions {
   readonly name: string;
   readonly restarts: boolean;
   /** Creates the process for one start. Starts are counted from 1. */
-  readonly begin: (life: number) => SimProcess;
+  readonly begin: (bootId: number) => SimProcess;
   readonly run: (process: SimProcess) => unknown;
 }
 
@@ -18,16 +18,16 @@ export class SupervisedProcess implements Target {
   /** Whether the process is restarted after it ends. The simulation kills only such processes. */
   readonly restarts: boolean;
   readonly done: Promise<void>;
-  readonly #options: MemberOptions;
+  readonly #options: SupervisedProcessOptions;
   #finish: () => void = () => undefined;
   #process: SimProcess;
   /** The instance that has exited and is waiting to be restarted. */
   #exited: SimProcess | undefined;
   /** Counts the starts of the process, from 1. */
-  life = 1;
+  bootId = 1;
   isDone = false;
 
-  constructor(options: MemberOptions) {
+  constructor(options: SupervisedProcessOptions) {
     this.#options = options;
     this.name = options.name;
     this.restarts = options.restarts;
@@ -58,7 +58,7 @@ export class SupervisedProcess implements Target {
 
   restart(): void {
     this.crash();
-    this.life += 1;
+    this.bootId += 1;
     this.#process = this.#start();
   }
 
@@ -87,7 +87,7 @@ export class SupervisedProcess implements Target {
   }
 
   #start(): SimProcess {
-    const process = this.#options.begin(this.life);
+    const process = this.#options.begin(this.bootId);
     process.start(async () => {
       await this.#options.run(process);
       this.#end();

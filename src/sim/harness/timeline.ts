@@ -1,22 +1,22 @@
 /** Fakes `performance` for simulated processes, so that marks and measures use their own clocks. */
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
-import type { ProcessEnvironment, StandIn, StandIns } from './fakes.ts';
+import type { ProcessEnvironment, Fake, Fakes } from './fakes.ts';
 
 type TimelineEntry = ReturnType<typeof performance.getEntries>[number];
 
 /** The entries of each process. As in Node.js, a process does not see the entries of another. */
 const timelines: WeakMap<ProcessEnvironment, readonly TimelineEntry[]> = new WeakMap();
 
-function entriesOf(env: ProcessEnvironment): readonly TimelineEntry[] {
+function getTimeline(env: ProcessEnvironment): readonly TimelineEntry[] {
   return timelines.get(env) ?? [];
 }
 
 function add(env: ProcessEnvironment, entry: unknown): unknown {
-  if (entry instanceof PerformanceEntry) timelines.set(env, [...entriesOf(env), entry]);
+  if (entry instanceof PerformanceEntry) timelines.set(env, [...getTimeline(env), entry]);
   return entry;
 }
 
-const mark: StandIn = (env, [name, options]) => {
+const mark: Fake = (env, [name, options]) => {
   const startTime = Number(getValueAtPath(options, 'startTime') ?? env.nowMs());
   return add(
     env,
@@ -25,9 +25,9 @@ const mark: StandIn = (env, [name, options]) => {
 };
 
 /** Resolves the name of a mark to its time. A number is returned unchanged. */
-function timeOf(env: ProcessEnvironment, given: unknown): unknown {
+function resolveMarkTime(env: ProcessEnvironment, given: unknown): unknown {
   if (typeof given !== 'string') return given;
-  const mine = entriesOf(env).findLast(({ name, entryType }) => entryType === 'mark' && name === given);
+  const mine = getTimeline(env).findLast(({ name, entryType }) => entryType === 'mark' && name === given);
   if (mine !== undefined) return mine.startTime;
   // A mark that a module set before the simulation counts as time 0. The real function throws for any other unknown name.
   const real: unknown = Reflect.get(Reflect.getPrototypeOf(performance) ?? {}, 'getEntriesByName');
@@ -35,36 +35,36 @@ function timeOf(env: ProcessEnvironment, given: unknown): unknown {
   return Array.isArray(older) && older.length > 0 ? 0 : given;
 }
 
-const measure: StandIn = (env, [name, from, to], real) => {
+const measure: Fake = (env, [name, from, to], real) => {
   const { start, end, duration, detail } = isObject(from) ? from : { start: from, end: to };
   const hasEnd = end !== undefined || (start !== undefined && duration !== undefined);
-  const times = { start: timeOf(env, start), end: hasEnd ? timeOf(env, end) : env.nowMs() };
+  const times = { start: resolveMarkTime(env, start), end: hasEnd ? resolveMarkTime(env, end) : env.nowMs() };
   return add(env, real(name, { ...times, duration, detail }));
 };
 
-function found(env: ProcessEnvironment, name: unknown, type: unknown): readonly TimelineEntry[] {
-  return entriesOf(env)
+function findEntries(env: ProcessEnvironment, name: unknown, type: unknown): readonly TimelineEntry[] {
+  return getTimeline(env)
     .filter((entry) => (name ?? entry.name) === entry.name && (type ?? entry.entryType) === entry.entryType)
     .toSorted((a, b) => a.startTime - b.startTime);
 }
 
 const clear =
-  (type: string): StandIn =>
+  (type: string): Fake =>
   (env, [name]) => {
-    const gone = new Set(found(env, name, type));
+    const gone = new Set(findEntries(env, name, type));
     timelines.set(
       env,
-      entriesOf(env).filter((entry) => !gone.has(entry)),
+      getTimeline(env).filter((entry) => !gone.has(entry)),
     );
   };
 
-export const PERFORMANCE: StandIns = {
+export const PERFORMANCE: Fakes = {
   now: (env) => env.nowMs(),
   mark,
   measure,
-  getEntries: (env) => found(env, undefined, undefined),
-  getEntriesByName: (env, [name, type]) => found(env, name, type),
-  getEntriesByType: (env, [type]) => found(env, undefined, type),
+  getEntries: (env) => findEntries(env, undefined, undefined),
+  getEntriesByName: (env, [name, type]) => findEntries(env, name, type),
+  getEntriesByType: (env, [type]) => findEntries(env, undefined, type),
   clearMarks: clear('mark'),
   clearMeasures: clear('measure'),
   // A server that measures its own load finds that it is idle.

@@ -1,7 +1,7 @@
 /** The timers of Node.js for simulated processes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { isAbortSignal, getValueAtPath } from '../../lib/validate.ts';
-import type { ProcessEnvironment, StandIns } from './fakes.ts';
+import type { ProcessEnvironment, Fakes } from './fakes.ts';
 
 /** As in Node.js, a timer with a longer delay fires at once. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
@@ -71,20 +71,20 @@ export class Timer {
 }
 
 /** Finds a simulated timer by its object or numeric id. @param env the caller's environment, if the caller is simulated */
-export function timerOf(given: unknown, env: ProcessEnvironment | undefined): Timer | undefined {
+export function findTimer(given: unknown, env: ProcessEnvironment | undefined): Timer | undefined {
   // A timer belongs to its process, whichever code stops it.
   if (given instanceof Timer) return given;
   if (env === undefined || (typeof given !== 'number' && typeof given !== 'string')) return undefined;
   return numbered.get(env)?.[Number(given) - NUMBERS_FROM - 1];
 }
 
-function delayOf(ms: unknown): number {
-  const wishedMs = Number(ms);
-  return wishedMs >= 1 && wishedMs <= TIMEOUT_MS_MAX ? Math.trunc(wishedMs) : 1;
+function normalizeDelay(ms: unknown): number {
+  const requestedMs = Number(ms);
+  return requestedMs >= 1 && requestedMs <= TIMEOUT_MS_MAX ? Math.trunc(requestedMs) : 1;
 }
 
 /** Wraps a callback so that it is called as in Node.js, with the timer as `this`. */
-function callOf(run: unknown, args: readonly unknown[]): (this: unknown) => void {
+function wrapCallback(run: unknown, args: readonly unknown[]): (this: unknown) => void {
   if (typeof run !== 'function')
     throw Object.assign(new TypeError('The "callback" argument must be of type function'), {
       code: 'ERR_INVALID_ARG_TYPE',
@@ -94,7 +94,7 @@ function callOf(run: unknown, args: readonly unknown[]): (this: unknown) => void
   };
 }
 
-function abortError(signal: unknown): Error {
+function createAbortError(signal: unknown): Error {
   const error = new Error('The operation was aborted', { cause: getValueAtPath(signal, 'reason') });
   return Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
 }
@@ -109,7 +109,7 @@ function pause(env: ProcessEnvironment, ms: number, value: unknown, options: unk
     });
     const abort = (): void => {
       waiting.close();
-      reject(abortError(signal));
+      reject(createAbortError(signal));
     };
     if (!isAbortSignal(signal)) return;
     if (signal.aborted) abort();
@@ -128,14 +128,14 @@ async function* ticks(env: ProcessEnvironment, [ms, value, options]: readonly un
     due += 1;
     wake();
   };
-  const interval = new Timer(env, delayOf(ms), count, true);
+  const interval = new Timer(env, normalizeDelay(ms), count, true);
   const isAborted = (): boolean => isAbortSignal(signal) && signal.aborted;
   const abort = (): void => wake();
   if (isAbortSignal(signal)) signal.addEventListener('abort', abort);
   try {
     for (;;) {
       if (due === 0 && !isAborted()) await new Promise<void>((resolve) => (wake = resolve));
-      if (isAborted()) throw abortError(signal);
+      if (isAborted()) throw createAbortError(signal);
       for (; due > 0; due--) yield value;
     }
   } finally {
@@ -148,24 +148,24 @@ async function* ticks(env: ProcessEnvironment, [ms, value, options]: readonly un
 export function abortAfter(env: ProcessEnvironment, [ms]: readonly unknown[]): AbortSignal {
   const controller = new AbortController();
   const reason = new DOMException('The operation was aborted due to timeout', 'TimeoutError');
-  void new Timer(env, delayOf(ms), () => controller.abort(reason));
+  void new Timer(env, normalizeDelay(ms), () => controller.abort(reason));
   return controller.signal;
 }
 
 /** Fakes for the timer functions of `node:timers` and the global object. */
-export const TIMERS: StandIns = {
-  setTimeout: (env, [run, ms, ...args]) => new Timer(env, delayOf(ms), callOf(run, args)),
-  setInterval: (env, [run, ms, ...args]) => new Timer(env, delayOf(ms), callOf(run, args), true),
-  setImmediate: (env, [run, ...args]) => new Timer(env, 0, callOf(run, args)),
+export const TIMERS: Fakes = {
+  setTimeout: (env, [run, ms, ...args]) => new Timer(env, normalizeDelay(ms), wrapCallback(run, args)),
+  setInterval: (env, [run, ms, ...args]) => new Timer(env, normalizeDelay(ms), wrapCallback(run, args), true),
+  setImmediate: (env, [run, ...args]) => new Timer(env, 0, wrapCallback(run, args)),
 };
 /** Fakes for `node:timers/promises`. */
-export const PROMISES: StandIns = {
-  setTimeout: (env, [ms, value, options]) => pause(env, delayOf(ms), value, options),
+export const PROMISES: Fakes = {
+  setTimeout: (env, [ms, value, options]) => pause(env, normalizeDelay(ms), value, options),
   setInterval: ticks,
   setImmediate: (env, [value, options]) => pause(env, 0, value, options),
 };
 /** Fakes for the `scheduler` of `node:timers/promises`. */
-export const SCHEDULER: StandIns = {
-  wait: (env, [ms, options]) => pause(env, delayOf(ms), undefined, options),
+export const SCHEDULER: Fakes = {
+  wait: (env, [ms, options]) => pause(env, normalizeDelay(ms), undefined, options),
   yield: (env) => pause(env, 0, undefined, undefined),
 };

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { Ids, Numbering, newMark } from '../../../src/sim/harness/ids.ts';
+import { Ids, IdNormalizer, createIdMask } from '../../../src/sim/harness/ids.ts';
 import { warningsOf } from './failure.ts';
 
 /** Generates ids in the ways that programs commonly do. */
@@ -51,7 +51,7 @@ test('ids never repeat, even for the same seed, whereas numbers depend on the se
 });
 
 function drawMarked(seed: number): readonly string[] {
-  const ids = new Ids(String(seed), newMark());
+  const ids = new Ids(String(seed), createIdMask());
   return Array.from({ length: 10 }, () => {
     const id = Buffer.alloc(16);
     ids.fill(id);
@@ -111,5 +111,5 @@ test.each([
   ['orders-of-customers-17', 'orders-of-customers-17'],
   ['2026-01-01T00:00:05.000Z', '2026-01-01T00:00:05.000Z'],
 ])('%s is compared as %s', (text, compared) => {
-  expect(new Numbering().of(text)).toBe(compared);
+  expect(new IdNormalizer().normalize(text)).toBe(compared);
 });

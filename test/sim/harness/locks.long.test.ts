@@ -1,7 +1,7 @@
 /** Faults last long enough for the locks of their process to expire. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { type SingleFault, singleFaults } from '../../../src/sim/harness/faults.ts';
+import { type SingleFault, listSingleFaults } from '../../../src/sim/harness/faults.ts';
 import { simulateGlobals } from '../../../src/sim/harness/globals.ts';
 import { type Body, type RunResult, play } from '../../../src/sim/harness/run.ts';
 import { EventLog } from '../../../src/sim/harness/event-log.ts';
@@ -47,7 +47,7 @@ test.each([1000, 90_000])(
     const calm = await run(body);
     expect(takeovers).toEqual([]);
     const found = new Set<string>();
-    for (const single of singleFaults(calm.log, calm.processes)) {
+    for (const single of listSingleFaults(calm.log, calm.processes)) {
       if (single.process !== 'anna' || single.fault === 'isolate') continue;
       const { isCutShort } = await run(body, single);
       expect(isCutShort).toBe(false);
