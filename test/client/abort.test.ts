@@ -2,7 +2,7 @@
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import { runAbortable } from '../../src/client/abort.ts';
-import { Outcome, fakeTimers, pass, start } from './support.ts';
+import { Outcome, fakeTimers, advanceTime, start } from './support.ts';
 
 fakeTimers();
 
@@ -31,8 +31,8 @@ test('a signal aborts a watch that is waiting for an unreachable store', async (
   const { client } = start();
   const controller = new AbortController();
   const next = new Outcome(client.watch('k', { signal: controller.signal })[Symbol.asyncIterator]().next());
-  await pass();
+  await advanceTime();
   controller.abort('enough');
-  await pass();
+  await advanceTime();
   expect(next.value).toBe('enough');
 });

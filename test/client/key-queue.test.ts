@@ -1,7 +1,7 @@
 /** Tests the per-key queues of transactions, with fake timers. */
 import { expect, test } from 'vitest';
 import { KeyQueues } from '../../src/client/key-queue.ts';
-import { FAKED, Outcome, fakeTimers, pass } from './support.ts';
+import { FAKE_CLOCK, Outcome, fakeTimers, advanceTime } from './support.ts';
 
 fakeTimers();
 
@@ -11,7 +11,7 @@ function take(
   ...keys: readonly string[]
 ): { readonly hasBegun: () => boolean; end: () => void } {
   const turn = { hasBegun: () => outcome.value !== undefined, end: () => {} };
-  const outcome = new Outcome(turns.acquire(keys, FAKED).then((end) => (turn.end = end)));
+  const outcome = new Outcome(turns.acquire(keys, FAKE_CLOCK).then((end) => (turn.end = end)));
   return turn;
 }
 
@@ -24,28 +24,28 @@ test('transactions on the same keys run in call order, and those on other keys d
     take(turns, 'd'),
   ];
   const begun = (): readonly boolean[] => [first, second, third, other].map((turn) => turn.hasBegun());
-  await pass();
+  await advanceTime();
   expect(begun()).toEqual([true, false, false, true]);
   first.end();
-  await pass();
+  await advanceTime();
   expect(begun()).toEqual([true, true, false, true]);
   second.end();
-  await pass();
+  await advanceTime();
   expect(begun()).toEqual([true, true, true, true]);
 });
 
 test('the queue stops waiting for a transaction that takes too long', async () => {
   const turns = new KeyQueues();
   const slow = take(turns, 'a');
-  await pass();
+  await advanceTime();
   const next = take(turns, 'a');
-  await pass(900);
+  await advanceTime(900);
   expect(next.hasBegun()).toBe(false);
-  await pass(200);
+  await advanceTime(200);
   expect(next.hasBegun()).toBe(true);
   slow.end();
   next.end();
   const last = take(turns, 'a');
-  await pass();
+  await advanceTime();
   expect(last.hasBegun()).toBe(true);
 });

@@ -4,7 +4,7 @@ import { PortTransport } from '../../src/client/port-link.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
 import { type KeyValue, type Txn, compareLockToken } from '../../src/kv/operation.ts';
 import { utf8, fromLatin1 } from '../../src/lib/bytes.ts';
-import { FAKED, FakePort, fakeTimers, openSession, pass } from './support.ts';
+import { FAKE_CLOCK, FakePort, fakeTimers, openSession, advanceTime } from './support.ts';
 
 fakeTimers();
 
@@ -14,14 +14,14 @@ const TTL_MS = 9000;
 class Holder {
   readonly port = new FakePort();
   /** How long the client's process was paused, including its timers. */
-  stoodMs = 0;
+  pausedMs = 0;
   signal: AbortSignal | undefined;
   token = 0;
 
   static async begun(): Promise<Holder> {
     const holder = new Holder();
     const link = new PortTransport();
-    const clock = { ...FAKED, nowMs: () => FAKED.nowMs() + holder.stoodMs };
+    const clock = { ...FAKE_CLOCK, nowMs: () => FAKE_CLOCK.nowMs() + holder.pausedMs };
     const client = new StoreClient(link, { clock, timeoutMs: 60_000 });
     link.attach(1, holder.port);
     link.setLeader(1);
@@ -42,48 +42,48 @@ class Holder {
   }
 
   /** Responds that the client has acquired the lock, or with the key-values that were found instead. */
-  async answer(revision: number, found?: readonly KeyValue[]): Promise<void> {
+  async respond(revision: number, found?: readonly KeyValue[]): Promise<void> {
     const rows = found ?? [];
     const range = { kind: 'range', revision, rows, more: false, count: rows.length } as const;
     const [succeeded, responses] = found === undefined ? [true, []] : [false, [range]];
     const result = { kind: 'txn', revision, succeeded, responses } as const;
     this.port.reply(this.port.last.id, { kind: 'done', index: revision, result });
-    await pass();
+    await advanceTime();
   }
 }
 
 test('the signal of an expired lock reads as aborted immediately after a pause', async () => {
   const holder = await Holder.begun();
-  await holder.answer(5);
+  await holder.respond(5);
   expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
-  holder.stoodMs = TTL_MS;
+  holder.pausedMs = TTL_MS;
   expect(() => holder.signal?.throwIfAborted()).toThrow('The lock is lost: it could not be renewed in time');
   expect(holder.signal?.aborted).toBe(true);
 });
 
 test('a lock is renewed after a third of its TTL, and its signal is aborted after two thirds', async () => {
   const holder = await Holder.begun();
-  await holder.answer(5);
+  await holder.respond(5);
   let toldMs = Infinity;
   holder.signal?.addEventListener('abort', () => (toldMs = performance.now()));
-  await pass(TTL_MS / 2);
+  await advanceTime(TTL_MS / 2);
   expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
   const renewedMs = performance.now();
-  await holder.answer(6);
-  await pass(TTL_MS / 2);
+  await holder.respond(6);
+  await advanceTime(TTL_MS / 2);
   expect(toldMs).toBe(Infinity);
-  await pass(TTL_MS);
+  await advanceTime(TTL_MS);
   expect(toldMs - renewedMs).toBeGreaterThan(TTL_MS / 3);
   expect(toldMs - renewedMs).toBeLessThan(TTL_MS * 0.8);
 });
 
 test('a lock whose response came too late is renewed before it is used', async () => {
   const holder = await Holder.begun();
-  await pass(TTL_MS);
-  await holder.answer(5);
+  await advanceTime(TTL_MS);
+  await holder.respond(5);
   expect(holder.signal).toBeUndefined();
   expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
-  await holder.answer(6);
+  await holder.respond(6);
   expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
 });
 
@@ -92,16 +92,16 @@ test('recognizes a lock that was acquired by an attempt whose response was lost'
   const [put] = holder.txn.success;
   const value = put?.kind === 'put' ? fromLatin1(put.value) : new Uint8Array();
   const asked = holder.port.frames.length;
-  await pass(61_000);
+  await advanceTime(61_000);
   expect(holder.port.frames.length).toBeGreaterThan(asked);
   expect(holder.txn.compares).toEqual([compareLockToken('job', 0)]);
   const row = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
-  await holder.answer(8, [row]);
+  await holder.respond(8, [row]);
   expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
   // The lock has expired just before the renewal.
-  await holder.answer(9, []);
+  await holder.respond(9, []);
   expect(holder.txn.compares).toEqual([compareLockToken('job', 0)]);
-  await holder.answer(10);
+  await holder.respond(10);
   expect(holder.token).toBe(10);
 });
 
@@ -110,14 +110,14 @@ test('waits for a lock that another client holds without polling', async () => {
   const { port } = holder;
   const value = utf8('another');
   const row = { key: 'job', createRevision: 3, modRevision: 3, version: 1, lease: 1n, value };
-  await holder.answer(7, [row]);
+  await holder.respond(7, [row]);
   const count = port.frames.length;
-  await pass(60_000);
+  await advanceTime(60_000);
   expect(port.frames).toHaveLength(count);
-  expect(port.orders).toMatchObject([{ kind: 'watch', id: 1, watch: { after: 7 } }]);
+  expect(port.watchItems).toMatchObject([{ kind: 'watch', id: 1, watch: { after: 7 } }]);
   port.tell(1, { kind: 'changes', revision: 9, changes: [{ ...row, modRevision: 9, version: 0 }] });
-  await pass();
-  expect(port.orders).toMatchObject([{ kind: 'watch' }, { kind: 'cancel', id: 1 }]);
-  await holder.answer(10);
+  await advanceTime();
+  expect(port.watchItems).toMatchObject([{ kind: 'watch' }, { kind: 'cancel', id: 1 }]);
+  await holder.respond(10);
   expect(holder.token).toBe(10);
 });

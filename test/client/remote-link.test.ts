@@ -6,7 +6,7 @@ import { connect } from '../../src/client/connect.ts';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
-import { at, closeAll, closeLater, deadEndpoint, openServer } from './servers.ts';
+import { at, closeAll, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
 
 afterEach(closeAll);
 
@@ -29,7 +29,7 @@ test('close() stops refreshing the members, even while a status request is in fl
 });
 
 /** Creates a fake node of a cluster. Its status names no other node that a client could connect to. */
-function nodeOf(cluster: string, status: Partial<NodeStatus> = {}): FakeService {
+function createFakeNode(cluster: string, status: Partial<NodeStatus> = {}): FakeService {
   const node = new FakeService();
   node.facts.cluster = cluster;
   node.status = { ...STATUS, cluster, members: [], ...status };
@@ -46,7 +46,7 @@ async function openAt(endpoint: string, service: FakeService): Promise<NodeServe
 
 describe('a client of one cluster', () => {
   test('rejects the endpoints of two clusters, whichever node is a leader', async () => {
-    const [blue, green] = [nodeOf('blue', { leader: undefined }), nodeOf('green')];
+    const [blue, green] = [createFakeNode('blue', { leader: undefined }), createFakeNode('green')];
     const endpoints = [at(await openServer(blue)), at(await openServer(green))];
     // The second node responds last.
     let release: (() => void) | undefined;
@@ -62,8 +62,8 @@ describe('a client of one cluster', () => {
   });
 
   test('writes nothing to another cluster while its own is down, and continues when it is back', async () => {
-    const [blue, green] = [nodeOf('blue'), nodeOf('green')];
-    const [server, later] = [await openServer(blue), await deadEndpoint()];
+    const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
+    const [server, later] = [await openServer(blue), await findUnusedEndpoint()];
     const kv = await connect([at(server), later], { timeoutMs: 1_000 });
     closeLater(kv);
     await kv.set('a', '1');
@@ -78,7 +78,7 @@ describe('a client of one cluster', () => {
   });
 
   test('notices that another cluster has taken over its address, and opens no watch there', async () => {
-    const [blue, green] = [nodeOf('blue'), nodeOf('green')];
+    const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const server = await openServer(blue);
     const kv = await connect(at(server), { timeoutMs: 1_000 });
     closeLater(kv);

@@ -7,7 +7,7 @@ import { FakeService } from '../server/fake-service.ts';
 const VALUE = Buffer.from('v');
 
 /** Creates a node that sends each watch one change, right after the watch's start revision. */
-function withOneChange(): FakeService {
+function createNodeWithOneChange(): FakeService {
   const service = new FakeService();
   service.nextWatchEvent = ({ after = 0 }, count) => {
     const revision = after + 1;
@@ -18,7 +18,7 @@ function withOneChange(): FakeService {
 }
 
 test.each(['falls silent', 'stops'])('a watch resumes at another node when its own node %s', async (what) => {
-  const services = [withOneChange(), withOneChange()] as const;
+  const services = [createNodeWithOneChange(), createNodeWithOneChange()] as const;
   const [first, second] = await Promise.all(
     services.map((service) =>
       NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits: { lingerMs: 50 } }),

@@ -8,7 +8,7 @@ import type { PageQuery, Query, QueryResult } from '../../src/kv/operation.ts';
 const FIELDS = { createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: new Uint8Array(1) };
 
 /** A store with ten keys, which returns two per page and reports revision 9 for every page. */
-class TwoAPage {
+class TwoKeysPerPageStore {
   readonly asked: PageQuery[] = [];
 
   readonly ask = async (query: Query): Promise<QueryResult> => {
@@ -25,7 +25,7 @@ class TwoAPage {
 }
 
 test('continues after each page, at the revision of the first page', async () => {
-  const store = new TwoAPage();
+  const store = new TwoKeysPerPageStore();
   const keys: string[] = [];
   for await (const { key } of store.scan()) keys.push(latin1(key));
   expect(keys).toEqual(['k0', 'k1', 'k2', 'k3', 'k4', 'k5', 'k6', 'k7', 'k8', 'k9']);
@@ -36,13 +36,13 @@ test('continues after each page, at the revision of the first page', async () =>
 });
 
 test.each([1, 2, 3, 5])('stops at a limit of %i', async (limit) => {
-  const store = new TwoAPage();
+  const store = new TwoKeysPerPageStore();
   expect(await store.scan(limit)).toHaveLength(limit);
   expect(store.asked).toHaveLength(Math.ceil(limit / 2));
 });
 
 test('starts after a key, whether or not that key exists, and stays within the prefix', async () => {
-  const store = new TwoAPage();
+  const store = new TwoKeysPerPageStore();
   for (const [after, first] of [
     ['k3', 'k4'],
     ['k35', 'k4'],
@@ -55,13 +55,13 @@ test('starts after a key, whether or not that key exists, and stays within the p
 });
 
 test('fetches no more pages than the iteration consumes', async () => {
-  const store = new TwoAPage();
+  const store = new TwoKeysPerPageStore();
   for await (const { key } of store.scan()) if (latin1(key) === 'k2') break;
   expect(store.asked).toHaveLength(2);
 });
 
 test('sends nothing until it is awaited, and reads once however often it is awaited', async () => {
-  const store = new TwoAPage();
+  const store = new TwoKeysPerPageStore();
   const scan = store.scan(2);
   await Promise.resolve();
   expect(store.asked).toEqual([]);

@@ -68,7 +68,7 @@ export async function openRaw(
 }
 
 /** Returns an endpoint at which nothing is listening. */
-export async function deadEndpoint(): Promise<string> {
+export async function findUnusedEndpoint(): Promise<string> {
   const service = new FakeService();
   const gone = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: false });
   await gone.close();

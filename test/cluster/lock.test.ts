@@ -4,7 +4,7 @@ import { pause } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
-import { warningsOf } from '../sim/harness/failure.ts';
+import { captureWarnings } from '../sim/harness/failure.ts';
 import { linksTo } from '../support/links.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
 
@@ -236,7 +236,7 @@ describe.each([
       clear: () => client.clear('a'),
     };
     for (const [name, call] of Object.entries(calls)) {
-      const warnings = await warningsOf(() => runLate(client, name, call));
+      const warnings = await captureWarnings(() => runLate(client, name, call));
       expect(warnings).toMatch(new RegExp(`^The lock .?${name}.? was released.*must await all its calls$`));
     }
   });
@@ -250,7 +250,7 @@ describe.each([
 
   test('causes no warning if it takes the lock again, and neither does work that is awaited', async () => {
     const client = await open();
-    const warnings = await warningsOf(async () => {
+    const warnings = await captureWarnings(async () => {
       await runLate(client, 'job', () => client.lock('job', () => client.increment('n')));
       await client.lock('outer', async () => {
         await client.lock('inner', () =>

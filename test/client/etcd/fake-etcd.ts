@@ -22,7 +22,7 @@ const HEAD = encodeFields([{ name: ':status', value: '200' }]);
 const IDENTITY = { header: { cluster_id: 7n, member_id: 1n, revision: 1 }, leader: 1n };
 
 /** A received call, which may get more than one response. */
-interface Asked {
+interface ReceivedCall {
   readonly method: string;
   readonly request: unknown;
   readonly token: string | undefined;
@@ -31,23 +31,23 @@ interface Asked {
 
 export class FakeEtcd {
   /** All requests except status requests, in order of arrival. */
-  readonly asked: Asked[] = [];
+  readonly calls: ReceivedCall[] = [];
   /**
-   * Responds to all methods except the status methods. It may return undefined to respond later with {@link Asked.send} or never,
+   * Responds to all methods except the status methods. It may return undefined to respond later with {@link ReceivedCall.send} or never,
    * and may throw an EtcdError to reject the call.
    */
-  answer: (asked: Asked) => object | undefined;
+  respond: (calls: ReceivedCall) => object | undefined;
   endpoint = '';
   /** Closes all connections. */
   cut: () => void = () => undefined;
 
-  private constructor(answer: FakeEtcd['answer']) {
-    this.answer = answer;
+  private constructor(respond: FakeEtcd['respond']) {
+    this.respond = respond;
   }
 
   /** Starts a fake member that runs until the end of the test. */
-  static async open(answer: FakeEtcd['answer']): Promise<FakeEtcd> {
-    const etcd = new FakeEtcd(answer);
+  static async open(respond: FakeEtcd['respond']): Promise<FakeEtcd> {
+    const etcd = new FakeEtcd(respond);
     const server = await openRaw((socket) => {
       const http2 = new Http2Connection(socket, { role: 'server', open: etcd.#open.bind(etcd) });
       socket.once('close', () => http2.finish());
@@ -58,8 +58,9 @@ export class FakeEtcd {
   }
 
   #open(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
-    const valueOf = (wanted: string): string | undefined => fields.find(({ name }) => name === wanted)?.value;
-    const method = (valueOf(':path') ?? '').replace('/etcdserverpb.', '');
+    const getField = (wanted: string): string | undefined =>
+      fields.find(({ name }) => name === wanted)?.value;
+    const method = (getField(':path') ?? '').replace('/etcdserverpb.', '');
     const [request, response] = MESSAGES[method] ?? [];
     stream.sendHeaders(HEAD);
     if (request === undefined || response === undefined) {
@@ -67,15 +68,15 @@ export class FakeEtcd {
       return { data: () => undefined, end: () => undefined, close: () => undefined };
     }
     const isStream = method === 'Watch/Watch';
-    const send = (answer: object): void => {
-      stream.write(encodeWithPrefix((room) => response.encode(answer, room)));
+    const send = (respond: object): void => {
+      stream.write(encodeWithPrefix((room) => response.encode(respond, room)));
       if (!isStream) stream.end(encodeFields(createTrailers(0)));
     };
     const messages = new MessageSplitter(2 ** 30, (bytes) => {
-      const asked = { method, request: request.decode(bytes), token: valueOf('token'), send };
+      const calls = { method, request: request.decode(bytes), token: getField('token'), send };
       try {
-        const answer = this.#answerTo(asked);
-        if (answer !== undefined) send(answer);
+        const respond = this.#answerTo(calls);
+        if (respond !== undefined) send(respond);
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
         stream.end(encodeFields(createTrailers(CODES[error.code].grpc, error.message)));
@@ -84,10 +85,10 @@ export class FakeEtcd {
     return { data: (chunk) => void messages.push(chunk), end: () => undefined, close: () => undefined };
   }
 
-  #answerTo(asked: Asked): object | undefined {
-    if (asked.method === 'Maintenance/Status') return { ...IDENTITY, version: '3.5.0' };
-    if (asked.method === 'Cluster/MemberList') return { members: [{ ID: 1n, clientURLs: [] }] };
-    this.asked.push(asked);
-    return this.answer(asked);
+  #answerTo(calls: ReceivedCall): object | undefined {
+    if (calls.method === 'Maintenance/Status') return { ...IDENTITY, version: '3.5.0' };
+    if (calls.method === 'Cluster/MemberList') return { members: [{ ID: 1n, clientURLs: [] }] };
+    this.calls.push(calls);
+    return this.respond(calls);
   }
 }

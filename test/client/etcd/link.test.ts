@@ -54,7 +54,7 @@ describe('authentication with etcd', () => {
     const client = await open(etcd, login);
     expect(await Promise.all([client.set('a', '1'), client.set('b', '1')])).toEqual([6, 6]);
     expect(tokens).toBe(2);
-    expect(etcd.asked[0]?.request).toEqual({ name: 'ann', password: 'secret' });
+    expect(etcd.calls[0]?.request).toEqual({ name: 'ann', password: 'secret' });
   });
 
   test('renews the token for a watch, and reports a watch that the user has no permission for', async () => {
@@ -118,7 +118,7 @@ test('commands accept an etcd address and a user', async () => {
   const get = ['get', 'a', '-e', `${etcd.endpoint},127.0.0.1:1`];
   const env = { OXIDE_KV_USER: 'ann:sec:ret' };
   expect(await runHere(get, { env })).toMatchObject({ code: 0, out: 'first' });
-  expect(etcd.asked[0]?.request).toEqual({ name: 'ann', password: 'sec:ret' });
+  expect(etcd.calls[0]?.request).toEqual({ name: 'ann', password: 'sec:ret' });
   const { err } = await runHere([...get, '--user', 'ann'], { env: {} });
   expect(err).toContain('Option --user is not of the form NAME:PASSWORD');
   const status = await runHere(['status', '-e', etcd.endpoint, '--json'], { env: {} });
@@ -131,14 +131,14 @@ test('commands accept an etcd address and a user', async () => {
 describe('a write to an etcd', () => {
   test('ends as unknown without a retry if its response is lost, whereas a read is retried', async () => {
     const etcd = await FakeEtcd.open(() => {
-      if (etcd.asked.length > 1) return found(row('a', '1'));
+      if (etcd.calls.length > 1) return found(row('a', '1'));
       setImmediate(etcd.cut);
       return undefined;
     });
     const client = await open(etcd);
     await expect(client.set('a', '1')).rejects.toMatchObject({ code: 'unknown' });
     expect(await client.getText('a')).toBe('1');
-    expect(etcd.asked).toHaveLength(2);
+    expect(etcd.calls).toHaveLength(2);
   });
 
   test.each([
@@ -147,7 +147,7 @@ describe('a write to an etcd', () => {
     ['resourceExhausted', 'etcdserver: too many requests'],
   ] as const)('is retried after an error that says it had no effect: %s, %s', async (code, text) => {
     const etcd = await FakeEtcd.open(() => {
-      if (etcd.asked.length === 1) throw new EtcdError(code, text);
+      if (etcd.calls.length === 1) throw new EtcdError(code, text);
       return written;
     });
     expect(await (await open(etcd)).set('a', '1')).toBe(6);
@@ -163,7 +163,7 @@ describe('a write to an etcd', () => {
       throw new EtcdError(code, text);
     });
     await expect((await open(etcd)).set('a', '1')).rejects.toMatchObject({ code: expected });
-    expect(etcd.asked).toHaveLength(1);
+    expect(etcd.calls).toHaveLength(1);
   });
 });
 
@@ -192,8 +192,8 @@ test('a scan asks for fewer keys per page when a response would be too large', a
 });
 
 /** Lists the start revisions of the watches that were created. */
-const beginnings = (etcd: FakeEtcd): readonly unknown[] =>
-  etcd.asked.flatMap(({ request }) => getValueAtPath(request, 'create_request', 'start_revision') ?? []);
+const listStartRevisions = (etcd: FakeEtcd): readonly unknown[] =>
+  etcd.calls.flatMap(({ request }) => getValueAtPath(request, 'create_request', 'start_revision') ?? []);
 
 describe('a watch on etcd', () => {
   test('resumes after the last change that was read, even within a fragmented response and far behind the store', async () => {
@@ -203,7 +203,7 @@ describe('a watch on etcd', () => {
       const answer = { watch_id, header: { revision: 99 } };
       send({ ...answer, created: true });
       // The other keys of revision 6 would follow.
-      if (beginnings(etcd).length === 1)
+      if (listStartRevisions(etcd).length === 1)
         return { ...answer, fragment: true, events: [put('a', 5), put('b', 6)] };
       send({ ...answer, fragment: true, events: [put('b', 6), put('c', 6)] });
       return { ...answer, events: [put('d', 6), put('e', 8)] };
@@ -216,7 +216,7 @@ describe('a watch on etcd', () => {
       if (seen.length === 5) break;
     }
     expect(seen).toEqual(['a5', 'b6', 'c6', 'd6', 'e8']);
-    expect(beginnings(etcd)).toEqual([5, 6]);
+    expect(listStartRevisions(etcd)).toEqual([5, 6]);
   });
 
   test('is cancelled at the member while its reader is slow, and resumes after the buffered changes', async () => {
@@ -233,10 +233,10 @@ describe('a watch on etcd', () => {
     const changes = (await open(etcd)).watch('', { after: 4 })[Symbol.asyncIterator]();
     const next = async (): Promise<number> => (await changes.next()).value?.revision ?? 0;
     expect(await next()).toBe(5);
-    while (getValueAtPath(etcd.asked.at(-1)?.request, 'cancel_request') === undefined) await sleep(1);
-    expect(beginnings(etcd)).toEqual([5]);
+    while (getValueAtPath(etcd.calls.at(-1)?.request, 'cancel_request') === undefined) await sleep(1);
+    expect(listStartRevisions(etcd)).toEqual([5]);
     expect([await next(), await next(), await next()]).toEqual([6, 7, 8]);
-    expect(beginnings(etcd)).toEqual([5, 8]);
+    expect(listStartRevisions(etcd)).toEqual([5, 8]);
     await changes.return?.();
   });
 

@@ -29,7 +29,7 @@ export class Bench {
   }
 
   /** Returns the shards as one client sees them. @param writes the number of writes after which the client dies */
-  seenBy(writes = Infinity): readonly TransactionHost[] {
+  createHosts(writes = Infinity): readonly TransactionHost[] {
     let left = writes;
     return this.#shards.map((shard) => {
       const send = (asked: Operation | Query): Promise<ReturnType<ModelShard['run']>> =>

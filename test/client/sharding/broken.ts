@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
 
-export interface BrokenRule {
+export interface ProtocolMutant {
   readonly does: string;
   readonly line: string;
   readonly instead: string;
@@ -13,14 +13,14 @@ export interface BrokenRule {
   readonly world: string;
 }
 
-const rule = (does: string, line: string, instead: string, world = ''): BrokenRule => ({
+const rule = (does: string, line: string, instead: string, world = ''): ProtocolMutant => ({
   does,
   line,
   instead,
   world,
 });
 
-export const BROKEN_RULES: readonly BrokenRule[] = [
+export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   rule(
     'reads without asking the record about a lock',
     "return (lock.does !== 'read' || isExpired) && this.#endIfDecided(lock, isExpired);",
@@ -100,7 +100,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
 ];
 
 /** Loads a mutant of the protocol. @throws unless the line to replace occurs exactly once */
-export async function protocolWithout({ line, instead }: BrokenRule): Promise<typeof TwoPhaseCommit> {
+export async function loadMutant({ line, instead }: ProtocolMutant): Promise<typeof TwoPhaseCommit> {
   const folder = new URL('../../../dist/src/client/sharding/', import.meta.url);
   const source = readFileSync(new URL('two-phase.js', folder), 'utf8');
   if (source.split(line).length !== 2) throw new Error(`Not there once: ${line}`);

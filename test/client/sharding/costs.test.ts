@@ -10,13 +10,13 @@ import { Bench } from './bench.ts';
 /** Each request takes this long, and so does a round of parallel requests. */
 const REQUEST_MS = 5;
 
-function benchOf(): Bench {
+function createBench(): Bench {
   return new Bench(2, () => REQUEST_MS);
 }
 
 /** Creates a client that puts each key on the shard that its first character names. It dies after `writes` writes. */
 function client(bench: Bench, name: string, writes?: number): TwoPhaseCommit {
-  return new TwoPhaseCommit(new Map(bench.seenBy(writes).entries()), {
+  return new TwoPhaseCommit(new Map(bench.createHosts(writes).entries()), {
     findShard: ({ start }) => Number(start[0]),
     newName: () => name,
     clock: bench.clock,
@@ -30,13 +30,13 @@ const write =
 
 describe('a transaction over shards', () => {
   test('that writes to one shard costs one log entry and one round trip', async () => {
-    const bench = benchOf();
+    const bench = createBench();
     expect(await bench.run(() => client(bench, 'carl').transact(write('0a', '0b')))).toBe(REQUEST_MS);
     expect(bench.entries).toBe(1);
   });
 
   test('that writes to two shards costs three log entries, and two round trips until its response', async () => {
-    const bench = benchOf();
+    const bench = createBench();
     const carl = client(bench, 'carl');
     await bench.run(() => carl.transact(write('0a', '1a')));
     // The first transaction has also created the coordinator's record.
@@ -48,7 +48,7 @@ describe('a transaction over shards', () => {
   test.each(['0a', '1a'])(
     'whose client dies keeps others from %s for at most 4 s, and does not block readers',
     async (key) => {
-      const bench = benchOf();
+      const bench = createBench();
       await bench.run(() => client(bench, 'dora').transact(write('0a', '1a')));
       expect(await bench.run(() => client(bench, 'carl', 2).transact(write('0a', '1a')))).toBe(Infinity);
       const reader = client(bench, 'eve');

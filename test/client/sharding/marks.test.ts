@@ -53,15 +53,15 @@ async function use(
   }
 }
 
-const nameOf = (list: readonly number[]): string => list.toSorted((a, b) => a - b).join();
+const formatList = (list: readonly number[]): string => list.toSorted((a, b) => a - b).join();
 
 test('at whichever step a client dies, the next client finishes marking the shards', async () => {
   const outcomes: boolean[] = [];
   for (let writes = 0; writes < 12; writes++) {
     const bench = new Bench(3, () => 5);
-    const tookMs = await bench.run(() => use(bench, bench.seenBy(writes), [0, 1, 2]));
+    const tookMs = await bench.run(() => use(bench, bench.createHosts(writes), [0, 1, 2]));
     outcomes.push(tookMs < Infinity);
-    expect(await bench.run(() => discoverShards(bench.seenBy().toReversed(), bench.clock))).toBeLessThan(
+    expect(await bench.run(() => discoverShards(bench.createHosts().toReversed(), bench.clock))).toBeLessThan(
       4000,
     );
   }
@@ -78,8 +78,8 @@ test('while one cluster is unreachable, either the others know its shard number 
   for (let writes = 0; writes < 12; writes++)
     for (const missing of [0, 1, 2]) {
       const bench = new Bench(3, () => 5);
-      await bench.run(() => use(bench, bench.seenBy(writes), [0, 1, 2]));
-      const all = bench.seenBy();
+      await bench.run(() => use(bench, bench.createHosts(writes), [0, 1, 2]));
+      const all = bench.createHosts();
       const some = all.with(missing, { query: away, operate: away });
       let found: readonly (readonly [number, unknown])[] | undefined;
       const look = async (): Promise<void> => {
@@ -107,14 +107,14 @@ test('concurrent clients agree on the shards, and wrong lists leave no cluster u
     const client = async (): Promise<void> => {
       const list = at(LISTS, below(LISTS.length));
       const writes = below(3) === 0 ? below(10) : Infinity;
-      if (await use(bench, bench.seenBy(writes), list)) used.push(nameOf(list));
+      if (await use(bench, bench.createHosts(writes), list)) used.push(formatList(list));
     };
     await bench.run(() => Promise.all([client(), client(), client()]));
     for (const cluster of [0, 1, 2]) {
       const rescue = async (): Promise<void> => {
         for (const list of [...LISTS, [cluster, 3]])
-          if (list.includes(cluster) && (await use(bench, bench.seenBy(), list)))
-            return void used.push(nameOf(list));
+          if (list.includes(cluster) && (await use(bench, bench.createHosts(), list)))
+            return void used.push(formatList(list));
       };
       await bench.run(rescue);
       const shardsWith = new Set(used.filter((name) => name.includes(String(cluster))));

@@ -41,7 +41,7 @@ export class ModelShard {
     if (this.rows.delete(key)) this.revision += 1;
   }
 
-  textOf(key: string): string | undefined {
+  getText(key: string): string | undefined {
     const row = this.rows.get(key);
     return row && latin1(row.value);
   }

@@ -1,28 +1,28 @@
 /** Searches for a run of the model in which the protocol goes wrong, either at random or exhaustively in a small scenario. */
 import { at } from '../../../src/lib/assert.ts';
 import { hash } from './told.ts';
-import { type Act, type Move, Problem, World, type WorldOptions } from './world.ts';
+import { type Action, type Move, ProtocolViolation, Model, type ModelOptions } from './world.ts';
 
 /** Returns a number from 0 to `below - 1`. */
 type Choose = (below: number) => number;
-type Writes = Exclude<Act, 'sweep'>['writes'];
+type Writes = Exclude<Action, 'sweep'>['writes'];
 
-export interface Found {
+export interface SearchResult {
   readonly runs: number;
   /** The failure, or undefined if there was none. */
   readonly error?: unknown;
-  readonly world?: World;
+  readonly world?: Model;
   readonly seed?: number;
 }
 
-export interface SmallWorld extends Pick<WorldOptions, 'expiries'> {
-  readonly clients: readonly (readonly Act[])[];
-  readonly before?: readonly Act[];
+export interface Scenario extends Pick<ModelOptions, 'expiries'> {
+  readonly clients: readonly (readonly Action[])[];
+  readonly before?: readonly Action[];
 }
 
-const act = (reads: readonly string[], ...writes: Writes): Act => ({ reads, writes });
+const createAction = (reads: readonly string[], ...writes: Writes): Action => ({ reads, writes });
 
-const ONE_OF_TWO: readonly Act[] = (
+const ONE_OF_TWO: readonly Action[] = (
   [
     ['b', 'v1'],
     ['a'],
@@ -35,39 +35,63 @@ const ONE_OF_TWO: readonly Act[] = (
     ['b', 'v5'],
     ['a'],
   ] as const
-).map(([key, value]) => act([], [key, value]));
+).map(([key, value]) => createAction([], [key, value]));
 
 /** Small scenarios that expose the known mistakes of such protocols. */
-export const SMALL_WORLDS: ReadonlyMap<string, SmallWorld> = new Map<string, SmallWorld>([
+export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Scenario>([
   [
     'both move money',
-    { clients: [[act(['a', 'b'], ['a', 'v1'], ['b', 'v2'])], [act(['a', 'b'], ['a', 'v3'], ['b', 'v4'])]] },
+    {
+      clients: [
+        [createAction(['a', 'b'], ['a', 'v1'], ['b', 'v2'])],
+        [createAction(['a', 'b'], ['a', 'v3'], ['b', 'v4'])],
+      ],
+    },
   ],
-  ['write skew', { clients: [[act(['a', 'b'], ['a', 'v1'])], [act(['a', 'b'], ['b', 'v2'])]] }],
-  ['a reader beside a writer', { clients: [[act([], ['a', 'v1'], ['b', 'v2'])], [act(['a', 'b'])]] }],
-  ['one key, then the other', { clients: [[act([], ['a', 'v1'], ['b', 'v2'])], [act(['b']), act(['a'])]] }],
+  [
+    'write skew',
+    { clients: [[createAction(['a', 'b'], ['a', 'v1'])], [createAction(['a', 'b'], ['b', 'v2'])]] },
+  ],
+  [
+    'a reader beside a writer',
+    { clients: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['a', 'b'])]] },
+  ],
+  [
+    'one key, then the other',
+    { clients: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['b']), createAction(['a'])]] },
+  ],
   [
     'never b without a',
     {
       clients: [
-        [act([], ['a', 'v1']), act([], ['b', 'v2']), act([], ['b', undefined]), act([], ['a', undefined])],
-        [act(['a', 'b'])],
+        [
+          createAction([], ['a', 'v1']),
+          createAction([], ['b', 'v2']),
+          createAction([], ['b', undefined]),
+          createAction([], ['a', undefined]),
+        ],
+        [createAction(['a', 'b'])],
       ],
     },
   ],
   [
     'always one of the two',
-    { before: ONE_OF_TWO.slice(0, 1), clients: [ONE_OF_TWO.slice(1), [act(['b', 'a'])]] },
+    { before: ONE_OF_TWO.slice(0, 1), clients: [ONE_OF_TWO.slice(1), [createAction(['b', 'a'])]] },
   ],
   [
     'two in a row',
-    { clients: [[act([], ['a', 'v1'], ['b', 'v2']), act([], ['c', 'v3'], ['d', 'v4'])], [act(['b'])]] },
+    {
+      clients: [
+        [createAction([], ['a', 'v1'], ['b', 'v2']), createAction([], ['c', 'v3'], ['d', 'v4'])],
+        [createAction(['b'])],
+      ],
+    },
   ],
   [
     'swept meanwhile',
     {
       clients: [
-        [act([], ['a', 'v1'], ['b', 'v2']), act([], ['a', 'v3'], ['b', 'v4'])],
+        [createAction([], ['a', 'v1'], ['b', 'v2']), createAction([], ['a', 'v3'], ['b', 'v4'])],
         ['sweep', 'sweep'],
       ],
     },
@@ -75,8 +99,8 @@ export const SMALL_WORLDS: ReadonlyMap<string, SmallWorld> = new Map<string, Sma
   [
     'a key that expires',
     {
-      before: [act([], ['b', 'ttl0'])],
-      clients: [[act(['b'], ['a', 'v1'])], [act(['b']), act(['a'])]],
+      before: [createAction([], ['b', 'ttl0'])],
+      clients: [[createAction(['b'], ['a', 'v1'])], [createAction(['b']), createAction(['a'])]],
       expiries: 1,
     },
   ],
@@ -86,7 +110,7 @@ export const SMALL_WORLDS: ReadonlyMap<string, SmallWorld> = new Map<string, Sma
  * These scenarios have so many runs that only two-phase.long.test.ts searches them. For the `endless` ones, it limits how often
  * clients are interrupted.
  */
-export const LARGE_WORLDS: ReadonlyMap<string, 'seconds' | 'endless'> = new Map([
+export const LARGE_SCENARIOS: ReadonlyMap<string, 'seconds' | 'endless'> = new Map([
   ['both move money', 'seconds'],
   ['write skew', 'seconds'],
   ['a reader beside a writer', 'seconds'],
@@ -94,9 +118,9 @@ export const LARGE_WORLDS: ReadonlyMap<string, 'seconds' | 'endless'> = new Map(
   ['swept meanwhile', 'endless'],
 ]);
 
-export async function runSeed(seed: number, options: WorldOptions = {}): Promise<Found> {
-  const choose = chanceOf(seed);
-  const world = new World(sleepy(choose), {
+export async function runSeed(seed: number, options: ModelOptions = {}): Promise<SearchResult> {
+  const choose = createChooser(seed);
+  const world = new Model(createBiasedScheduler(choose), {
     shards: 2 + choose(2),
     faults: choose(4),
     expiries: choose(3),
@@ -104,8 +128,10 @@ export async function runSeed(seed: number, options: WorldOptions = {}): Promise
   });
   try {
     const isKnown = choose(16) === 0;
-    const clients = isKnown ? [ONE_OF_TWO, [act(['a', 'b']), act(['b', 'a'])]] : programs(choose);
-    const before = [act([], ['a', 'ttl0']), act([], ['b', 'ttl00'])];
+    const clients = isKnown
+      ? [ONE_OF_TWO, [createAction(['a', 'b']), createAction(['b', 'a'])]]
+      : generatePrograms(choose);
+    const before = [createAction([], ['a', 'ttl0']), createAction([], ['b', 'ttl00'])];
     await world.run(clients, isKnown ? before.slice(0, 1) : choose(2) === 0 ? before : []);
     if (choose(4) === 0) await world.checkGarbage();
     return { runs: 1 };
@@ -115,10 +141,10 @@ export async function runSeed(seed: number, options: WorldOptions = {}): Promise
 }
 
 /** Runs consecutive seeds until one fails, `count` seeds have run, or the time is up. */
-export async function searchByChance(
+export async function searchRandomly(
   { first = 1, count = Infinity, untilMs = Infinity }: { first?: number; count?: number; untilMs?: number },
-  options?: WorldOptions,
-): Promise<Found> {
+  options?: ModelOptions,
+): Promise<SearchResult> {
   let runs = 0;
   while (runs < count && performance.now() < untilMs) {
     const found = await runSeed(first + runs, options);
@@ -129,10 +155,10 @@ export async function searchByChance(
 }
 
 /** Describes a failure step by step. The text is empty if there was no failure. */
-export function explained({ error, world, seed }: Found): string {
+export function explainFailure({ error, world, seed }: SearchResult): string {
   if (error === undefined) return '';
   if (!(error instanceof Error)) throw error;
-  const what = error instanceof Problem ? error.message : (error.stack ?? '');
+  const what = error instanceof ProtocolViolation ? error.message : (error.stack ?? '');
   const steps = world?.trace.map((line) => `  ${line()}`) ?? [];
   return [`${seed === undefined ? '' : `Seed ${seed}: `}${what}`, ...steps].join('\n');
 }
@@ -147,10 +173,10 @@ const SEEN_BEFORE = new Error('Seen before');
  * @returns a result in which `isWhole` is false if the search ended early
  */
 export async function searchAll(
-  { clients, before, ...more }: SmallWorld,
-  options: WorldOptions,
+  { clients, before, ...more }: Scenario,
+  options: ModelOptions,
   { switchesMax = Infinity, untilMs = Infinity }: { switchesMax?: number; untilMs?: number } = {},
-): Promise<Found & { readonly states: number; readonly isWhole: boolean }> {
+): Promise<SearchResult & { readonly states: number; readonly isWhole: boolean }> {
   const seen = new Set<number>();
   const script: { taken: number; readonly of: number }[] = [];
   for (let runs = 1; ; runs++) {
@@ -172,7 +198,7 @@ export async function searchAll(
       if (seen.has(name)) throw SEEN_BEFORE;
       seen.add(name);
     };
-    const world = new World(pick, { ...more, ...options, visit });
+    const world = new Model(pick, { ...more, ...options, visit });
     try {
       await world.run(clients, before);
     } catch (error) {
@@ -186,7 +212,7 @@ export async function searchAll(
 }
 
 /** Explores the runs in which c1 takes some steps, then c2, and then c1 again until it dies. After that, c2 continues alone. */
-export async function searchDeaths({ clients }: SmallWorld, options: WorldOptions = {}): Promise<Found> {
+export async function searchDeaths({ clients }: Scenario, options: ModelOptions = {}): Promise<SearchResult> {
   let runs = 0;
   for (let first = 0; first < 12; first++)
     for (let second = first; second < first + 12; second++)
@@ -198,7 +224,7 @@ export async function searchDeaths({ clients }: SmallWorld, options: WorldOption
           step += 1;
           return moves.find((move) => move.kind === kind && move.of.client.name === name) ?? at(moves, 0);
         };
-        const world = new World(pick, { ...options, faults: 1 });
+        const world = new Model(pick, { ...options, faults: 1 });
         runs += 1;
         try {
           await world.run(clients);
@@ -209,7 +235,7 @@ export async function searchDeaths({ clients }: SmallWorld, options: WorldOption
   return { runs };
 }
 
-function chanceOf(seed: number): Choose {
+function createChooser(seed: number): Choose {
   let state = (seed * 0x9e3779b1) >>> 0;
   return (below) => {
     state = (state + 0x6d2b79f5) >>> 0;
@@ -220,9 +246,9 @@ function chanceOf(seed: number): Choose {
 }
 
 /** Creates a scheduler that mostly lets one client run for a long time while the others wait, and only occasionally switches. */
-function sleepy(choose: Choose): (moves: readonly Move[]) => Move {
+function createBiasedScheduler(choose: Choose): (moves: readonly Move[]) => Move {
   const ranks = new Map<unknown, number>();
-  const rankOf = (client: unknown): number => {
+  const getRank = (client: unknown): number => {
     const rank = ranks.get(client) ?? choose(100);
     ranks.set(client, rank);
     return rank;
@@ -232,7 +258,7 @@ function sleepy(choose: Choose): (moves: readonly Move[]) => Move {
     if (troubles.length > 0 && choose(16) === 0) return at(troubles, choose(troubles.length));
     const steps = moves.flatMap((move) => (move.kind === 'goes on' ? [move] : []));
     if (choose(8) === 0) return at(steps, choose(steps.length));
-    const awake = steps.reduce((a, b) => (rankOf(b.of.client) > rankOf(a.of.client) ? b : a)).of.client;
+    const awake = steps.reduce((a, b) => (getRank(b.of.client) > getRank(a.of.client) ? b : a)).of.client;
     if (choose(8) === 0) ranks.delete(awake);
     const own = steps.filter(({ of }) => of.client === awake);
     return at(own, choose(own.length));
@@ -242,16 +268,21 @@ function sleepy(choose: Choose): (moves: readonly Move[]) => Move {
 /**
  * Generates two or three clients with one or two transactions each, over two or three keys, and sometimes a client that sweeps.
  */
-function programs(choose: Choose): readonly (readonly Act[])[] {
+function generatePrograms(choose: Choose): readonly (readonly Action[])[] {
   const keys = ['a', 'b', 'c'].slice(0, 2 + choose(2));
   const some = (): readonly string[] => keys.filter(() => choose(3) > 0);
   let count = 0;
-  const valueOf = (): string | undefined =>
+  const generateValue = (): string | undefined =>
     choose(4) === 0 ? undefined : `${choose(3) === 0 ? 'ttl' : 'v'}${++count}`;
-  const drawn = (): Act => {
+  const generateAction = (): Action => {
     const reads = some();
-    return act(reads, ...(choose(4) === 0 ? [] : some().map((key) => [key, valueOf()] as const)));
+    return createAction(
+      reads,
+      ...(choose(4) === 0 ? [] : some().map((key) => [key, generateValue()] as const)),
+    );
   };
-  const clients = Array.from({ length: 2 + choose(2) }, () => Array.from({ length: 1 + choose(2) }, drawn));
+  const clients = Array.from({ length: 2 + choose(2) }, () =>
+    Array.from({ length: 1 + choose(2) }, generateAction),
+  );
   return choose(3) === 0 ? [...clients, ['sweep', 'sweep', 'sweep']] : clients;
 }

@@ -4,7 +4,7 @@
  */
 
 /** A transaction as its client saw it. Values are strings, and undefined stands for an absent or deleted key. */
-export interface Seen {
+export interface ObservedTransaction {
   readonly name: string;
   /** The model's step numbers at the first request and at the response, or Infinity if there was none. */
   begun: number;
@@ -19,9 +19,9 @@ export interface Seen {
 
 type State = ReadonlyMap<string, string | undefined>;
 
-export function isSerializable(history: readonly Seen[]): boolean {
+export function isSerializable(history: readonly ObservedTransaction[]): boolean {
   const seen = new Set<string>();
-  const search = (left: readonly Seen[], state: State): boolean => {
+  const search = (left: readonly ObservedTransaction[], state: State): boolean => {
     if (left.every(({ isCertain }) => !isCertain)) return true;
     const rows = Array.from(state, ([key, value]) => `${key}=${value}`).toSorted();
     const name = `${left.map((each) => history.indexOf(each)).join()};${rows.join()}`;
@@ -32,14 +32,14 @@ export function isSerializable(history: readonly Seen[]): boolean {
       if (each.begun > firstEnd || each.reads.some(([key, value]) => state.get(key) !== value)) return false;
       return search(
         left.filter((other) => other !== each),
-        after(each, state),
+        applyTransaction(each, state),
       );
     });
   };
   return search(history, new Map());
 }
 
-function after({ writes, expires }: Seen, state: State): State {
+function applyTransaction({ writes, expires }: ObservedTransaction, state: State): State {
   if (expires !== undefined && state.get(expires[0]) !== expires[1]) return state;
   const next = new Map(state);
   for (const [key, value] of writes) {

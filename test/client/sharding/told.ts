@@ -3,7 +3,7 @@ import type { KeyValue, Txn, TxnResult } from '../../../src/kv/operation.ts';
 import { latin1 } from '../../../src/lib/bytes.ts';
 
 /** Formats a value as JSON, with dots for the zero bytes in keys. */
-export function told(value: unknown): string {
+export function formatJson(value: unknown): string {
   const text = JSON.stringify(value, (_, of: unknown) => {
     if (typeof of === 'bigint') return String(of);
     return of instanceof Uint8Array ? Buffer.from(of).toString('latin1') : of;
@@ -11,10 +11,10 @@ export function told(value: unknown): string {
   return text.replaceAll('\\u0000', '·');
 }
 
-export function toldTxn({ compares, success }: Txn): string {
+export function formatTxn({ compares, success }: Txn): string {
   const conditions = compares.map(({ kind, range, operand }) => `${range.start} ${kind} ${operand}`);
   const steps = success.map((step) => {
-    if (step.kind === 'txn') return `(${toldTxn(step)})`;
+    if (step.kind === 'txn') return `(${formatTxn(step)})`;
     if (step.kind === 'put') return `${step.key} = ${step.value}`;
     return `${step.kind === 'range' ? 'read' : 'delete'} ${step.range.start}`;
   });
@@ -25,15 +25,15 @@ export function toldTxn({ compares, success }: Txn): string {
 const NAMES = new WeakMap<KeyValue, string>();
 
 /** Returns a string that identifies a key-value, also across runs. */
-export function nameOf(row: KeyValue): string {
+export function identifyKeyValue(row: KeyValue): string {
   const name = NAMES.get(row) ?? `${row.key}@${row.modRevision}=${latin1(row.value)}`;
   NAMES.set(row, name);
   return name;
 }
 
 /** Returns a string that identifies a response. */
-export function nameOfAnswer({ succeeded, revision, responses }: TxnResult): string {
-  const found = responses.map((of) => (of.kind === 'range' ? of.rows.map(nameOf).join() : of.kind));
+export function identifyResponse({ succeeded, revision, responses }: TxnResult): string {
+  const found = responses.map((of) => (of.kind === 'range' ? of.rows.map(identifyKeyValue).join() : of.kind));
   return `${succeeded}${revision}:${found.join('|')}`;
 }
 

@@ -5,19 +5,19 @@
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { often } from '../../support/often.ts';
-import { SMALL_WORLDS, explained, searchByChance, searchDeaths } from './search.ts';
+import { SMALL_SCENARIOS, explainFailure, searchRandomly, searchDeaths } from './search.ts';
 
 describe('two-phase commit is strictly serializable', () => {
   test('at whichever step a client dies while another sweeps', async () => {
-    const world = SMALL_WORLDS.get('swept meanwhile');
-    expect(explained(await searchDeaths(defined(world, 'world')))).toBe('');
+    const world = SMALL_SCENARIOS.get('swept meanwhile');
+    expect(explainFailure(await searchDeaths(defined(world, 'world')))).toBe('');
   });
 
   test(
     'in random runs with lost responses, dead clients, late requests, expiring keys and sweeps',
     { timeout: 120_000 },
     async () => {
-      expect(explained(await searchByChance({ count: often(4000) }))).toBe('');
+      expect(explainFailure(await searchRandomly({ count: often(4000) }))).toBe('');
     },
   );
 });

@@ -9,8 +9,8 @@ import type { Txn } from '../../../src/kv/operation.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { type ErrorCode, OxideError } from '../../../src/lib/errors.ts';
 import { ModelShard } from './model-shard.ts';
-import { type Seen, isSerializable } from './serializable.ts';
-import { hash, nameOf, nameOfAnswer, told, toldTxn } from './told.ts';
+import { type ObservedTransaction, isSerializable } from './serializable.ts';
+import { hash, identifyKeyValue, identifyResponse, formatJson, formatTxn } from './told.ts';
 
 /** With two shards, the keys at even indexes are on the first. */
 export const KEYS = ['a', 'b', 'c', 'd'];
@@ -19,7 +19,7 @@ const STEPS_MAX = 2000;
 /**
  * A client runs either a transaction or a sweep. Writing undefined deletes a key, and values that start with `ttl` may expire.
  */
-export type Act =
+export type Action =
   | {
       readonly reads: readonly string[];
       readonly writes: readonly (readonly [key: string, value: string | undefined])[];
@@ -27,7 +27,7 @@ export type Act =
   | 'sweep';
 
 /** The protocol did something wrong. */
-export class Problem extends Error {}
+export class ProtocolViolation extends Error {}
 
 interface Client {
   readonly name: string;
@@ -38,8 +38,8 @@ interface Client {
    * The sum of the hashes of all responses that the client has received. It identifies the client's state, whatever the order in
    * which concurrent responses arrived.
    */
-  heard: number;
-  current: Seen | undefined;
+  responseHash: number;
+  current: ObservedTransaction | undefined;
   bug: unknown;
 }
 
@@ -63,7 +63,7 @@ export type Move =
   | { readonly kind: 'arrives'; readonly late: Late }
   | { readonly kind: 'expires'; readonly key: string };
 
-export interface WorldOptions {
+export interface ModelOptions {
   readonly shards?: number;
   /** The maximum number of lost responses and client deaths. */
   readonly faults?: number;
@@ -79,12 +79,12 @@ export interface WorldOptions {
   readonly visit?: (state: () => number) => void;
 }
 
-export class World {
+export class Model {
   readonly shards: readonly ModelShard[];
-  readonly history: Seen[] = [];
+  readonly history: ObservedTransaction[] = [];
   /** Describes what has happened, one line per step. */
   readonly trace: (() => string)[] = [];
-  readonly #options: WorldOptions;
+  readonly #options: ModelOptions;
   readonly #pick: (moves: readonly Move[]) => Move;
   readonly #clients: Client[] = [];
   #waiting: Waiting[] = [];
@@ -94,7 +94,7 @@ export class World {
   #step = 0;
 
   /** @param pick chooses one of the possible moves, and so determines the whole run */
-  constructor(pick: (moves: readonly Move[]) => Move, options: WorldOptions = {}) {
+  constructor(pick: (moves: readonly Move[]) => Move, options: ModelOptions = {}) {
     const { shards = 2, faults = 0, expiries = 0 } = options;
     this.#pick = pick;
     this.#options = options;
@@ -109,36 +109,37 @@ export class World {
    * @param before a program that runs to its end before the clients start
    * @throws Problem if the history is not strictly serializable
    */
-  async run(programs: readonly (readonly Act[])[], before: readonly Act[] = []): Promise<void> {
-    await this.#calmly('before', before);
+  async run(programs: readonly (readonly Action[])[], before: readonly Action[] = []): Promise<void> {
+    await this.#runWithoutFaults('before', before);
     for (const [i, program] of programs.entries()) this.#start(`c${i + 1}`, program);
-    await this.#steps(this.#pick);
-    await this.#audit('then');
+    await this.#runSteps(this.#pick);
+    await this.#readAllKeys('then');
     if (this.#late.length > 0) {
       for (const { shard, txn } of this.#late.splice(0)) this.#apply('much later', shard, txn);
-      await this.#audit('at last');
+      await this.#readAllKeys('at last');
     }
-    if (!isSerializable(this.history)) throw new Problem('Not strictly serializable');
+    if (!isSerializable(this.history)) throw new ProtocolViolation('Not strictly serializable');
   }
 
   /** Checks that only user data is left after three sweeps. The first sweep may have to abort a transaction. */
   async checkGarbage(): Promise<void> {
-    await this.#calmly('sweep', ['sweep', 'sweep', 'sweep']);
+    await this.#runWithoutFaults('sweep', ['sweep', 'sweep', 'sweep']);
     for (const { rows } of this.shards)
-      for (const key of rows.keys()) if (key.startsWith('\0')) throw new Problem(`Left over: ${told(key)}`);
+      for (const key of rows.keys())
+        if (key.startsWith('\0')) throw new ProtocolViolation(`Left over: ${formatJson(key)}`);
   }
 
-  #shardOf(key: string): number {
+  #findShard(key: string): number {
     return KEYS.indexOf(key) % this.shards.length;
   }
 
-  #start(name: string, program: readonly Act[]): void {
+  #start(name: string, program: readonly Action[]): void {
     const client: Client = {
       name,
       isOver: false,
       ms: 0,
       coordinators: 0,
-      heard: 0,
+      responseHash: 0,
       current: undefined,
       bug: undefined,
     };
@@ -151,25 +152,28 @@ export class World {
         return () => undefined;
       },
     };
-    const store = new Protocol(new Map(this.shards.map((_, shard) => [shard, this.#linkOf(client, shard)])), {
-      findShard: ({ start }) => this.#shardOf(start),
-      newName: () => `${name}.${++client.coordinators}`,
-      clock,
-      ...(attemptsMax && { attemptsMax }),
-    });
+    const store = new Protocol(
+      new Map(this.shards.map((_, shard) => [shard, this.#createHost(client, shard)])),
+      {
+        findShard: ({ start }) => this.#findShard(start),
+        newName: () => `${name}.${++client.coordinators}`,
+        clock,
+        ...(attemptsMax && { attemptsMax }),
+      },
+    );
     this.#clients.push(client);
-    void this.#live(client, store, program)
+    void this.#runProgram(client, store, program)
       .catch((error: unknown) => (client.bug = error))
       .finally(() => (client.isOver = true));
   }
 
-  async #live(client: Client, store: TwoPhaseCommit, program: readonly Act[]): Promise<void> {
-    for (const [i, act] of program.entries()) {
-      if (act === 'sweep') {
-        await store.sweep().catch(unless('unavailable', 'unknown'));
+  async #runProgram(client: Client, store: TwoPhaseCommit, program: readonly Action[]): Promise<void> {
+    for (const [i, action] of program.entries()) {
+      if (action === 'sweep') {
+        await store.sweep().catch(ignoreCodes('unavailable', 'unknown'));
         continue;
       }
-      const seen: Seen = {
+      const seen: ObservedTransaction = {
         name: `${client.name}:${i + 1}`,
         begun: Infinity,
         ended: Infinity,
@@ -182,9 +186,9 @@ export class World {
       try {
         await store.transact(async (tx) => {
           const reads: [string, string | undefined][] = [];
-          Object.assign(seen, { reads, writes: act.writes });
-          for (const key of act.reads) reads.push([key, await tx.getText(key)]);
-          for (const [key, value] of act.writes) {
+          Object.assign(seen, { reads, writes: action.writes });
+          for (const key of action.reads) reads.push([key, await tx.getText(key)]);
+          for (const [key, value] of action.writes) {
             if (value === undefined) tx.delete(key);
             else tx.set(key, value);
           }
@@ -192,17 +196,17 @@ export class World {
         this.#step += 1;
         Object.assign(seen, { isCertain: true, begun: Math.min(seen.begun, this.#step), ended: this.#step });
       } catch (error) {
-        unless('unavailable', 'unknown', 'overloaded')(error);
+        ignoreCodes('unavailable', 'unknown', 'overloaded')(error);
         const hasNotHappened = error instanceof OxideError && error.code !== 'unknown';
         if (hasNotHappened) Object.assign(seen, { reads: [], writes: [] });
       }
       const words = (): string =>
-        `${seen.name} ${seen.isCertain ? 'done' : 'failed'}: read ${told(seen.reads)} wrote ${told(seen.writes)}`;
+        `${seen.name} ${seen.isCertain ? 'done' : 'failed'}: read ${formatJson(seen.reads)} wrote ${formatJson(seen.writes)}`;
       this.trace.push(words);
     }
   }
 
-  #linkOf(client: Client, shard: number): TransactionHost {
+  #createHost(client: Client, shard: number): TransactionHost {
     const send = (
       kind: 'read' | 'write',
       txn: { readonly kind: string },
@@ -215,20 +219,20 @@ export class World {
     return { operate: (txn) => send('write', txn), query: (txn) => send('read', txn) };
   }
 
-  async #steps(pick: (moves: readonly Move[]) => Move): Promise<void> {
+  async #runSteps(pick: (moves: readonly Move[]) => Move): Promise<void> {
     for (let step = 0; ; step++) {
       await new Promise((resolve) => void setImmediate(resolve));
       const broken = this.#clients.find(({ bug }) => bug !== undefined);
       if (broken !== undefined) throw broken.bug;
       if (this.#waiting.length === 0) return;
-      if (step > STEPS_MAX) throw new Problem('Does not end');
-      if (pick === this.#pick) this.#options.visit?.(() => this.#state());
-      this.#move(pick(this.#moves()));
+      if (step > STEPS_MAX) throw new ProtocolViolation('Does not end');
+      if (pick === this.#pick) this.#options.visit?.(() => this.#hashState());
+      this.#move(pick(this.#listMoves()));
     }
   }
 
   /** Lists everything that could happen next. */
-  #moves(): readonly Move[] {
+  #listMoves(): readonly Move[] {
     const moves: Move[] = this.#waiting.map((of) => ({ kind: 'goes on', of }));
     if (this.#faults > 0)
       for (const of of this.#waiting) {
@@ -241,7 +245,7 @@ export class World {
     for (const late of this.#late) moves.push({ kind: 'arrives', late });
     if (this.#expiries > 0)
       for (const key of KEYS)
-        if (at(this.shards, this.#shardOf(key)).textOf(key)?.startsWith('ttl') === true)
+        if (at(this.shards, this.#findShard(key)).getText(key)?.startsWith('ttl') === true)
           moves.push({ kind: 'expires', key });
     return moves;
   }
@@ -256,32 +260,32 @@ export class World {
     const { client } = of;
     this.#waiting.splice(this.#waiting.indexOf(of), 1);
     if (of.kind === 'timer') {
-      this.#hear(client, () => 'time');
+      this.#recordResponse(client, () => 'time');
       return of.resolve();
     }
     if (client.current?.begun === Infinity) client.current.begun = ++this.#step;
     if (move.kind === 'goes on') {
       const result = this.#apply(client.name, of.shard, of.txn);
-      this.#hear(client, () => `${of.shard}${of.kind}${nameOfAnswer(result)}`);
+      this.#recordResponse(client, () => `${of.shard}${of.kind}${identifyResponse(result)}`);
       return of.resolve(result);
     }
     this.#faults -= 1;
     if (move.isLate) this.#late.push(of);
     else this.#apply(`${client.name} ${move.kind}`, of.shard, of.txn);
     if (move.isLate)
-      this.trace.push(() => `${client.name} ${move.kind}, and this is on its way: ${toldTxn(of.txn)}`);
-    this.#hear(client, () => `${of.shard}${of.kind}${move.kind}`);
-    if (move.kind === 'dies') this.#bury(client);
+      this.trace.push(() => `${client.name} ${move.kind}, and this is on its way: ${formatTxn(of.txn)}`);
+    this.#recordResponse(client, () => `${of.shard}${of.kind}${move.kind}`);
+    if (move.kind === 'dies') this.#kill(client);
     else of.reject(new OxideError(of.kind === 'write' ? 'unknown' : 'unavailable', 'No answer'));
   }
 
-  #hear(client: Client, what: () => string): void {
+  #recordResponse(client: Client, what: () => string): void {
     if (this.#options.visit !== undefined)
-      client.heard = (client.heard + (hash(0, what()) % 2 ** 52)) % 2 ** 52;
+      client.responseHash = (client.responseHash + (hash(0, what()) % 2 ** 52)) % 2 ** 52;
   }
 
   /** Kills a client. The writes that it has sent may still arrive. */
-  #bury(client: Client): void {
+  #kill(client: Client): void {
     client.isOver = true;
     for (const other of this.#waiting)
       if (other.client === client && other.kind === 'write') this.#late.push(other);
@@ -291,16 +295,16 @@ export class World {
   #apply(who: string, shard: number, txn: Txn): ReturnType<ModelShard['run']> {
     this.#step += 1;
     const result = at(this.shards, shard).run(txn);
-    this.trace.push(() => `${who}, shard ${shard} ${result.succeeded ? 'yes' : 'NO'}: ${toldTxn(txn)}`);
+    this.trace.push(() => `${who}, shard ${shard} ${result.succeeded ? 'yes' : 'NO'}: ${formatTxn(txn)}`);
     return result;
   }
 
   /** Expires a key. In the history, the expiry may take effect at any time from now until a client observes it. */
   #expire(key: string): void {
-    const shard = at(this.shards, this.#shardOf(key));
+    const shard = at(this.shards, this.#findShard(key));
     this.#expiries -= 1;
     this.#step += 1;
-    const expires = [key, defined(shard.textOf(key), 'An expiring key')] as const;
+    const expires = [key, defined(shard.getText(key), 'An expiring key')] as const;
     const writes = [[key, undefined]] as const;
     this.history.push({
       name: `${key} expires`,
@@ -316,20 +320,20 @@ export class World {
   }
 
   /** Lets a new client read all keys. */
-  #audit(when: string): Promise<void> {
-    return this.#calmly(when, [{ reads: KEYS, writes: [] }]);
+  #readAllKeys(when: string): Promise<void> {
+    return this.#runWithoutFaults(when, [{ reads: KEYS, writes: [] }]);
   }
 
-  async #calmly(name: string, program: readonly Act[]): Promise<void> {
+  async #runWithoutFaults(name: string, program: readonly Action[]): Promise<void> {
     this.#start(name, program);
-    await this.#steps((moves) => at(moves, 0));
+    await this.#runSteps((moves) => at(moves, 0));
   }
 
   /**
    * Hashes the state, so that two runs with the same hash continue in the same ways. A client's state is determined by the
    * responses that it has received, and only the order of past transactions matters.
    */
-  #state(): number {
+  #hashState(): number {
     const order = this.history.flatMap(({ name, ended }) =>
       this.history.flatMap((other) =>
         ended < other.begun && other.begun < Infinity ? [`${name}<${other.name}`] : [],
@@ -337,9 +341,12 @@ export class World {
     );
     return hash(
       0,
-      told([
-        this.shards.map(({ rows, revision }) => [revision, [...rows.values()].map(nameOf).toSorted()]),
-        this.#clients.map(({ heard, isOver }) => [heard, isOver]),
+      formatJson([
+        this.shards.map(({ rows, revision }) => [
+          revision,
+          [...rows.values()].map(identifyKeyValue).toSorted(),
+        ]),
+        this.#clients.map(({ responseHash, isOver }) => [responseHash, isOver]),
         this.#late.map(({ shard, txn }) => [shard, txn]),
         this.#faults,
         this.#expiries,
@@ -353,7 +360,7 @@ function isTxn(asked: { readonly kind: string }): asked is Txn {
   return asked.kind === 'txn';
 }
 
-function unless(...codes: readonly ErrorCode[]): (error: unknown) => void {
+function ignoreCodes(...codes: readonly ErrorCode[]): (error: unknown) => void {
   return (error) => {
     if (!(error instanceof OxideError) || !codes.includes(error.code)) throw error;
   };

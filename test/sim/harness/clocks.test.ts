@@ -9,7 +9,7 @@ import { simulate } from '../../../src/simulate.ts';
 
 const FORMAT = new Intl.DateTimeFormat('en', { timeStyle: 'medium', timeZone: 'UTC', hourCycle: 'h23' });
 
-function msOf(time: string): number {
+function parseTimeMs(time: string): number {
   const [hours = 0, minutes = 0, seconds = 0] = time.split(':').map(Number);
   return ((hours * 60 + minutes) * 60 + seconds) * 1000;
 }
@@ -19,9 +19,9 @@ const CLOCKS: Readonly<Record<string, () => number>> = {
   'Date.now()': () => Date.now(),
   'new Date()': () => new Date().getTime(),
   'Date()': () => Date.parse(Date()),
-  'a format': () => msOf(FORMAT.format()),
+  'a format': () => parseTimeMs(FORMAT.format()),
   'the parts of a format': () =>
-    msOf(
+    parseTimeMs(
       FORMAT.formatToParts()
         .map(({ value }) => value)
         .join(''),

@@ -4,7 +4,7 @@ import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { failureOf } from './failure.ts';
+import { captureFailure } from './failure.ts';
 
 /** The real clock, saved here because simulated code sees virtual time. */
 const realMs = performance.now.bind(performance);
@@ -35,19 +35,19 @@ const jobs =
   };
 
 test('a simulation that runs out of time fails, and says how much time it needs', async () => {
-  const error = await failureOf({ timeoutMs: 2000 }, jobs(150, true));
+  const error = await captureFailure({ timeoutMs: 2000 }, jobs(150, true));
   expect(error).toMatchObject({ name: 'OxideError', code: 'simulation_incomplete' });
   expect(error.message).toMatch(
     /^No fault found, but only \d+ of \d+ fault points were tried\. Give the test \d+ s\.\n/,
   );
   const [, seconds] = /simulate\(\{ timeoutMs: (\d+)_000 \}/.exec(error.message) ?? [];
-  const found = await failureOf({ timeoutMs: Number(seconds) * 1000 }, jobs(0, true));
+  const found = await captureFailure({ timeoutMs: Number(seconds) * 1000 }, jobs(0, true));
   expect(found.message).toMatch(/is killed/);
 });
 
 test('without the seeds option, every fault injection point is tried', async () => {
   const { runs } = await simulate({ timeoutMs: 60_000 }, jobs(0, false));
-  const error = await failureOf({ timeoutMs: 2000 }, jobs(150, false));
+  const error = await captureFailure({ timeoutMs: 2000 }, jobs(150, false));
   const [, places] = /of (\d+) places/.exec(error.message) ?? [];
   expect(runs).toBeGreaterThan(Number(places));
 });
@@ -61,7 +61,7 @@ test('slow but correct code passes if it has no fault injection points', async (
 });
 
 test('a run that does not end in time is reported with its events', async () => {
-  const error = await failureOf({ timeoutMs: 1000, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
+  const error = await captureFailure({ timeoutMs: 1000, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
     const server = spawn('anna', async ({ client }) => {
       for (;;) await client.increment('n').then(() => sleep(1));
     });

@@ -2,7 +2,7 @@
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
 
 /** Runs a simulation that must fail, and returns its error. */
-export async function failureOf(
+export async function captureFailure(
   options: SimulateOptions,
   body: (simulation: Simulation) => unknown,
 ): Promise<Error> {
@@ -16,7 +16,7 @@ export async function failureOf(
 }
 
 /** Returns the warnings that Node.js emits during `run`. */
-export async function warningsOf(run: () => Promise<unknown>): Promise<string> {
+export async function captureWarnings(run: () => Promise<unknown>): Promise<string> {
   const warnings: string[] = [];
   const listen = (warning: Error): void => void warnings.push(warning.message);
   process.on('warning', listen);

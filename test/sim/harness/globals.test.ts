@@ -7,7 +7,7 @@ import timersPromises, { scheduler, setTimeout as sleep } from 'node:timers/prom
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { failureOf, warningsOf } from './failure.ts';
+import { captureFailure, captureWarnings } from './failure.ts';
 
 const RealDate = Date;
 const OWNERS: readonly object[] = [
@@ -28,7 +28,7 @@ const OWNERS: readonly object[] = [
 ];
 
 /** Lists the current functions of all objects that a simulation patches. */
-function functions(): readonly unknown[] {
+function listFunctions(): readonly unknown[] {
   return OWNERS.flatMap((owner) =>
     Object.values(Object.getOwnPropertyDescriptors(owner))
       .map(({ value }): unknown => value)
@@ -73,9 +73,9 @@ test('simulated code has virtual time and seeded numbers, the same in each run',
 });
 
 test('code outside a simulation gets the real globals, and all are restored afterwards, even after a failure', async () => {
-  const before = functions();
+  const before = listFunctions();
   const begunMs = performance.now();
-  const simulation = failureOf({ seeds: 1 }, async () => {
+  const simulation = captureFailure({ seeds: 1 }, async () => {
     await sleep(3_600_000);
     throw new Error('an hour later');
   });
@@ -86,26 +86,26 @@ test('code outside a simulation gets the real globals, and all are restored afte
   await sleep(5);
   expect(performance.now() - begunMs).toBeLessThan(60_000);
   expect((await simulation).message).toMatch(/^an hour later/);
-  const after = new Set(functions());
+  const after = new Set(listFunctions());
   expect(before.filter((each) => !after.has(each))).toEqual([]);
 });
 
 test('a source of nondeterminism is reported with its line', async () => {
   let runs = 0;
-  const error = await failureOf({ seeds: 5 }, async ({ client }) => {
+  const error = await captureFailure({ seeds: 5 }, async ({ client }) => {
     runs += 1;
     for (let i = 0; i < runs; i++) await client.set('a', String(i));
   });
   expect(error.message).toMatch(/^Seed 1 cannot be repeated: one run has ".*a=\d" against the end/);
 });
 
-function warningsIn(body: (simulation: Simulation) => unknown): Promise<string> {
-  return warningsOf(() => simulate({ seeds: 3 }, body));
+function captureSimulationWarnings(body: (simulation: Simulation) => unknown): Promise<string> {
+  return captureWarnings(() => simulate({ seeds: 3 }, body));
 }
 
 test('virtual time waits while a file is read, and a warning names the line', async () => {
   const values: (string | undefined)[] = [];
-  const warnings = await warningsIn(async ({ client }) => {
+  const warnings = await captureSimulationWarnings(async ({ client }) => {
     const text = readFile(new URL(import.meta.url), 'utf8').then(() => client.set('a', 'file'));
     await Promise.all([text, sleep(100).then(() => client.set('a', 'timer'))]);
     values.push(await client.getText('a'));
@@ -116,7 +116,7 @@ test('virtual time waits while a file is read, and a warning names the line', as
 
 test('a real timer and an open port cause warnings, and an otherwise idle test waits for them', async () => {
   const real = setTimeout;
-  const warnings = await warningsIn(async ({ client }) => {
+  const warnings = await captureSimulationWarnings(async ({ client }) => {
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     await client.set('a', '1');

@@ -7,10 +7,10 @@ import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { Ids, IdNormalizer, createIdMask } from '../../../src/sim/harness/ids.ts';
-import { warningsOf } from './failure.ts';
+import { captureWarnings } from './failure.ts';
 
 /** Generates ids in the ways that programs commonly do. */
-async function drawIds(): Promise<readonly string[]> {
+async function generateIds(): Promise<readonly string[]> {
   const filled = await promisify<Buffer, number, number, Buffer>(randomFill)(Buffer.alloc(12), 4, 8);
   return [
     randomUUID(),
@@ -28,7 +28,7 @@ async function drawIds(): Promise<readonly string[]> {
 }
 
 /** Generates numbers that programs base decisions on, such as how long to wait. */
-function drawNumbers(): readonly number[] {
+function generateNumbers(): readonly number[] {
   const [one = 0, two = 0] = getRandomValues(new Uint32Array(2));
   return [Math.random(), randomInt(100), randomInt(5, 10), randomBytes(1).readUInt8(), one, two];
 }
@@ -38,8 +38,8 @@ test('ids never repeat, even for the same seed, whereas numbers depend on the se
   const body = async (): Promise<void> => {
     // A library may pre-generate ids, and may do so in some runs only.
     if (runs.length % 2 === 0) randomBytes(1000);
-    const numbers = drawNumbers();
-    const ids = (await Promise.all([drawIds(), drawIds(), drawIds()])).flat();
+    const numbers = generateNumbers();
+    const ids = (await Promise.all([generateIds(), generateIds(), generateIds()])).flat();
     ids.push(String(randomInt(2 ** 48 - 1)));
     runs.push({ ids, numbers });
   };
@@ -50,7 +50,7 @@ test('ids never repeat, even for the same seed, whereas numbers depend on the se
   expect(new Set(runs.map(({ numbers }) => numbers.join())).size).toBe(1);
 });
 
-function drawMarked(seed: number): readonly string[] {
+function generateMaskedIds(seed: number): readonly string[] {
   const ids = new Ids(String(seed), createIdMask());
   return Array.from({ length: 10 }, () => {
     const id = Buffer.alloc(16);
@@ -60,29 +60,29 @@ function drawMarked(seed: number): readonly string[] {
 }
 
 /** Returns the sort order of the strings, as indexes. */
-function orderOf(texts: readonly string[]): readonly number[] {
+function getSortOrder(texts: readonly string[]): readonly number[] {
   return texts.toSorted().map((text) => texts.indexOf(text));
 }
 
 test('the ids of two runs of a seed sort in the same order', () => {
   for (let seed = 0; seed < 100; seed++) {
-    const [one, other] = [drawMarked(seed), drawMarked(seed)];
+    const [one, other] = [generateMaskedIds(seed), generateMaskedIds(seed)];
     expect(one).not.toEqual(other);
-    expect(orderOf(one)).toEqual(orderOf(other));
+    expect(getSortOrder(one)).toEqual(getSortOrder(other));
   }
 });
 
 async function storeIds({ client }: Simulation): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-ids-'));
   rmdirSync(folder);
-  for (const id of [folder, ...(await drawIds())]) await client.set(`job/${id}`, JSON.stringify({ id }));
+  for (const id of [folder, ...(await generateIds())]) await client.set(`job/${id}`, JSON.stringify({ id }));
   // oxlint-disable-next-line no-console -- it becomes a part of the run
-  console.log(...(await drawIds()));
+  console.log(...(await generateIds()));
 }
 
 test('runs that differ only in their ids count as equal', async () => {
   const hashes = new Set<string>();
-  const warnings = await warningsOf(async () => {
+  const warnings = await captureWarnings(async () => {
     for (let i = 0; i < 3; i++) hashes.add((await simulate({ seeds: 2 }, storeIds)).hash);
   });
   expect(hashes.size).toBe(1);
@@ -91,7 +91,7 @@ test('runs that differ only in their ids count as equal', async () => {
 
 test('a value that changes from run to run is reported, even next to ids', async () => {
   let runs = 0;
-  const warnings = await warningsOf(() =>
+  const warnings = await captureWarnings(() =>
     simulate({ seeds: 2 }, async ({ client }) => {
       runs += 1;
       await client.set(`job/${randomUUID()}`, `run ${runs}`);

@@ -6,7 +6,7 @@ import { simulateGlobals } from '../../../src/sim/harness/globals.ts';
 import { type Body, type RunResult, play } from '../../../src/sim/harness/run.ts';
 import { EventLog } from '../../../src/sim/harness/event-log.ts';
 import type { ProcessContext } from '../../../src/simulate.ts';
-import { failureOf } from './failure.ts';
+import { captureFailure } from './failure.ts';
 
 interface SharedLock {
   holder: string | undefined;
@@ -58,7 +58,7 @@ test.each([1000, 90_000])(
 );
 
 test('a pause outlasts the lock of its holder, even a long one', async () => {
-  const error = await failureOf({ seeds: 40 }, async ({ spawn }) => {
+  const error = await captureFailure({ seeds: 40 }, async ({ spawn }) => {
     let holder = '';
     const server = async ({ name, client }: ProcessContext): Promise<void> => {
       if (!(await client.cas('lock', undefined, name, { ttlMs: 90_000 }))) return;
@@ -75,7 +75,7 @@ test('a pause outlasts the lock of its holder, even a long one', async () => {
 });
 
 test('a fault that would outlast the test is shortened', async () => {
-  const error = await failureOf({ seeds: 40 }, async ({ spawn }) => {
+  const error = await captureFailure({ seeds: 40 }, async ({ spawn }) => {
     let visits = 0;
     spawn('anna', async ({ client }) => {
       await client.cas('lock', undefined, 'anna', { ttlMs: 60_000 });

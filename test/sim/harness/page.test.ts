@@ -32,14 +32,14 @@ async function play(marks: readonly string[], seeds: number): Promise<void> {
 }
 
 /** Returns the report of a failure without the name of its replay file. */
-function told(error: unknown): string {
+function formatReport(error: unknown): string {
   const [text = ''] = String(error).split('\n\nAgain, only');
   return text.replace(' // Object.is equality', '');
 }
 
 test.each(MISTAKES)('%s: the bug is found, and reported as the guide shows', async (mark) => {
   const error: unknown = await play([mark], 100).catch((reason: unknown) => reason);
-  expect(`${told(error)}\n`).toBe(blocks(mark, PAGE)[1]);
+  expect(`${formatReport(error)}\n`).toBe(blocks(mark, PAGE)[1]);
 });
 
 test.each(MISTAKES)('%s: the fix passes', async (mark) => {

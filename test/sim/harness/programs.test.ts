@@ -3,7 +3,7 @@ import { setInterval as ticks, setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest';
 import { OxideError, getErrorMessage } from '../../../src/lib/errors.ts';
 import { simulate } from '../../../src/simulate.ts';
-import { failureOf } from './failure.ts';
+import { captureFailure } from './failure.ts';
 
 test('process.exit() ends the process that calls it, and a server starts again', async () => {
   const starts: string[] = [];
@@ -18,7 +18,7 @@ test('process.exit() ends the process that calls it, and a server starts again',
     await spawn('ben', () => process.exit()).done;
   });
   expect(starts).toEqual(['anna', 'anna', 'anna']);
-  const error = await failureOf({}, ({ spawn }) => spawn('anna', () => process.exit(3)).done);
+  const error = await captureFailure({}, ({ spawn }) => spawn('anna', () => process.exit(3)).done);
   expect(error.message).toMatch(/^anna exits with code 3/);
 });
 
@@ -116,7 +116,7 @@ test('event listeners of a simulated process do not stay in the test runner', as
 
 test('an error that occurs only in the first runs is not lost', async () => {
   let runs = 0;
-  const error = await failureOf({ seeds: 3 }, () => {
+  const error = await captureFailure({ seeds: 3 }, () => {
     if ((runs += 1) < 5) throw new Error('The cache is cold');
   });
   expect(error.message).toMatch(/^The cache is cold\n\nSeed 1 cannot be repeated/);
@@ -135,7 +135,7 @@ test('a deadlock is reported with the events that led to it', async () => {
       }
   };
   type Lock = (key: string, work: () => Promise<unknown>) => Promise<unknown>;
-  const error = await failureOf({ timeoutMs: 1500, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
+  const error = await captureFailure({ timeoutMs: 1500, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
     const anna = spawn('anna', ({ client }) => move('a', 'b')(client));
     const ben = spawn('ben', ({ client }) => move('b', 'a')(client));
     await Promise.all([anna.done, ben.done]);

@@ -2,6 +2,6 @@
  * Tests that a race condition in a realistic service is found. service.long.test.ts covers all races, and the correct service.
  */
 import { test } from 'vitest';
-import { findsRace } from './service.ts';
+import { expectRaceFound } from './service.ts';
 
-test.each(['cron'] as const)('finds the race condition in the %s', findsRace);
+test.each(['cron'] as const)('finds the race condition in the %s', expectRaceFound);

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import type { ProcessContext, Simulation } from '../../../src/simulate.ts';
-import { failureOf } from './failure.ts';
+import { captureFailure } from './failure.ts';
 
 type Client = ProcessContext['client'];
 /** The work that a part of the service repeats, and the check of its final state. */
@@ -20,7 +20,7 @@ const WORK_MS = 12_000;
 /** This is longer than any lock lasts, so that all work gets done. */
 const REST_MS = 15_000;
 
-async function numberAt(
+async function readNumber(
   store: { getText(key: string): Promise<string | undefined> },
   key: string,
 ): Promise<number> {
@@ -28,16 +28,16 @@ async function numberAt(
 }
 
 /** Allows at most three requests in ten seconds. */
-function limiter(isRight: boolean): Part {
+function limiter(isCorrect: boolean): Part {
   const allowed = new Map<string, number>();
   const mayPass = async (client: Client, key: string): Promise<boolean> => {
-    if (isRight)
+    if (isCorrect)
       return client.transaction(async (tx) => {
-        const count = await numberAt(tx, key);
+        const count = await readNumber(tx, key);
         if (count < 3) tx.set(key, String(count + 1), { ttlMs: 60_000 });
         return count < 3;
       });
-    const count = await numberAt(client, key);
+    const count = await readNumber(client, key);
     if (count < 3) await client.set(key, String(count + 1), { ttlMs: 60_000 });
     return count < 3;
   };
@@ -51,13 +51,13 @@ function limiter(isRight: boolean): Part {
 }
 
 /** Customers who get no response send their order again, perhaps to the other server. */
-function idempotency(isRight: boolean): Part {
+function idempotency(isCorrect: boolean): Part {
   const charge = async (client: Client, id: string): Promise<void> => {
-    if (isRight)
+    if (isCorrect)
       return client.transaction(async (tx) => {
         if ((await tx.get(`served/${id}`)) !== undefined) return;
         tx.set(`served/${id}`, 'yes', { ttlMs: 86_400_000 });
-        tx.set('charged', String((await numberAt(tx, 'charged')) + 1));
+        tx.set('charged', String((await readNumber(tx, 'charged')) + 1));
       });
     if ((await client.get(`served/${id}`)) !== undefined) return;
     await client.increment('charged');
@@ -67,36 +67,36 @@ function idempotency(isRight: boolean): Part {
     work: async ({ client }) => {
       for (const id of ['a', 'b']) await charge(client, id);
     },
-    check: async (client) => expect(await numberAt(client, 'charged'), 'orders that were charged').toBe(2),
+    check: async (client) => expect(await readNumber(client, 'charged'), 'orders that were charged').toBe(2),
   };
 }
 
 /** Each item that is sold must be removed from the stock. */
-function stock(isRight: boolean): Part {
+function stock(isCorrect: boolean): Part {
   const sell = async (client: Client): Promise<void> => {
-    if (isRight)
+    if (isCorrect)
       return client.transaction(async (tx) => {
-        const apples = await numberAt(tx, 'apples');
+        const apples = await readNumber(tx, 'apples');
         if (apples === 4) return;
         tx.set('apples', String(apples + 1));
-        tx.set('bills', String((await numberAt(tx, 'bills')) + 1));
+        tx.set('bills', String((await readNumber(tx, 'bills')) + 1));
       });
-    const apples = await numberAt(client, 'apples');
+    const apples = await readNumber(client, 'apples');
     if (apples === 4) return;
     await client.set('apples', String(apples + 1));
     await client.increment('bills');
   };
   return {
     work: ({ client }) => sell(client),
-    check: async (client) => expect(await numberAt(client, 'bills'), 'bills for four apples').toBe(4),
+    check: async (client) => expect(await readNumber(client, 'bills'), 'bills for four apples').toBe(4),
   };
 }
 
 /** Each order causes a message, which is sent by whichever server finds it in the outbox. */
-function outbox(isRight: boolean): Part {
+function outbox(isCorrect: boolean): Part {
   const letters = new Set<string>();
   const order = async (client: Client, id: string): Promise<void> => {
-    if (isRight)
+    if (isCorrect)
       return client.transaction(async (tx) => {
         if ((await tx.get(`order/${id}`)) !== undefined) return;
         tx.set(`order/${id}`, 'tea');
@@ -119,8 +119,8 @@ function outbox(isRight: boolean): Part {
 }
 
 /** Each job must be done, even if a worker dies. */
-function queue(isRight: boolean): Part {
-  const claims = isRight ? { ttlMs: 5000 } : {};
+function queue(isCorrect: boolean): Part {
+  const claims = isCorrect ? { ttlMs: 5000 } : {};
   return {
     work: async ({ name, client }) => {
       await client.cas('job/1', undefined, 'to do');
@@ -134,10 +134,10 @@ function queue(isRight: boolean): Part {
 }
 
 /** Each backup must be made by only one server. */
-function cron(isRight: boolean): Part {
+function cron(isCorrect: boolean): Part {
   const backups: string[] = [];
   const mayRun = async (client: Client, due: string): Promise<boolean> => {
-    if (isRight) return client.cas(`backup/${due}`, undefined, 'mine', { ttlMs: 60_000 });
+    if (isCorrect) return client.cas(`backup/${due}`, undefined, 'mine', { ttlMs: 60_000 });
     if ((await client.getText('backup')) === due) return false;
     await client.set('backup', due);
     return true;
@@ -169,7 +169,7 @@ async function repeat(context: ProcessContext, { work }: Part): Promise<never> {
 }
 
 /** Creates the service with these parts. The parts in `broken` have their race condition. */
-export function serviceOf(names: readonly PartName[], broken: readonly PartName[] = []) {
+export function createService(names: readonly PartName[], broken: readonly PartName[] = []) {
   return async ({ spawn, client, settle }: Simulation): Promise<void> => {
     const parts = names.map((name) => PARTS[name](!broken.includes(name)));
     const server = (context: ProcessContext): Promise<unknown> =>
@@ -183,8 +183,8 @@ export function serviceOf(names: readonly PartName[], broken: readonly PartName[
 }
 
 /** Expects that a simulation with default options finds the race in this part, or reports that it had too little time. */
-export async function findsRace(name: PartName): Promise<void> {
-  const error = await failureOf({}, serviceOf([name], [name]));
+export async function expectRaceFound(name: PartName): Promise<void> {
+  const error = await captureFailure({}, createService([name], [name]));
   expect(error.message).toMatch(
     /^(?:AssertionError: )?(?:requests|orders|bills|letters|the job|backups)|^No fault found, but only|^A run does not end in time/,
   );

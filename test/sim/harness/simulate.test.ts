@@ -6,7 +6,7 @@ import { connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { failureOf } from './failure.ts';
+import { captureFailure } from './failure.ts';
 
 /** This is production code, which knows nothing about the simulation. */
 async function countVisit(): Promise<void> {
@@ -17,7 +17,7 @@ async function countVisit(): Promise<void> {
 }
 
 test('simulate() reports the seed and the events of a failure, and keeps the error of the test', async () => {
-  const error = await failureOf({ seeds: 10 }, async ({ spawn, client }) => {
+  const error = await captureFailure({ seeds: 10 }, async ({ spawn, client }) => {
     await Promise.all(['a', 'b'].map((name) => spawn(name, countVisit).done));
     expect(await client.getText('visits')).toBe('2');
   });
@@ -43,7 +43,7 @@ test('simulate() reports the seed and the events of a failure, and keeps the err
 });
 
 test('replaying the file of a failure reproduces what the store did', async () => {
-  const error = await failureOf({ seeds: 1 }, async ({ client }) => {
+  const error = await captureFailure({ seeds: 1 }, async ({ client }) => {
     await client.set('visits', '1');
     throw new Error('no more');
   });
@@ -120,7 +120,7 @@ test('a test can inject faults into nodes by hand, and settle() ends all faults'
 
 test('a test that waits for something that never happens fails at once as hanging', async () => {
   const realMs = performance.now();
-  const error = await failureOf({}, async ({ client }) => {
+  const error = await captureFailure({}, async ({ client }) => {
     for await (const change of client.watch('nobody writes this')) expect(change).toBeUndefined();
   });
   expect(error.message).toMatch(/^The test hangs/);
@@ -135,15 +135,15 @@ function run(work: () => unknown): (simulation: Simulation) => Promise<void> {
 }
 
 test('an error that a process throws, or leaves unhandled, ends the run', async () => {
-  const thrown = await failureOf(
+  const thrown = await captureFailure(
     {},
     run(() => Promise.reject(new Error('thrown'))),
   );
-  const late = await failureOf(
+  const late = await captureFailure(
     {},
     run(() => void sleep(10).then(() => Promise.reject(new Error('forgotten')))),
   );
-  const inTimer = await failureOf(
+  const inTimer = await captureFailure(
     {},
     run(() => void setTimeout(() => expect('a timer').toBe('b'), 10)),
   );
@@ -156,7 +156,7 @@ test('an error that a process throws, or leaves unhandled, ends the run', async 
 });
 
 test('what a process prints is part of the events', async () => {
-  const error = await failureOf({}, async ({ spawn }) => {
+  const error = await captureFailure({}, async ({ spawn }) => {
     // oxlint-disable-next-line no-console -- that is the point
     await spawn('anna', () => console.log('%s has %d', 'anna', 3, { a: 1 })).done;
     throw new Error('so');
@@ -183,7 +183,7 @@ test('a simulation without the seeds option ends before the default timeout of t
 });
 
 test('a test that awaits a server that never returns fails with a hint before the timeout', async () => {
-  const error = await failureOf({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
+  const error = await captureFailure({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
     await spawn('anna', async () => {
       for (;;) await sleep(1);
     }).done;
@@ -196,7 +196,7 @@ test('a global client and a lazily loaded module work in all processes of a prog
   const loaded = new Promise((resolve) => setTimeout(resolve, 50));
   let kept: ReturnType<typeof connect> | undefined;
   let runs = 0;
-  const error = await failureOf({ seeds: 5, faults: false }, async ({ spawn, client }) => {
+  const error = await captureFailure({ seeds: 5, faults: false }, async ({ spawn, client }) => {
     for (const name of ['anna', 'ben'])
       spawn(name, async () => {
         await loaded;

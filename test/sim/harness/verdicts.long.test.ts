@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
-import { failureOf, warningsOf } from './failure.ts';
+import { captureFailure, captureWarnings } from './failure.ts';
 
 type Body = (simulation: Simulation) => unknown;
 
@@ -46,7 +46,7 @@ test.each<[string, Body]>([
     },
   ],
 ])('a test that %s is warned that its process was not tested', async (_, body) => {
-  expect(await warningsOf(() => simulate({ seeds: 3 }, body))).toMatch(
+  expect(await captureWarnings(() => simulate({ seeds: 3 }, body))).toMatch(
     /^[^\n]* ends before anna could[^\n]*$/,
   );
 });
@@ -69,7 +69,7 @@ test.each<[string, Body]>([
     },
   ],
 ])('a test that starts a process and waits for %s is not warned', async (_, body) => {
-  expect(await warningsOf(() => simulate({ seeds: 1 }, body))).toBe('');
+  expect(await captureWarnings(() => simulate({ seeds: 1 }, body))).toBe('');
 });
 
 const hash = (): Promise<unknown> => promisify(pbkdf2)('secret', 'salt', 200_000, 32, 'sha256');
@@ -122,10 +122,10 @@ const forbidRestarts: Body = async ({ spawn }) => {
 test('a slow machine reports the same faults as a fast one', async () => {
   vi.stubEnv('OXIDE_SEED', '302');
   onTestFinished(() => void vi.unstubAllEnvs());
-  const fast = await failureOf({ nodes: 1 }, forbidRestarts);
+  const fast = await captureFailure({ nodes: 1 }, forbidRestarts);
   expect(fast.message).toMatch(/with 1 of its \d+ faults/);
   slowDownMachine(1000);
-  expect((await failureOf({ nodes: 1 }, forbidRestarts)).message).toBe(fast.message);
+  expect((await captureFailure({ nodes: 1 }, forbidRestarts)).message).toBe(fast.message);
 });
 
 const writeAndRead = async ({ name, client }: ProcessContext): Promise<void> => {
@@ -139,7 +139,7 @@ test.each(['freeze', 'crash', 'isolate'] as const)(
   'every read in a report shows the last write before it, whenever a process has to %s',
   async (fault) => {
     for (let atMs = 1; atMs < 30; atMs += 4) {
-      const { message } = await failureOf({ seeds: 1 }, async ({ spawn }) => {
+      const { message } = await captureFailure({ seeds: 1 }, async ({ spawn }) => {
         const anna = spawn('anna', writeAndRead);
         spawn('ben', async (context) => {
           await writeAndRead(context);
@@ -172,6 +172,6 @@ test.each<[string, (write: () => void) => unknown]>([
     spawn('anna', ({ client }) => client.lock('job', () => void delay(() => void client.set('a', '1'))));
     await sleep(1000);
   };
-  const warnings = await warningsOf(() => simulate({ seeds: 3, faults: false }, body));
+  const warnings = await captureWarnings(() => simulate({ seeds: 3, faults: false }, body));
   expect(warnings).toMatch(/^The lock "job" was released[^\n]*$/);
 });
