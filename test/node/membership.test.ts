@@ -194,7 +194,7 @@ describe('a membership change', () => {
     const submission = cluster.submit(asked, { kind: 'changeMembers', changes: [add(4)] });
     cluster.run(cluster.nowMs + 3);
     cluster.crash(leader);
-    cluster.messages.loseNothing();
+    cluster.messages.stopLosing();
     expect(cluster.runUntil(() => submission.outcome !== undefined, 10_000)).toBe(true);
     expect(submission.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
     const again = change(cluster, asked, add(4));
@@ -446,8 +446,8 @@ describe('a node that lost its directory', () => {
         from === lost && to === leader && envelope.kind === 'raft' && envelope.message.kind === 'appendReply',
     );
     for (let i = 0; i < 50; i++) set(cluster, leader, `k${i}`);
-    messages.holdNothing();
-    const late = messages.inHand.slice(-1);
+    messages.stopHolding();
+    const late = messages.held.slice(-1);
     expect(late).toHaveLength(1);
     cluster.wipe(lost);
     expect(change(cluster, leader, remove(lost)).kind).toBe('ok');

@@ -290,7 +290,7 @@ describe('Node and forwarded requests', () => {
       ({ from, to, envelope }) => from === leader && to === other && envelope.kind === 'forwarded',
     );
     const first = network.submit(other, SET);
-    expect(network.runUntil(() => messages.inHand.length === 1, 1000)).toBe(true);
+    expect(network.runUntil(() => messages.held.length === 1, 1000)).toBe(true);
     network.crash(other);
     expect(first.outcome).toBe('lost');
     network.start(other);

@@ -97,7 +97,7 @@ describe('replication', () => {
   it('limits the number of appends in flight to the window', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
-    expect(filterAppends(network.messages.inHand, 2)).toHaveLength(4);
+    expect(filterAppends(network.messages.held, 2)).toHaveLength(4);
     network.settle();
     expect(network.node(2).memory.last.index).toBe(21);
   });
@@ -106,7 +106,7 @@ describe('replication', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
     for (let i = 10; i < 30; i++) network.propose(1, `x${i}`);
     // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
-    expect(filterAppends(network.messages.inHand, 2)).toHaveLength(5);
+    expect(filterAppends(network.messages.held, 2)).toHaveLength(5);
     network.settle();
     expect(network.node(2).memory.last.index).toBe(21);
   });
@@ -114,7 +114,7 @@ describe('replication', () => {
   it('splits a long log into appends of bounded size', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
-    for (const packet of filterAppends(network.messages.inHand, 2)) {
+    for (const packet of filterAppends(network.messages.held, 2)) {
       if (packet.kind !== 'message' || packet.message.kind !== 'append') continue;
       expect(packet.message.entries.length).toBe(4);
     }

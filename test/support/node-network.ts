@@ -18,7 +18,7 @@ import type { HostResult, NodePlan } from '../../src/sim/engine/host.ts';
 import type { MessageControl } from '../../src/sim/engine/message-control.ts';
 import { FAULTLESS, type LinkQuality } from '../../src/sim/engine/network.ts';
 import { Invariants } from '../../src/sim/fuzz/invariants.ts';
-import { type Answer, Scheduler } from '../../src/sim/engine/scheduler.ts';
+import { type ClientResponse, Scheduler } from '../../src/sim/engine/scheduler.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { InProcessHost } from '../../src/sim/engine/in-process-host.ts';
 import type { SimNode } from '../../src/sim/engine/sim-node.ts';
@@ -36,7 +36,7 @@ export interface Submission {
   readonly node: NodeId;
   readonly request: Request;
   /** The outcome is undefined until the response arrives, and `lost` if the node crashed first. */
-  outcome: Answer | undefined;
+  outcome: ClientResponse | undefined;
 }
 
 /** Frames take up to a millisecond. */
@@ -90,7 +90,7 @@ export class TestNode {
 
   /** All key-values of the running node as one text, which is equal for equal stores. */
   get rows(): string {
-    return this.#sim.rows;
+    return this.#sim.keyValues;
   }
 
   takeEvents(): readonly NodeEvent[] {
@@ -214,7 +214,7 @@ export class NodeNetwork {
     const { network } = this.#scheduler;
     const { isCut = false, ...rest } = quality;
     if (from === to) return;
-    while (network.isCut(from, to)) network.mend(from, to);
+    while (network.isCut(from, to)) network.restore(from, to);
     if (isCut) network.cut(from, to);
     network.setQuality(from, to, { ...QUALITY, ...rest });
   }
@@ -233,7 +233,7 @@ export class NodeNetwork {
 
   /** Repairs every link, and drops no more messages. */
   heal(): void {
-    this.messages.loseNothing();
+    this.messages.stopLosing();
     this.#scheduler.network.heal(QUALITY);
   }
 
@@ -328,7 +328,7 @@ export class NodeNetwork {
   }
 
   /** Called when the response leaves the node, because scripts do not wait until it reaches a client. */
-  #settle(id: number, answer: Answer): void {
+  #settle(id: number, answer: ClientResponse): void {
     const submission = this.#open.get(id);
     if (submission !== undefined) submission.outcome = answer;
     this.#open.delete(id);

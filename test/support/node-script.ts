@@ -34,7 +34,7 @@ import type { Rules } from '../../src/raft/rules.ts';
 import type { Fault } from '../../src/sim/engine/disk.ts';
 import { type TestNode, NodeNetwork, type NodeNetworkOptions, type Submission } from './node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
-import { ExpectationFailure, envelopeWord } from '../../src/sim/engine/selectors.ts';
+import { ExpectationFailure, getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
 import { change, crashMode, faultOf, id, isCallKind, milliseconds, option, raftConfigOf } from './words.ts';
 import {
   dataText,
@@ -120,10 +120,10 @@ class Nodes implements Cast<InFlightMessage> {
       this.#nodes.link(id(String(from)), id(String(to)), { jitterMs: milliseconds(time) });
     },
     copy: (args) => this.#nodes.messages.copy(this.#script.choiceOf(args)),
-    held: () => this.#tellNow(...this.#nodes.messages.inHand.map(envelopeText)),
+    held: () => this.#tellNow(...this.#nodes.messages.held.map(envelopeText)),
     release: ([order]) => this.#nodes.messages.release(order === 'reversed'),
   };
-  readonly kindOf: Cast<InFlightMessage>['kindOf'] = ({ envelope }) => envelopeWord(envelope);
+  readonly kindOf: Cast<InFlightMessage>['kindOf'] = ({ envelope }) => getEnvelopeKindName(envelope);
   network: NodeNetwork | undefined;
   readonly #script: Script<InFlightMessage>;
   readonly #broken: Broken;

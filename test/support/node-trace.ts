@@ -6,7 +6,7 @@ import type { Reply } from '../../src/net/protocol.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { TestNode } from './node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
-import { envelopeWord } from '../../src/sim/engine/selectors.ts';
+import { getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
 import { fieldsOf, mismatchOf } from './words.ts';
 
 export function replyText(outcome: Reply | 'lost'): string {
@@ -37,7 +37,7 @@ export function replyText(outcome: Reply | 'lost'): string {
 }
 
 export function envelopeText({ from, to, envelope }: InFlightMessage): string {
-  const link = `n${from} → n${to} ${envelopeWord(envelope)}`;
+  const link = `n${from} → n${to} ${getEnvelopeKindName(envelope)}`;
   if (envelope.kind !== 'snapshotPart') return link;
   const { position, offset, bytes, totalBytes } = envelope;
   const part = bytes.length === 0 ? 'offer' : `${offset}–${offset + bytes.length}`;

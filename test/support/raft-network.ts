@@ -11,7 +11,7 @@ import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
-import { type Choice, MessageControl } from '../../src/sim/engine/message-control.ts';
+import { type MessageFilter, MessageControl } from '../../src/sim/engine/message-control.ts';
 import { ExpectationFailure, type Groups } from '../../src/sim/engine/selectors.ts';
 import { commandOf } from '../../src/sim/fuzz/core/model-log.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
@@ -56,7 +56,7 @@ const STEPS_PER_SETTLE_MAX = 100_000;
 export class RaftNetwork {
   /** The caller controls all packets, and none arrives by itself. Consecutive packets to the same node arrive in one turn. */
   readonly messages: MessageControl<Packet> = new MessageControl<Packet>({
-    seize: () => [],
+    extract: () => [],
     deliver: (packets) => this.#deliver(packets),
   });
   readonly #cluster: CoreCluster;
@@ -137,7 +137,7 @@ export class RaftNetwork {
 
   /** Ends every cut. */
   heal(): void {
-    this.messages.loseNothing();
+    this.messages.stopLosing();
   }
 
   /** Returns the time at which the timer of a running node fires, on the clock of the network. */
@@ -151,10 +151,10 @@ export class RaftNetwork {
   }
 
   /** Delivers matching packets, the oldest first, until none is left except held ones. */
-  settle(matches: Choice<Packet> = () => true): void {
+  settle(matches: MessageFilter<Packet> = () => true): void {
     const { messages } = this;
     for (let steps = 0; steps < STEPS_PER_SETTLE_MAX; steps++) {
-      const ready = messages.inHand.find((packet) => matches(packet) && !messages.isHeld(packet));
+      const ready = messages.held.find((packet) => matches(packet) && !messages.isHeld(packet));
       if (ready === undefined) return;
       messages.deliver([ready]);
     }

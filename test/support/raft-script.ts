@@ -77,7 +77,7 @@ class Cores implements Cast<Packet> {
       this.#script.lines.push(...picked.map((packet) => packetLine(packet, '⇥')));
       this.#cores.drop(picked);
     },
-    release: () => this.#cores.messages.holdNothing(),
+    release: () => this.#cores.messages.stopHolding(),
     hide: (kinds) => {
       const { hidden } = this.#script;
       hidden.clear();
@@ -85,7 +85,7 @@ class Cores implements Cast<Packet> {
       if (hidden.has('heartbeat')) hidden.add('heartbeatReply');
     },
     packets: () => {
-      for (const packet of this.#cores.messages.inHand)
+      for (const packet of this.#cores.messages.held)
         this.#script.lines.push(`${packetLine(packet, '→')}${this.#isHeld(packet) ? ' (held)' : ''}`);
     },
     log: (args) => {

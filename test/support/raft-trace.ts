@@ -5,7 +5,7 @@ import { decodeConfig, describeConfig } from '../../src/raft/membership.ts';
 import type { Entry, NodeId, Term } from '../../src/raft/entry.ts';
 import type { Write, Message } from '../../src/raft/messages.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
-import { wordOf } from '../../src/sim/engine/selectors.ts';
+import { getMessageKindName } from '../../src/sim/engine/selectors.ts';
 import { at, messageLine } from '../../src/sim/fuzz/core/trace.ts';
 import type { ModelSnapshot } from '../../src/sim/fuzz/core/model-log.ts';
 
@@ -37,7 +37,7 @@ export function packetLine(packet: Packet, arrow: string): string {
 
 /** Returns the word by which selectors refer to the kind of a packet. */
 export function packetWord(packet: Packet): string {
-  return packet.kind === 'message' ? wordOf(packet.message) : packet.kind;
+  return packet.kind === 'message' ? getMessageKindName(packet.message) : packet.kind;
 }
 
 /** Formats a node's log, as in `(..3@1) 4@1=x 5@2=no-op ¦ 6@2=y`. The entries before `¦` are committed. */

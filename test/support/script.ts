@@ -14,19 +14,19 @@
  *   hide commit · show [commit]   hides or shows a kind of event in the trace
  *   status [1…]
  *
- * SEL is a selector for `selectorOf`, such as `1>2 append`, `>2`, `first votes from 1`.
+ * SEL is a selector for `parseSelector`, such as `1>2 append`, `>2`, `first votes from 1`.
  * CONDITION: `leader` · `leader 1` · `no leader` · `equal`
  */
 import { defined } from '../../src/lib/assert.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
-import type { Choice, MessageControl } from '../../src/sim/engine/message-control.ts';
+import type { MessageFilter, MessageControl } from '../../src/sim/engine/message-control.ts';
 import {
   ExpectationFailure,
   type Groups,
   type Selector,
-  groupsOf,
-  selectorOf,
-  selects,
+  parseGroups,
+  parseSelector,
+  matchesSelector,
 } from '../../src/sim/engine/selectors.ts';
 import { id, milliseconds, option } from './words.ts';
 
@@ -90,13 +90,13 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   }
 
   /** Parses a selector into a predicate for messages. */
-  choiceOf(args: Words): Choice<M> {
+  choiceOf(args: Words): MessageFilter<M> {
     const wanted = selector(args);
-    return (message) => selects(wanted, message.from, message.to, this.#cast.kindOf(message));
+    return (message) => matchesSelector(wanted, message.from, message.to, this.#cast.kindOf(message));
   }
 
   /** Selects messages in flight. A selector that matches none is a mistake in the script. */
-  pick(args: Words, isFree: Choice<M> = () => true): readonly M[] {
+  pick(args: Words, isFree: MessageFilter<M> = () => true): readonly M[] {
     const matches = this.choiceOf(args);
     const found = this.#messages.pick((message) => matches(message) && isFree(message), selector(args).which);
     if (found.length === 0) throw new ExpectationFailure(`Nothing on its way matches "${args.join(' ')}"`);
@@ -122,14 +122,14 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     return {
       crash: (args) => this.#network.crash(id(args[0]), Number(option(args, 'kept') ?? 0)),
       elect: (args) => this.#elect(id(args[0])),
-      partition: (args) => this.#network.partition(defined(groupsOf(args.join(' ')), 'groups')),
+      partition: (args) => this.#network.partition(defined(parseGroups(args.join(' ')), 'groups')),
       cut: lose,
       lose,
       heal: () => this.#network.heal(),
       hold: (args) => this.#messages.hold(this.choiceOf(args)),
       deliver: (args) => this.#messages.deliver(this.pick(args)),
       drop: (args) => this.#messages.drop(this.pick(args)),
-      duplicate: (args) => this.#messages.repeat(this.pick(args)),
+      duplicate: (args) => this.#messages.duplicate(this.pick(args)),
       reverse: (args) => this.#messages.reverse(this.pick(args)),
       run: (args) => {
         if (args[0] === 'until') this.#runUntil(args.slice(1));
@@ -176,5 +176,5 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
 }
 
 function selector(args: Words): Selector {
-  return defined(selectorOf(args.join(' ')), `messages called "${args.join(' ')}"`);
+  return defined(parseSelector(args.join(' ')), `messages called "${args.join(' ')}"`);
 }

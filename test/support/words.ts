@@ -6,7 +6,7 @@ import type { RaftStatus } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
 import type { CallKind, CrashMode, Fault } from '../../src/sim/engine/disk.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
-import { nodeOf } from '../../src/sim/engine/selectors.ts';
+import { parseNodeId } from '../../src/sim/engine/selectors.ts';
 
 /** A block of a script. It has the original text with its comments, and the commands alone. */
 interface Block {
@@ -99,7 +99,7 @@ export function option(args: readonly string[], name: string): string | undefine
 }
 
 export function id(arg: string | undefined): NodeId {
-  return defined(nodeOf(arg ?? ''), `node called "${arg}"`);
+  return defined(parseNodeId(arg ?? ''), `node called "${arg}"`);
 }
 
 /** Parses a membership change such as `add=4`. */

@@ -5,11 +5,11 @@
 import type { Random } from '../../lib/random.ts';
 
 /** Returns how far a clock's rate may deviate from 1, so that no two clocks differ by more than the fraction `drift`. */
-export function clockSpread(drift: number): number {
+export function computeClockSpread(drift: number): number {
   return (0.9999 * drift) / (2 - drift);
 }
 
 /** Returns a random clock rate within `spread` of 1. Half of the time it is one of the two extremes. */
-export function drawRate(random: Random, spread: number): number {
+export function generateClockRate(random: Random, spread: number): number {
   return 1 + spread * (random.chance(0.5) ? random.pick([-1, 1]) : 2 * random.ratio() - 1);
 }

@@ -23,7 +23,7 @@ const RECENT_BYTES: readonly number[] = [100, 400, 1500];
  * @returns a description of what was done
  */
 export function flipBit(fs: CrashFileSystem, directory: string, random: Random): string {
-  const files = checkedFiles(fs, directory);
+  const files = listChecksummedFiles(fs, directory);
   if (files.length === 0) return 'found nothing to damage';
   const file = random.pick(files);
   return flipBitAt(fs, file, random.int(0, file.end - 1), random);
@@ -31,7 +31,9 @@ export function flipBit(fs: CrashFileSystem, directory: string, random: Random):
 
 /** Like {@link flipBit}, but in the newest records of the log, which may be in several segments. */
 export function flipRecentBit(fs: CrashFileSystem, directory: string, random: Random): string {
-  const segments = checkedFiles(fs, directory).filter(({ path }) => path.startsWith(`${directory}/wal/`));
+  const segments = listChecksummedFiles(fs, directory).filter(({ path }) =>
+    path.startsWith(`${directory}/wal/`),
+  );
   const totalBytes = segments.reduce((sum, { end }) => sum + end, 0);
   if (totalBytes === 0) return 'found nothing to damage';
   let offset = totalBytes - random.int(1, Math.min(totalBytes, random.pick(RECENT_BYTES)));
@@ -53,7 +55,7 @@ function flipBitAt(fs: CrashFileSystem, { path, bytes }: Target, offset: number,
  *
  * @returns a description of what was done
  */
-export function cutLog(fs: CrashFileSystem, directory: string, random: Random): string {
+export function truncateLog(fs: CrashFileSystem, directory: string, random: Random): string {
   const name = fs.list(`${directory}/wal`).findLast((each) => parseSegmentNumber(each) !== undefined) ?? '';
   const path = `${directory}/wal/${name}`;
   const number = parseSegmentNumber(name) ?? 0;
@@ -78,23 +80,23 @@ interface Target {
 }
 
 /** Lists the files in which checksums must detect every flipped bit. */
-function checkedFiles(fs: CrashFileSystem, directory: string): readonly Target[] {
-  const filesIn = (name: string): readonly { readonly name: string; readonly path: string }[] => {
+function listChecksummedFiles(fs: CrashFileSystem, directory: string): readonly Target[] {
+  const listFiles = (name: string): readonly { readonly name: string; readonly path: string }[] => {
     const path = `${directory}/${name}`;
     return fs.exists(path) ? fs.list(path).map((each) => ({ name: each, path: `${path}/${each}` })) : [];
   };
-  const segments = filesIn('wal').filter(({ name }) => parseSegmentNumber(name) !== undefined);
+  const segments = listFiles('wal').filter(({ name }) => parseSegmentNumber(name) !== undefined);
   const last = segments.at(-1);
-  const targets = [...segments, ...filesIn('snapshots'), ...filesIn('lsm')].map((file): Target => {
+  const targets = [...segments, ...listFiles('snapshots'), ...listFiles('lsm')].map((file): Target => {
     const bytes = fs.peek(file.path);
-    const end = file === last ? provenIn(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
+    const end = file === last ? findDurableEnd(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
     return { path: file.path, bytes, end };
   });
   return targets.filter(({ end }) => end > 0);
 }
 
 /** Returns the offset up to which the records of the last segment prove that its bytes were durable. */
-function provenIn(bytes: Uint8Array, number: number): number {
+function findDurableEnd(bytes: Uint8Array, number: number): number {
   if (bytes.length < SEGMENT_HEADER_BYTES || 'reason' in decodeSegmentHeader(bytes, number)) return 0;
   return scanSegment(bytes, number).proven;
 }

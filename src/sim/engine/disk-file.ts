@@ -36,12 +36,12 @@ export interface DiskFile {
 }
 
 /** Creates a durable file, which takes ownership of `bytes`. */
-export function newFile(bytes: Uint8Array = new Uint8Array(0)): DiskFile {
-  return fileOf({ bytes, size: bytes.length, holeStart: bytes.length });
+export function createFile(bytes: Uint8Array = new Uint8Array(0)): DiskFile {
+  return createFileFromContent({ bytes, size: bytes.length, holeStart: bytes.length });
 }
 
 /** Creates a durable file, which takes ownership of `content`. */
-export function fileOf(content: Content): DiskFile {
+export function createFileFromContent(content: Content): DiskFile {
   return { kind: 'file', content, changes: [] };
 }
 
@@ -50,7 +50,7 @@ export function hasPending({ changes }: DiskFile): boolean {
   return changes.some(({ state }) => state === 'pending');
 }
 
-/** Changes a file. The change is pending until the next {@link settle}. */
+/** Changes a file. The change is pending until the next {@link resolvePendingChanges}. */
 export function changeFile(file: DiskFile, change: DataChange): void {
   file.changes.push({ change, undo: apply(file.content, change), state: 'pending' });
 }
@@ -58,7 +58,7 @@ export function changeFile(file: DiskFile, change: DataChange): void {
 /**
  * Marks the pending changes as `durable` after a sync, or as `dropped` after a failed sync. Returns these changes, oldest first.
  */
-export function settle(file: DiskFile, state: 'durable' | 'dropped'): readonly DataChange[] {
+export function resolvePendingChanges(file: DiskFile, state: 'durable' | 'dropped'): readonly DataChange[] {
   const settled: DataChange[] = [];
   for (const logged of file.changes) {
     if (logged.state !== 'pending') continue;
@@ -73,11 +73,11 @@ export function settle(file: DiskFile, state: 'durable' | 'dropped'): readonly D
  * Computes the content of a file after a power cut. `survive` is called for each pending change, oldest first, and applies
  * whatever part of it survives. By default all pending changes are lost.
  */
-export function afterCut(
+export function computeContentAfterPowerCut(
   file: DiskFile,
   survive: (change: DataChange, content: Content) => void = () => undefined,
 ): Content {
-  const content = copyOf(file.content);
+  const content = copyContent(file.content);
   for (const { undo } of file.changes.toReversed()) revert(content, undo);
   for (const { change, state } of file.changes) {
     if (state === 'durable') apply(content, change);
@@ -100,7 +100,7 @@ export function readAll(content: Content): Uint8Array {
   return read(content, 0, content.size);
 }
 
-export function copyOf(content: Content): Content {
+export function copyContent(content: Content): Content {
   return { ...content, bytes: readAll(content) };
 }
 

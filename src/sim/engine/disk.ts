@@ -10,17 +10,17 @@ import {
   type Content,
   type DataChange,
   type DiskFile,
-  afterCut,
+  computeContentAfterPowerCut,
   apply,
   changeFile,
-  copyOf,
-  fileOf,
+  copyContent,
+  createFileFromContent,
   hasPending,
-  newFile,
+  createFile,
   read,
   readAll,
   resize,
-  settle,
+  resolvePendingChanges,
 } from './disk-file.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';
 
@@ -129,9 +129,9 @@ export interface DiskImage {
 /** A listener that is notified when changes become durable. */
 export interface DurableListener {
   /** Called with the changes that a sync of `file` has made durable, oldest first. */
-  synced(file: DiskFile, changes: readonly DataChange[]): void;
+  fileSynced(file: DiskFile, changes: readonly DataChange[]): void;
   /** Called when directory entries below `root` have become durable. */
-  named(root: Directory): void;
+  directorySynced(root: Directory): void;
 }
 
 /** The simulated disk. After {@link CrashFileSystem.crash} or a power cut, only the disk that `crash` returned works. */
@@ -155,7 +155,7 @@ export class CrashFileSystem implements FileSystem {
    */
   constructor(options: { readonly sectorBytes?: number; readonly image?: DiskImage } = {}) {
     this.#sectorBytes = options.sectorBytes ?? 512;
-    this.#root = options.image?.root ?? newDirectory();
+    this.#root = options.image?.root ?? createDirectory();
     this.#pendingNames = options.image?.pendingNames ?? [];
   }
 
@@ -189,9 +189,9 @@ export class CrashFileSystem implements FileSystem {
     const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.ratio();
     for (const changes of this.#pendingNames) if (random.chance(keepRatio)) applyNames(changes);
     const survivors = new Map<DiskFile, DiskFile>();
-    return this.#copyOf('durable', (file) => {
+    return this.#copyDisk('durable', (file) => {
       // If one rename is lost and a later one kept, a file may have two names.
-      const survivor = survivors.get(file) ?? this.#survivor(file, random, { keepRatio, mode });
+      const survivor = survivors.get(file) ?? this.#crashFile(file, random, { keepRatio, mode });
       survivors.set(file, survivor);
       return survivor;
     });
@@ -199,12 +199,12 @@ export class CrashFileSystem implements FileSystem {
 
   /** Copies all files as reads see them now, like `cp`. Everything in the copy is durable. */
   copy(): CrashFileSystem {
-    return this.#copyOf('cached', ({ content }) => fileOf(copyOf(content)));
+    return this.#copyDisk('cached', ({ content }) => createFileFromContent(copyContent(content)));
   }
 
-  #copyOf(names: 'cached' | 'durable', copy: (file: DiskFile) => DiskFile): CrashFileSystem {
+  #copyDisk(names: 'cached' | 'durable', copy: (file: DiskFile) => DiskFile): CrashFileSystem {
     const copyTree = (from: Directory): Directory => {
-      const made = newDirectory();
+      const made = createDirectory();
       for (const [name, node] of from[names]) {
         const copied = node.kind === 'directory' ? copyTree(node) : copy(node);
         made.cached.set(name, copied);
@@ -218,13 +218,13 @@ export class CrashFileSystem implements FileSystem {
 
   /** Returns the current bytes of a file. This does not count as a call. */
   peek(path: string): Uint8Array {
-    return readAll(this.#inode(path, 'read').content);
+    return readAll(this.#getInode(path, 'read').content);
   }
 
   /** Durably replaces or creates a file without the program noticing. It is used to inject damage or to restore an old copy. */
   poke(path: string, bytes: Uint8Array): void {
-    const { directory, name } = this.#parent(path, 'write');
-    const inode = newFile(new Uint8Array(bytes));
+    const { directory, name } = this.#getParent(path, 'write');
+    const inode = createFile(new Uint8Array(bytes));
     directory.cached.set(name, inode);
     directory.durable.set(name, inode);
   }
@@ -232,35 +232,35 @@ export class CrashFileSystem implements FileSystem {
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     if (mode !== 'create')
       return this.#call('open', path, () =>
-        this.#file(path, this.#inode(path, 'open'), mode === 'readWrite'),
+        this.#createHandle(path, this.#getInode(path, 'open'), mode === 'readWrite'),
       );
     return this.#call('create', path, () => {
-      const { directory, name } = this.#parent(path, 'create');
-      if (directory.cached.has(name)) throw refused('create', path, 'EEXIST');
-      const inode = newFile();
+      const { directory, name } = this.#getParent(path, 'create');
+      if (directory.cached.has(name)) throw createErrnoError('create', path, 'EEXIST');
+      const inode = createFile();
       this.#changeNames([{ directory, name, node: inode }]);
-      return this.#file(path, inode, true);
+      return this.#createHandle(path, inode, true);
     });
   }
 
   exists(path: string): boolean {
-    return this.#call('exists', path, () => this.#node(path) !== undefined);
+    return this.#call('exists', path, () => this.#findNode(path) !== undefined);
   }
 
   list(path: string): readonly string[] {
-    return this.#call('list', path, () => [...this.#directory(path, 'list').cached.keys()].toSorted());
+    return this.#call('list', path, () => [...this.#getDirectory(path, 'list').cached.keys()].toSorted());
   }
 
   makeDirectory(path: string): void {
     this.#call('makeDirectory', path, () => {
       let directory = this.#root;
-      for (const name of namesOf(path)) {
+      for (const name of splitPath(path)) {
         let next = directory.cached.get(name);
         if (next === undefined) {
-          next = newDirectory();
+          next = createDirectory();
           this.#changeNames([{ directory, name, node: next }]);
         }
-        if (next.kind !== 'directory') throw refused('create directory', path, 'EEXIST');
+        if (next.kind !== 'directory') throw createErrnoError('create directory', path, 'EEXIST');
         directory = next;
       }
     });
@@ -268,12 +268,12 @@ export class CrashFileSystem implements FileSystem {
 
   rename(from: string, to: string): void {
     this.#call('rename', to, () => {
-      const source = this.#parent(from, 'rename');
-      const target = this.#parent(to, 'rename');
+      const source = this.#getParent(from, 'rename');
+      const target = this.#getParent(to, 'rename');
       const node = source.directory.cached.get(source.name);
-      if (node === undefined) throw refused('rename', from, 'ENOENT');
+      if (node === undefined) throw createErrnoError('rename', from, 'ENOENT');
       if (target.directory.cached.get(target.name)?.kind === 'directory')
-        throw refused('rename', to, 'EISDIR');
+        throw createErrnoError('rename', to, 'EISDIR');
       this.#changeNames([
         { ...source, node: undefined },
         { ...target, node },
@@ -283,24 +283,24 @@ export class CrashFileSystem implements FileSystem {
 
   remove(path: string): void {
     this.#call('remove', path, () => {
-      this.#inode(path, 'remove');
-      this.#changeNames([{ ...this.#parent(path, 'remove'), node: undefined }]);
+      this.#getInode(path, 'remove');
+      this.#changeNames([{ ...this.#getParent(path, 'remove'), node: undefined }]);
     });
   }
 
   syncDirectory(path: string): void {
-    const fault = this.#faultOf('syncDirectory', path);
+    const fault = this.#interceptCall('syncDirectory', path);
     if (fault?.kind === 'powerCut') this.#die();
     if (fault?.kind === 'lie' || SYNC_UNSUPPORTED_CODES.has(fault?.errno)) return;
-    if (fault !== undefined) throw refused('syncDirectory', path, fault.errno);
-    const directory = this.#directory(path, 'sync directory');
+    if (fault !== undefined) throw createErrnoError('syncDirectory', path, fault.errno);
+    const directory = this.#getDirectory(path, 'sync directory');
     const left: (readonly NameChange[])[] = [];
     for (const changes of this.#pendingNames) {
       if (changes.some((change) => change.directory === directory)) applyNames(changes);
       else left.push(changes);
     }
     this.#pendingNames = left;
-    this.listener?.named(this.#root);
+    this.listener?.directorySynced(this.#root);
   }
 
   /** This method never fails, and does not count as a call. */
@@ -310,14 +310,14 @@ export class CrashFileSystem implements FileSystem {
 
   /** Runs `make`, unless an error is injected into the call. If the power is cut, the change is made but stays pending. */
   #call<T>(kind: CallKind, path: string, make: () => T): T {
-    const fault = this.#faultOf(kind, path);
-    if (fault !== undefined && 'errno' in fault) throw refused(kind, path, fault.errno);
+    const fault = this.#interceptCall(kind, path);
+    if (fault !== undefined && 'errno' in fault) throw createErrnoError(kind, path, fault.errno);
     const made = make();
     if (fault?.kind === 'powerCut') this.#die();
     return made;
   }
 
-  #faultOf(kind: CallKind, path: string): Fault | undefined {
+  #interceptCall(kind: CallKind, path: string): Fault | undefined {
     if (this.#isDead) throw new PowerCut();
     const numberOfKind = (this.#callsOfKind.get(kind) ?? 0) + 1;
     this.#calls += 1;
@@ -330,44 +330,45 @@ export class CrashFileSystem implements FileSystem {
     throw new PowerCut();
   }
 
-  #file(path: string, inode: DiskFile, isWritable: boolean): File {
+  #createHandle(path: string, inode: DiskFile, isWritable: boolean): File {
     let isOpen = true;
     this.openFiles += 1;
-    const asked = <K extends CallKind>(kind: K): K => {
+    const checkAllowed = <K extends CallKind>(kind: K): K => {
       if (!isOpen) throw new StorageError(`Cannot ${kind} "${path}": the file is closed`);
-      if (!isWritable && (kind === 'write' || kind === 'truncate')) throw refused(kind, path, 'EBADF');
+      if (!isWritable && (kind === 'write' || kind === 'truncate'))
+        throw createErrnoError(kind, path, 'EBADF');
       return kind;
     };
     return {
       write: (bytes, offset) => {
-        const fault = this.#faultOf(asked('write'), path);
-        if (fault?.kind === 'error') throw refused('write', path, fault.errno);
-        const room = this.#roomFor(inode, offset, bytes.length);
+        const fault = this.#interceptCall(checkAllowed('write'), path);
+        if (fault?.kind === 'error') throw createErrnoError('write', path, fault.errno);
+        const fittingBytes = this.#countFittingBytes(inode, offset, bytes.length);
         const taken = fault?.kind === 'shortWrite' ? Math.min(fault.bytes, bytes.length) : bytes.length;
         // The bytes are copied explicitly, because slice() of a Buffer shares its memory.
-        const copy = new Uint8Array(bytes.subarray(0, Math.min(taken, room)));
+        const copy = new Uint8Array(bytes.subarray(0, Math.min(taken, fittingBytes)));
         changeFile(inode, { kind: 'write', offset, bytes: copy });
         if (fault?.kind === 'powerCut') this.#die();
-        if (fault !== undefined && 'errno' in fault) throw refused('write', path, fault.errno);
-        if (room < bytes.length) throw refused('write', path, 'ENOSPC');
+        if (fault !== undefined && 'errno' in fault) throw createErrnoError('write', path, fault.errno);
+        if (fittingBytes < bytes.length) throw createErrnoError('write', path, 'ENOSPC');
       },
       read: (offset, length, into) =>
-        this.#call(asked('read'), path, () => read(inode.content, offset, length, into)),
-      size: () => this.#call(asked('size'), path, () => inode.content.size),
+        this.#call(checkAllowed('read'), path, () => read(inode.content, offset, length, into)),
+      size: () => this.#call(checkAllowed('size'), path, () => inode.content.size),
       truncate: (size) =>
-        this.#call(asked('truncate'), path, () => {
+        this.#call(checkAllowed('truncate'), path, () => {
           // The operating system does nothing if the file already has this size, even if a failed sync left that size only in
           // memory.
           if (size !== inode.content.size) changeFile(inode, { kind: 'truncate', size });
         }),
       sync: () => {
-        const fault = this.#faultOf(asked('sync'), path);
+        const fault = this.#interceptCall(checkAllowed('sync'), path);
         if (fault?.kind === 'powerCut') this.#die();
         if (fault?.kind === 'lie') return;
-        if (fault?.kind === 'dropPages') settle(inode, 'dropped');
-        if (fault !== undefined) throw refused('sync', path, fault.errno);
-        const changes = settle(inode, 'durable');
-        this.listener?.synced(inode, changes);
+        if (fault?.kind === 'dropPages') resolvePendingChanges(inode, 'dropped');
+        if (fault !== undefined) throw createErrnoError('sync', path, fault.errno);
+        const changes = resolvePendingChanges(inode, 'durable');
+        this.listener?.fileSynced(inode, changes);
       },
       close: () => {
         if (isOpen) this.openFiles -= 1;
@@ -377,24 +378,24 @@ export class CrashFileSystem implements FileSystem {
   }
 
   /** Returns how many bytes of a write fit on the disk. */
-  #roomFor(inode: DiskFile, offset: number, length: number): number {
+  #countFittingBytes(inode: DiskFile, offset: number, length: number): number {
     if (this.capacityBytes === Infinity) return length;
     const grownMax = inode.content.holeStart + Math.max(0, this.capacityBytes - this.usedBytes);
     return Math.max(0, Math.min(length, grownMax - offset));
   }
 
   /** Returns what is left of a file after a power cut. */
-  #survivor(
+  #crashFile(
     inode: DiskFile,
     random: Random,
     how: { readonly keepRatio: number; readonly mode: CrashMode },
   ): DiskFile {
-    const content = afterCut(inode, (change, held) => {
+    const content = computeContentAfterPowerCut(inode, (change, held) => {
       if (random.chance(how.keepRatio)) apply(held, change);
       else if (change.kind === 'write' && how.mode === 'any' && random.chance(0.5))
         this.#tear(held, change, random);
     });
-    return fileOf(content);
+    return createFileFromContent(content);
   }
 
   /** Writes a prefix or some sectors of a torn write, and perhaps zeros in place of the rest. */
@@ -432,39 +433,39 @@ export class CrashFileSystem implements FileSystem {
     }
   }
 
-  #node(path: string): DiskFile | Directory | undefined {
+  #findNode(path: string): DiskFile | Directory | undefined {
     let node: DiskFile | Directory | undefined = this.#root;
-    for (const name of namesOf(path)) node = node?.kind === 'directory' ? node.cached.get(name) : undefined;
+    for (const name of splitPath(path)) node = node?.kind === 'directory' ? node.cached.get(name) : undefined;
     return node;
   }
 
-  #inode(path: string, action: string): DiskFile {
-    const node = this.#node(path);
-    if (node === undefined) throw refused(action, path, 'ENOENT');
-    if (node.kind === 'directory') throw refused(action, path, 'EISDIR');
+  #getInode(path: string, action: string): DiskFile {
+    const node = this.#findNode(path);
+    if (node === undefined) throw createErrnoError(action, path, 'ENOENT');
+    if (node.kind === 'directory') throw createErrnoError(action, path, 'EISDIR');
     return node;
   }
 
-  #directory(path: string, action: string): Directory {
-    const node = this.#node(path);
-    if (node === undefined) throw refused(action, path, 'ENOENT');
-    if (!(node.kind === 'directory')) throw refused(action, path, 'ENOTDIR');
+  #getDirectory(path: string, action: string): Directory {
+    const node = this.#findNode(path);
+    if (node === undefined) throw createErrnoError(action, path, 'ENOENT');
+    if (!(node.kind === 'directory')) throw createErrnoError(action, path, 'ENOTDIR');
     return node;
   }
 
-  #parent(path: string, action: string): { readonly directory: Directory; readonly name: string } {
-    const names = namesOf(path);
+  #getParent(path: string, action: string): { readonly directory: Directory; readonly name: string } {
+    const names = splitPath(path);
     const name = names.pop();
-    if (name === undefined) throw refused(action, path, 'EISDIR');
-    return { directory: this.#directory(names.join('/'), action), name };
+    if (name === undefined) throw createErrnoError(action, path, 'EISDIR');
+    return { directory: this.#getDirectory(names.join('/'), action), name };
   }
 }
 
-function newDirectory(): Directory {
+function createDirectory(): Directory {
   return { kind: 'directory', cached: new Map(), durable: new Map() };
 }
 
-function namesOf(path: string): string[] {
+function splitPath(path: string): string[] {
   return path.split('/').filter((name) => name !== '' && name !== '.');
 }
 
@@ -481,7 +482,7 @@ function setName(
   else names.set(name, node);
 }
 
-function refused(action: string, path: string, errno: Errno): StorageError {
+function createErrnoError(action: string, path: string, errno: Errno): StorageError {
   const cause = Object.assign(new Error(`${errno}: ${ERRNO_TEXT[errno]}`), { code: errno });
   return new StorageError(`Cannot ${action} "${path}": ${cause.message}`, { cause });
 }

@@ -73,11 +73,11 @@ export class EventQueue<T> {
     const first = heap[0];
     const last = heap.pop();
     if (first === undefined || last === undefined) return undefined;
-    if (heap.length > 0) this.#sink(last);
+    if (heap.length > 0) this.#siftDown(last);
     return first.event;
   }
 
-  #sink(queued: QueuedEvent<T>): void {
+  #siftDown(queued: QueuedEvent<T>): void {
     const heap = this.#heap;
     const end = heap.length;
     let i = 0;

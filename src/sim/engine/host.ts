@@ -16,7 +16,7 @@ import type { CrashMode, DiskFault } from './disk.ts';
  * Returns the Raft rules and safety hooks, with the named mutant in place of the correct one. If `name` is undefined, all are
  * correct.
  */
-export type Breaker = (name: string | undefined) => {
+export type MutantRegistry = (name: string | undefined) => {
   readonly rules: Rules;
   readonly safetyHooks: SafetyHooks;
 };
@@ -52,11 +52,11 @@ export interface NodePlan {
 
 /** One event for one node. Times are on the node's own clock. */
 export type HostCall =
-  /** Starts the node from its disk. `life` is the boot id, which counts the node's starts. */
+  /** Starts the node from its disk. `bootId` is the boot id, which counts the node's starts. */
   | {
       readonly kind: 'start';
       readonly plan: NodePlan;
-      readonly life: number;
+      readonly bootId: number;
       readonly nowMs: number;
       readonly clockRate: number;
     }
@@ -149,7 +149,7 @@ export type HostResult =
       readonly diskMs: number;
       readonly events: readonly NodeEvent[];
       readonly seen: Observation;
-      readonly granted: readonly Grant[];
+      readonly granted: readonly SentVote[];
       /** The number of messages that the Raft core produced. */
       readonly messages: number;
     })
@@ -159,7 +159,7 @@ export type HostResult =
       /** A human-readable reason. */
       readonly reason: string;
       readonly cause: DownCause;
-      readonly granted: readonly Grant[];
+      readonly granted: readonly SentVote[];
       readonly messages: number;
     })
   /** The result of `disk`, `damage`, `copy` and `swap`, with a description. */
@@ -167,10 +167,10 @@ export type HostResult =
   | { readonly kind: 'status'; readonly status: Required<NodeStatus> };
 
 /** The result of a call that runs the node. */
-export type ActResult = Extract<HostResult, { readonly kind: 'up' | 'down' }>;
+export type RunResult = Extract<HostResult, { readonly kind: 'up' | 'down' }>;
 
 /** A vote (not a pre-vote) that a node has sent. A request for votes counts as the candidate's vote for itself. */
-export interface Grant {
+export interface SentVote {
   readonly term: Term;
   readonly candidate: NodeId;
 }

@@ -2,7 +2,7 @@
 import { ENVELOPES } from '../../net/codec.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import { type Choice, only, type Which } from './message-control.ts';
+import { type MessageFilter, selectItems, type Which } from './message-control.ts';
 
 export interface InFlightMessage {
   readonly from: NodeId;
@@ -30,7 +30,13 @@ export interface Frame {
  */
 const decoded: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
 
-export function messagesOf({ from, to, bytes, sentMs, atMs }: Readonly<Frame>): readonly InFlightMessage[] {
+export function decodeFrameMessages({
+  from,
+  to,
+  bytes,
+  sentMs,
+  atMs,
+}: Readonly<Frame>): readonly InFlightMessage[] {
   if (bytes.length === 0) return [];
   const envelopes = decoded.get(bytes) ?? ENVELOPES.decode(bytes);
   decoded.set(bytes, envelopes);
@@ -38,23 +44,23 @@ export function messagesOf({ from, to, bytes, sentMs, atMs }: Readonly<Frame>): 
 }
 
 /** Removes the selected messages from their frames and returns them. */
-export function takeOut(
+export function removeMessages(
   frames: readonly Frame[],
-  choice: Choice<InFlightMessage>,
+  choice: MessageFilter<InFlightMessage>,
   which: Which,
 ): readonly InFlightMessage[] {
-  const all = frames.flatMap((frame) => messagesOf(frame).map((message) => ({ frame, message })));
+  const all = frames.flatMap((frame) => decodeFrameMessages(frame).map((message) => ({ frame, message })));
   const chosen = all.filter(({ message }) => choice(message));
-  const taken = new Set(only(which, chosen));
+  const taken = new Set(selectItems(which, chosen));
   for (const { frame } of taken) {
     const left = all.filter((each) => each.frame === frame && !taken.has(each));
-    frame.bytes = frameOf(left.map(({ message }) => message));
+    frame.bytes = encodeFrameMessages(left.map(({ message }) => message));
   }
   return [...taken].map(({ message }) => message);
 }
 
 /** Encodes messages as a frame. The frame is empty if there are no messages. */
-export function frameOf(messages: readonly InFlightMessage[]): Uint8Array {
+export function encodeFrameMessages(messages: readonly InFlightMessage[]): Uint8Array {
   if (messages.length === 0) return new Uint8Array(0);
   const envelopes = messages.map(({ envelope }) => envelope);
   const bytes = ENVELOPES.encode(envelopes);

@@ -3,19 +3,19 @@ import { assert } from '../../lib/assert.ts';
 import { SAFETY_HOOKS } from '../../node/safety-hooks.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { RULES } from '../../raft/rules.ts';
-import type { Breaker, HostCall, HostResult, NodeHost } from './host.ts';
-import { type DiskHome, SimDisk } from './sim-disk.ts';
+import type { MutantRegistry, HostCall, HostResult, NodeHost } from './host.ts';
+import { type DiskMirror, SimDisk } from './sim-disk.ts';
 import { SimNode } from './sim-node.ts';
 
 export interface InProcessOptions {
   readonly seed: string;
   /** Looks up mutants by name. Without it, only correct nodes can run. */
-  readonly breaker?: Breaker | undefined;
+  readonly breaker?: MutantRegistry | undefined;
   /** Returns the real directory that mirrors a node's disk. Without one, the disk exists only in memory. */
-  readonly homeOf?: (id: NodeId) => DiskHome | undefined;
+  readonly getDiskMirror?: (id: NodeId) => DiskMirror | undefined;
 }
 
-const soundOnly: Breaker = (name) => {
+const rejectMutants: MutantRegistry = (name) => {
   assert(name === undefined, `No breaker was given for the rule "${name}"`);
   return { rules: RULES, safetyHooks: SAFETY_HOOKS };
 };
@@ -34,10 +34,10 @@ export class InProcessHost implements NodeHost {
 
   /** Returns a node, so that the caller can read its state between calls. */
   node(id: NodeId): SimNode {
-    const { seed, breaker = soundOnly, homeOf } = this.#options;
+    const { seed, breaker = rejectMutants, getDiskMirror } = this.#options;
     const node =
       this.#nodes.get(id) ??
-      new SimNode(new SimDisk({ seed: `${seed}/disk/${id}`, home: homeOf?.(id) }), breaker);
+      new SimNode(new SimDisk({ seed: `${seed}/disk/${id}`, mirror: getDiskMirror?.(id) }), breaker);
     this.#nodes.set(id, node);
     return node;
   }

@@ -3,7 +3,7 @@
  * and deliver messages. A held message is taken out of the network and has no arrival time.
  */
 
-export type Choice<M> = (message: M) => boolean;
+export type MessageFilter<M> = (message: M) => boolean;
 
 /** Which of the matching messages to take: all, the next to arrive, the last, or the nth (counted from 1). */
 export type Which = 'all' | 'next' | 'last' | number;
@@ -11,7 +11,7 @@ export type Which = 'all' | 'next' | 'last' | number;
 /** The underlying network. */
 export interface Wire<M> {
   /** Removes matching messages from the network and returns them in order of arrival. */
-  readonly seize: (choice: Choice<M>, which: Which) => readonly M[];
+  readonly extract: (filter: MessageFilter<M>, which: Which) => readonly M[];
   /** Delivers messages now. */
   readonly deliver: (messages: readonly M[]) => void;
 }
@@ -19,12 +19,12 @@ export interface Wire<M> {
 /** Holds and drops the messages of one cluster. */
 export class MessageControl<M> {
   /** The held messages, oldest first. */
-  inHand: readonly M[] = [];
+  held: readonly M[] = [];
   readonly #wire: Wire<M>;
   #watches: readonly ((message: M) => void)[] = [];
-  #losses: readonly Choice<M>[] = [];
-  #holds: readonly Choice<M>[] = [];
-  #copies: readonly Choice<M>[] = [];
+  #losses: readonly MessageFilter<M>[] = [];
+  #holds: readonly MessageFilter<M>[] = [];
+  #copies: readonly MessageFilter<M>[] = [];
 
   constructor(wire: Wire<M>) {
     this.#wire = wire;
@@ -40,73 +40,73 @@ export class MessageControl<M> {
     this.#watches = [...this.#watches, see];
   }
 
-  /** Drops matching messages from now on, until {@link loseNothing}. */
-  lose(choice: Choice<M>): void {
-    this.#losses = [...this.#losses, choice];
+  /** Drops matching messages from now on, until {@link stopLosing}. */
+  lose(filter: MessageFilter<M>): void {
+    this.#losses = [...this.#losses, filter];
   }
 
-  loseNothing(): void {
+  stopLosing(): void {
     this.#losses = [];
   }
 
-  /** Holds matching messages from now on, until {@link holdNothing}. */
-  hold(choice: Choice<M>): void {
-    this.#holds = [...this.#holds, choice];
+  /** Holds matching messages from now on, until {@link stopHolding}. */
+  hold(filter: MessageFilter<M>): void {
+    this.#holds = [...this.#holds, filter];
   }
 
-  /** Keeps copies of matching messages from now on, until {@link holdNothing}. */
-  copy(choice: Choice<M>): void {
-    this.#copies = [...this.#copies, choice];
+  /** Keeps copies of matching messages from now on, until {@link stopHolding}. */
+  copy(filter: MessageFilter<M>): void {
+    this.#copies = [...this.#copies, filter];
   }
 
   isHeld(message: M): boolean {
-    return this.#holds.some((choice) => choice(message));
+    return this.#holds.some((filter) => filter(message));
   }
 
-  holdNothing(): void {
+  stopHolding(): void {
     this.#holds = [];
     this.#copies = [];
   }
 
   /** Delivers all held messages, and stops holding. */
   release(isReversed = false): void {
-    this.holdNothing();
-    this.deliver(isReversed ? this.inHand.toReversed() : this.inHand);
+    this.stopHolding();
+    this.deliver(isReversed ? this.held.toReversed() : this.held);
   }
 
   /** Returns whether the message would be dropped if it were sent now. */
   isLost(message: M): boolean {
-    return this.#losses.some((choice) => choice(message));
+    return this.#losses.some((filter) => filter(message));
   }
 
   /** Adds a message to the end of the held messages. */
   take(message: M): void {
-    this.inHand = [...this.inHand, message];
+    this.held = [...this.held, message];
   }
 
   /** Must be called for each message that is sent. Returns false if the message is dropped or held. */
-  passes(message: M): boolean {
+  admit(message: M): boolean {
     for (const see of this.#watches) see(message);
     if (this.isLost(message)) return false;
     const isHeld = this.isHeld(message);
-    if (isHeld || this.#copies.some((choice) => choice(message))) this.take(message);
+    if (isHeld || this.#copies.some((filter) => filter(message))) this.take(message);
     return !isHeld;
   }
 
   /** Selects matching messages, and holds them. A number in `which` counts messages in flight first, then held ones. */
-  pick(choice: Choice<M>, which: Which): readonly M[] {
+  pick(filter: MessageFilter<M>, which: Which): readonly M[] {
     if (typeof which === 'number') {
       let count = 0;
-      return this.pick((message) => choice(message) && ++count === which, 'next');
+      return this.pick((message) => filter(message) && ++count === which, 'next');
     }
-    const seized = this.#wire.seize(choice, which);
-    this.inHand = [...this.inHand, ...seized];
-    return which !== 'all' && seized.length > 0 ? seized : only(which, this.inHand.filter(choice));
+    const seized = this.#wire.extract(filter, which);
+    this.held = [...this.held, ...seized];
+    return which !== 'all' && seized.length > 0 ? seized : selectItems(which, this.held.filter(filter));
   }
 
   /** Drops held messages. */
   drop(messages: readonly M[]): void {
-    this.inHand = this.inHand.filter((message) => !messages.includes(message));
+    this.held = this.held.filter((message) => !messages.includes(message));
   }
 
   /** Delivers held messages now, in this order. */
@@ -116,19 +116,19 @@ export class MessageControl<M> {
   }
 
   /** Adds copies of these messages to the end of the held messages. */
-  repeat(messages: readonly M[]): void {
-    this.inHand = [...this.inHand, ...messages.map((message) => ({ ...message }))];
+  duplicate(messages: readonly M[]): void {
+    this.held = [...this.held, ...messages.map((message) => ({ ...message }))];
   }
 
   /** Reverses the order of messages, and moves them to the end of the held ones. */
   reverse(messages: readonly M[]): void {
     this.drop(messages);
-    this.inHand = [...this.inHand, ...messages.toReversed()];
+    this.held = [...this.held, ...messages.toReversed()];
   }
 }
 
 /** Returns the items that `which` selects from a list that is sorted by arrival. */
-export function only<T>(which: Which, list: readonly T[]): readonly T[] {
+export function selectItems<T>(which: Which, list: readonly T[]): readonly T[] {
   if (typeof which === 'number') return list.slice(which - 1, which);
   return which === 'all' ? list : which === 'next' ? list.slice(0, 1) : list.slice(-1);
 }

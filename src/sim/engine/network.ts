@@ -39,13 +39,13 @@ export const FAULTLESS = {
 } as const;
 
 /** A frame that will arrive. */
-export interface Arrival {
+export interface FrameArrival {
   readonly atMs: number;
   readonly bytes: Uint8Array;
 }
 
 /** How many old frames a link keeps for replaying. */
-const REMEMBERED = 16;
+const REPLAY_FRAMES_MAX = 16;
 /** The minimum time between the arrivals of two ordered frames. A link without latency has no gap (see `Pace.isInstant`). */
 const GAP_MS = 0.001;
 
@@ -86,8 +86,8 @@ export class Network {
     assert(!this.#links.has(id), `Node ${id} has its links already`);
     const own = new Map<NodeId, SimulatedLink>();
     for (const [other, links] of this.#links) {
-      links.set(id, this.#newLink(other, id));
-      own.set(other, this.#newLink(id, other));
+      links.set(id, this.#createLink(other, id));
+      own.set(other, this.#createLink(id, other));
     }
     this.#links.set(id, own);
   }
@@ -100,12 +100,12 @@ export class Network {
     this.#link(from, to).quality = quality;
   }
 
-  /** Cuts a link. Cuts add up: each needs its own {@link mend}. */
+  /** Cuts a link. Cuts add up: each needs its own {@link restore}. */
   cut(from: NodeId, to: NodeId): void {
     this.#link(from, to).cuts += 1;
   }
 
-  mend(from: NodeId, to: NodeId): void {
+  restore(from: NodeId, to: NodeId): void {
     const link = this.#link(from, to);
     link.cuts = Math.max(0, link.cuts - 1);
   }
@@ -144,19 +144,19 @@ export class Network {
     to: NodeId,
     bytes: Uint8Array,
     nowMs: number,
-  ): { readonly frame: number; readonly arrivals: readonly Arrival[] } {
+  ): { readonly frame: number; readonly arrivals: readonly FrameArrival[] } {
     const link = this.#link(from, to);
     const { random, quality } = link;
     const frame = link.nextFrame++;
     if (link.cuts > 0 || link.framesInFlight >= quality.framesMax || random.chance(quality.loss))
       return { frame, arrivals: [] };
-    const arrivals: Arrival[] = [{ atMs: arrivalOf(link, nowMs), bytes }];
+    const arrivals: FrameArrival[] = [{ atMs: planArrivalMs(link, nowMs), bytes }];
     if (quality.duplicate > 0 && random.chance(quality.duplicate)) {
-      const again = repeatable(bytes);
-      if (again !== undefined) arrivals.push({ atMs: arrivalOf(link, nowMs), bytes: again });
+      const again = extractRepeatable(bytes);
+      if (again !== undefined) arrivals.push({ atMs: planArrivalMs(link, nowMs), bytes: again });
     }
     if (quality.replay > 0) {
-      const old = link.remembered[random.int(0, REMEMBERED - 1)];
+      const old = link.remembered[random.int(0, REPLAY_FRAMES_MAX - 1)];
       if (old !== undefined && random.chance(quality.replay))
         arrivals.push({ atMs: nowMs + random.ratio() * 10 * quality.jitterMs, bytes: old });
       if (random.chance(0.1)) remember(link, bytes);
@@ -179,7 +179,7 @@ export class Network {
     return defined(this.#links.get(from)?.get(to), `link from ${from} to ${to}`);
   }
 
-  #newLink(from: NodeId, to: NodeId): SimulatedLink {
+  #createLink(from: NodeId, to: NodeId): SimulatedLink {
     return {
       random: new Random(`${this.#seed}/link/${from}-${to}`),
       quality: this.#quality,
@@ -194,7 +194,7 @@ export class Network {
   }
 }
 
-function arrivalOf(link: SimulatedLink, nowMs: number): number {
+function planArrivalMs(link: SimulatedLink, nowMs: number): number {
   const { random, quality } = link;
   const factor = quality.tail > 0 && random.chance(quality.tail) ? quality.tailFactor : 1;
   const usual = quality.latencyMsMin + random.ratio() * quality.jitterMs;
@@ -206,17 +206,17 @@ function arrivalOf(link: SimulatedLink, nowMs: number): number {
 }
 
 function remember(link: SimulatedLink, bytes: Uint8Array): void {
-  const again = repeatable(bytes);
+  const again = extractRepeatable(bytes);
   if (again === undefined) return;
-  if (link.remembered.length < REMEMBERED) link.remembered.push(again);
-  else link.remembered[link.random.int(0, REMEMBERED - 1)] = again;
+  if (link.remembered.length < REPLAY_FRAMES_MAX) link.remembered.push(again);
+  else link.remembered[link.random.int(0, REPLAY_FRAMES_MAX - 1)] = again;
 }
 
 /**
  * Returns a frame with only the messages that a transport may duplicate, which are those that carry their own term. Returns
  * undefined if there are none.
  */
-function repeatable(bytes: Uint8Array): Uint8Array | undefined {
+function extractRepeatable(bytes: Uint8Array): Uint8Array | undefined {
   const envelopes = ENVELOPES.decode(bytes);
   const again = envelopes.filter(
     ({ kind }) => kind === 'raft' || kind === 'snapshotPart' || kind === 'snapshotAck',
@@ -229,7 +229,7 @@ function repeatable(bytes: Uint8Array): Uint8Array | undefined {
 export type Pair = readonly [from: NodeId, to: NodeId];
 
 /** Lists every directed pair of different nodes. */
-export function pairsOf(nodes: readonly NodeId[]): readonly Pair[] {
+export function listPairs(nodes: readonly NodeId[]): readonly Pair[] {
   return nodes.flatMap((from) => nodes.filter((to) => to !== from).map((to): Pair => [from, to]));
 }
 
@@ -242,7 +242,7 @@ export type PartitionKind = (typeof PARTITIONS)[number];
  *
  * @param center the node that is isolated, is cut off in one direction, or acts as the bridge
  */
-export function partition(
+export function generatePartition(
   kind: PartitionKind,
   nodes: readonly NodeId[],
   center: NodeId,
@@ -250,7 +250,7 @@ export function partition(
 ): readonly Pair[] {
   const others = random.toShuffled(nodes.filter((id) => id !== center));
   const order = [center, ...others];
-  const all = pairsOf(nodes);
+  const all = listPairs(nodes);
   switch (kind) {
     case 'halves': {
       const size = random.int(1, Math.max(1, nodes.length - 1));

@@ -21,9 +21,9 @@ export class NodeObserver {
   }
 
   /** Returns the state of the node, with the changes to its log since the last call. The first call returns the whole log. */
-  look(): Observation {
+  observe(): Observation {
     const { raft, storage, isAbstaining, snapshotIndex, base } = this.#node.observe();
-    const { cutAfter, appended } = this.#follow(raft.first, raft.last.index);
+    const { cutAfter, appended } = this.#diffLog(raft.first, raft.last.index);
     if (this.#hashedAt !== raft.applied) {
       this.#hashedAt = raft.applied;
       this.#stateHash = this.#node.stateHash;
@@ -44,7 +44,7 @@ export class NodeObserver {
     };
   }
 
-  #follow(
+  #diffLog(
     first: LogIndex,
     last: LogIndex,
   ): { readonly cutAfter: LogIndex | undefined; readonly appended: readonly Entry[] } {
@@ -53,7 +53,7 @@ export class NodeObserver {
       this.#entries.splice(0, first - this.#first);
       this.#first = first;
     }
-    const kept = this.#keptUpTo(first, last, Math.min(last, this.#first + this.#entries.length - 1));
+    const kept = this.#findLastUnchanged(first, last, Math.min(last, this.#first + this.#entries.length - 1));
     if (kept === last && last === seenLast) return UNCHANGED;
     const appended = last > kept ? this.#node.tail(last - kept) : [];
     this.#entries.length = Math.max(0, kept - this.#first + 1);
@@ -65,7 +65,7 @@ export class NodeObserver {
    * Finds the last index up to which the log is unchanged. An entry that the Raft core has not replaced keeps its address in
    * memory, and the core only ever replaces a suffix of the log.
    */
-  #keptUpTo(first: LogIndex, last: LogIndex, shared: LogIndex): LogIndex {
+  #findLastUnchanged(first: LogIndex, last: LogIndex, shared: LogIndex): LogIndex {
     let kept = shared;
     let step = 1;
     while (kept >= first) {

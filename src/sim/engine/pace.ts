@@ -1,6 +1,6 @@
 /** How much virtual time the work of simulated nodes takes. */
 
-export interface Pace {
+export interface NodeTiming {
   /** A turn keeps a node busy for this long, and up to `turnJitterMs` more. */
   readonly turnMs: number;
   readonly turnJitterMs: number;

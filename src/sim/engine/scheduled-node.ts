@@ -32,7 +32,7 @@ export interface OutputBatch {
 }
 
 /** Groups the output of one call into batches, earliest first. */
-export function outputBatches({ sent, replies }: NodeOutput): readonly OutputBatch[] {
+export function groupOutputBatches({ sent, replies }: NodeOutput): readonly OutputBatch[] {
   const lastMs = Math.max(sent.at(-1)?.afterMs ?? 0, replies.at(-1)?.afterMs ?? 0);
   if (lastMs === 0) return [{ afterMs: 0, sent, replies }];
   const times = new Set([...sent, ...replies].map(({ afterMs }) => afterMs));
@@ -50,10 +50,10 @@ export class ScheduledNode {
   readonly id: NodeId;
   readonly random: Random;
   /** Whether the node joined later with an empty data directory, instead of being an initial member. */
-  isNewcomer = false;
+  joinedLater = false;
   readonly clock: NodeClock = new NodeClock();
   /** The boot id, which counts the node's starts. */
-  life = 0;
+  bootId = 0;
   isUp = false;
   busyUntilMs = 0;
   /** When the current pause ends. The node is not aware of being paused. */
@@ -79,7 +79,7 @@ export class ScheduledNode {
   /** Additional duration of each sync. */
   syncMs = 0;
   /** The node's state after its last turn, or undefined while the node is down. */
-  seen: Observation | undefined;
+  observation: Observation | undefined;
   /** The last configuration that the node knew. */
   config: Config | undefined;
 
@@ -128,22 +128,22 @@ export class ScheduledNode {
     this.requests = [];
     this.connected.clear();
     this.unanswered.clear();
-    this.seen = undefined;
+    this.observation = undefined;
   }
 }
 
 /** All nodes of a run. Some join and leave during the run. */
 export class ScheduledNodes {
   readonly #seed: string;
-  readonly #livesBefore: number;
+  readonly #earlierBoots: number;
   /** Removed nodes stay in this map, so that the boot id of a node keeps growing if the node is added again. */
   readonly #all: Map<NodeId, ScheduledNode> = new Map();
   present: readonly ScheduledNode[] = [];
 
-  /** @param livesBefore an upper bound on the number of earlier starts on the same disks */
-  constructor(seed: string, livesBefore: number) {
+  /** @param earlierBoots an upper bound on the number of earlier starts on the same disks */
+  constructor(seed: string, earlierBoots: number) {
     this.#seed = seed;
-    this.#livesBefore = livesBefore;
+    this.#earlierBoots = earlierBoots;
   }
 
   /** Returns a node, even if it was removed. */
@@ -159,7 +159,7 @@ export class ScheduledNodes {
     assert(!this.present.some((node) => node.id === id), `n${id} is there already`);
     // The word "seat" is part of the seed. Changing it would turn every known seed into a different run.
     const node = this.#all.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
-    node.life = Math.max(node.life, this.#livesBefore);
+    node.bootId = Math.max(node.bootId, this.#earlierBoots);
     this.#all.set(id, node);
     this.present = [...this.present, node];
   }
@@ -173,10 +173,11 @@ export class ScheduledNodes {
   get leader(): NodeId {
     let leader = 0;
     let term = -1;
-    for (const { id, seen } of this.present) {
-      if (seen === undefined || seen.raft.role !== 'leader' || seen.raft.term <= term) continue;
+    for (const { id, observation } of this.present) {
+      if (observation === undefined || observation.raft.role !== 'leader' || observation.raft.term <= term)
+        continue;
       leader = id;
-      term = seen.raft.term;
+      term = observation.raft.term;
     }
     return leader;
   }
@@ -188,10 +189,10 @@ export class ScheduledNodes {
   get config(): Config | undefined {
     const { leader } = this;
     let found: RaftStatus | undefined;
-    for (const { seen } of this.present) {
-      if (seen === undefined || seen.raft.config.voters.length === 0) continue;
-      if (seen.raft.id === leader) return seen.raft.config;
-      if (found === undefined || seen.raft.configIndex > found.configIndex) found = seen.raft;
+    for (const { observation } of this.present) {
+      if (observation === undefined || observation.raft.config.voters.length === 0) continue;
+      if (observation.raft.id === leader) return observation.raft.config;
+      if (found === undefined || observation.raft.configIndex > found.configIndex) found = observation.raft;
     }
     return found?.config;
   }

@@ -12,7 +12,7 @@ import type { Config } from '../../raft/membership.ts';
 import type { CrashMode } from './disk.ts';
 import { EventQueue } from './event-queue.ts';
 import {
-  type ActResult,
+  type RunResult,
   type DiskState,
   HEALTHY_DISK,
   type HostCall,
@@ -22,21 +22,27 @@ import {
 } from './host.ts';
 import { MessageControl } from './message-control.ts';
 import { type LinkQuality, Network } from './network.ts';
-import { type Frame, type InFlightMessage, frameOf, messagesOf, takeOut } from './in-flight-message.ts';
-import { type Pace, TIMER_MS_MIN } from './pace.ts';
+import {
+  type Frame,
+  type InFlightMessage,
+  encodeFrameMessages,
+  decodeFrameMessages,
+  removeMessages,
+} from './in-flight-message.ts';
+import { type NodeTiming, TIMER_MS_MIN } from './pace.ts';
 import { RunHash, hashResult } from './run-hash.ts';
 import {
   type OutputBatch,
   type ScheduledNode,
   ScheduledNodes,
   type QueuedRequest,
-  outputBatches,
+  groupOutputBatches,
 } from './scheduled-node.ts';
-import { frameText, inWords, resultTexts, traceLine } from './trace.ts';
+import { formatFrame, formatMessage, describeResult, formatTraceLine } from './trace.ts';
 
 /** Observes everything that happens to nodes. */
 export interface SchedulerObserver {
-  started(node: NodeId, life: number): void;
+  started(node: NodeId, bootId: number): void;
   /** Called after a turn or a start that left the node running. */
   observed(node: NodeId, result: Extract<HostResult, { readonly kind: 'up' }>): void;
   /** `inTurn` is true if the node went down in the middle of a turn or a start. */
@@ -50,7 +56,7 @@ export interface SchedulerObserver {
 }
 
 /** What a client receives, which is a reply, or `lost` if the node crashed first. */
-export type Answer = Reply | 'lost';
+export type ClientResponse = Reply | 'lost';
 
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
 
@@ -70,7 +76,7 @@ interface FrameInFlight extends Frame {
 }
 
 interface PendingRequest extends QueuedRequest {
-  readonly done: (answer: Answer) => void;
+  readonly done: (response: ClientResponse) => void;
 }
 
 /** More turns than this at one instant, without a new request, indicate an endless loop. */
@@ -99,8 +105,8 @@ export class Scheduler {
   steps = 0;
   /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
   readonly messages: MessageControl<InFlightMessage> = new MessageControl({
-    seize: (choice, which) => {
-      const seized = takeOut(this.#frames, choice, which);
+    extract: (choice, which) => {
+      const seized = removeMessages(this.#frames, choice, which);
       for (const { from, to } of seized) this.hash.text(`seize ${from}>${to}`);
       return seized;
     },
@@ -111,7 +117,7 @@ export class Scheduler {
   readonly #nodes: ScheduledNodes;
   readonly #plan: Omit<NodePlan, 'id'>;
   readonly #tuneNode: ((id: NodeId) => NodePlan['raft']) | undefined;
-  readonly #pace: Pace;
+  readonly #timing: NodeTiming;
   readonly #host: NodeHost;
   readonly #observer: SchedulerObserver;
   readonly #trace: ((line: string) => void) | undefined;
@@ -130,20 +136,20 @@ export class Scheduler {
     readonly nodeSeed?: string;
     /** Returns the Raft settings in which a node differs from the plan. By default all nodes are alike. */
     readonly tuneNode?: (id: NodeId) => NodePlan['raft'];
-    readonly pace: Pace;
+    readonly pace: NodeTiming;
     readonly quality: LinkQuality;
     readonly host: NodeHost;
     readonly observer: SchedulerObserver;
     readonly trace?: ((line: string) => void) | undefined;
     /** See {@link ScheduledNodes}. Default 0. */
-    readonly livesBefore?: number;
+    readonly earlierBoots?: number;
   }) {
     const { nodes, plan, quality } = options;
     const { seed } = plan;
-    this.#nodes = new ScheduledNodes(seed, options.livesBefore ?? 0);
+    this.#nodes = new ScheduledNodes(seed, options.earlierBoots ?? 0);
     this.#plan = { ...plan, seed: options.nodeSeed ?? `${seed}/node` };
     this.#tuneNode = options.tuneNode;
-    this.#pace = options.pace;
+    this.#timing = options.pace;
     this.#host = options.host;
     this.#observer = options.observer;
     this.#trace = options.trace;
@@ -180,7 +186,7 @@ export class Scheduler {
     if (this.#nodes.has(id)) this.#host.call(id, { kind: 'wipe' });
     else this.network.add(id);
     this.#nodes.add(id);
-    this.node(id).isNewcomer = true;
+    this.node(id).joinedLater = true;
     this.hash.text(`add ${id}`);
   }
 
@@ -205,7 +211,7 @@ export class Scheduler {
    * time, and does not change the run.
    */
   alarm(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
-    if (this.#pace.isInstant === true) this.#queue.prune(isCancelled);
+    if (this.#timing.isInstant === true) this.#queue.prune(isCancelled);
     this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'alarm', run, isCancelled: isStopped });
   }
 
@@ -235,12 +241,12 @@ export class Scheduler {
 
   /** The messages in flight, in order of arrival. */
   get inFlight(): readonly InFlightMessage[] {
-    return this.#frames.flatMap(messagesOf);
+    return this.#frames.flatMap(decodeFrameMessages);
   }
 
   /** The messages that the network lost a moment ago. Their `atMs` is roughly when they would have arrived. */
   get lost(): readonly InFlightMessage[] {
-    return this.#lost.filter(({ atMs = 0 }) => atMs > this.nowMs).flatMap(messagesOf);
+    return this.#lost.filter(({ atMs = 0 }) => atMs > this.nowMs).flatMap(decodeFrameMessages);
   }
 
   get #frames(): readonly FrameInFlight[] {
@@ -254,11 +260,11 @@ export class Scheduler {
     done: PendingRequest['done'] = () => undefined,
     options: SubmitOptions = { forward: true },
   ): number {
-    if (this.#pace.isInstant === true) this.#queue.prune(isCancelled);
+    if (this.#timing.isInstant === true) this.#queue.prune(isCancelled);
     this.#turnsNow = 0;
     this.#requestCount += 1;
     const pending = { id: this.#requestCount, request, options, done };
-    this.after(this.#clientMs(), () => this.#arriveRequest(node, pending));
+    this.after(this.#generateClientLatencyMs(), () => this.#arriveRequest(node, pending));
     return pending.id;
   }
 
@@ -266,18 +272,18 @@ export class Scheduler {
   start(id: NodeId): boolean {
     const node = this.node(id);
     assert(!node.isUp, `n${id} runs already`);
-    node.life += 1;
+    node.bootId += 1;
     node.clock.restart(this.nowMs, node.random.ratio() * 1000);
-    this.#observer.started(id, node.life);
+    this.#observer.started(id, node.bootId);
     const nowMs = node.clock.read(this.nowMs);
     const result = this.#host.call(id, {
       kind: 'start',
-      plan: this.#planOf(node),
-      life: node.life,
+      plan: this.#buildPlan(node),
+      bootId: node.bootId,
       nowMs,
       clockRate: node.clock.rate,
     });
-    this.#trace?.(traceLine(this.nowMs, `n${id}`, `process ${node.life} starts`));
+    this.#trace?.(formatTraceLine(this.nowMs, `n${id}`, `process ${node.bootId} starts`));
     if (result.kind === 'up') {
       node.isUp = true;
       node.busyUntilMs = this.nowMs;
@@ -287,10 +293,15 @@ export class Scheduler {
     return node.isUp;
   }
 
-  #planOf({ id, isNewcomer }: ScheduledNode): NodePlan {
+  #buildPlan({ id, joinedLater }: ScheduledNode): NodePlan {
     const { voters, raft } = this.#plan;
-    const isFounder = voters.includes(id) && !isNewcomer;
-    return { ...this.#plan, id, voters: isFounder ? voters : [], raft: { ...raft, ...this.#tuneNode?.(id) } };
+    const isInitialMember = voters.includes(id) && !joinedLater;
+    return {
+      ...this.#plan,
+      id,
+      voters: isInitialMember ? voters : [],
+      raft: { ...raft, ...this.#tuneNode?.(id) },
+    };
   }
 
   /** Ends the process of a node. Its memory is lost, and its disk stays as it is. */
@@ -308,7 +319,7 @@ export class Scheduler {
    * after its next start.
    */
   wipe(id: NodeId, isReplaced: boolean): void {
-    this.node(id).isNewcomer ||= isReplaced;
+    this.node(id).joinedLater ||= isReplaced;
     this.#end(id, { kind: 'wipe' });
   }
 
@@ -326,7 +337,7 @@ export class Scheduler {
   }
 
   /** Ends all faults of a node's disk. A call that blocks on the disk returns at once. */
-  mendDisk(id: NodeId): void {
+  healDisk(id: NodeId): void {
     this.setDisk(id, HEALTHY_DISK);
     const node = this.node(id);
     node.busyUntilMs = Math.min(node.busyUntilMs, this.nowMs);
@@ -381,18 +392,21 @@ export class Scheduler {
   deliver(from: NodeId, to: NodeId, envelopes: readonly Envelope[]): void {
     const node = this.node(to);
     if (!node.isUp || envelopes.length === 0) return;
-    node.frames.push({ from, bytes: frameOf(envelopes.map((envelope) => ({ from, to, envelope }))) });
+    node.frames.push({
+      from,
+      bytes: encodeFrameMessages(envelopes.map((envelope) => ({ from, to, envelope }))),
+    });
     this.#schedule(node);
   }
 
   /** Adds a comment to the trace and the hash. */
-  remark(what: string): void {
+  annotate(what: string): void {
     this.hash.text(what);
-    this.#trace?.(traceLine(this.nowMs, '***', what));
+    this.#trace?.(formatTraceLine(this.nowMs, '***', what));
   }
 
   #connect(one: ScheduledNode, other: ScheduledNode): void {
-    if (this.#pace.dropsOldFrames) this.#disconnect(one, other);
+    if (this.#timing.dropsOldFrames) this.#disconnect(one, other);
     one.connected.add(other.id);
     other.connected.add(one.id);
     this.#schedule(one);
@@ -431,7 +445,7 @@ export class Scheduler {
     const node = this.node(to);
     if (!isDelivered || bytes.length === 0 || !node.isUp) return;
     this.#count(1, from * 256 + to);
-    this.#trace?.(traceLine(this.nowMs, `n${from}→n${to}`, frameText(bytes)));
+    this.#trace?.(formatTraceLine(this.nowMs, `n${from}→n${to}`, formatFrame(bytes)));
     node.frames.push({ from, bytes });
     this.#schedule(node);
   }
@@ -441,7 +455,9 @@ export class Scheduler {
     this.#count(2, pending.id);
     if (!node.isUp) return this.#reply(pending, REFUSED);
     this.#observer.submitted(pending.id, to, pending.request);
-    this.#trace?.(traceLine(this.nowMs, `n${to}`, `receives ${inWords(pending.request)} (#${pending.id})`));
+    this.#trace?.(
+      formatTraceLine(this.nowMs, `n${to}`, `receives ${formatMessage(pending.request)} (#${pending.id})`),
+    );
     this.#pending.set(pending.id, pending);
     node.unanswered.add(pending.id);
     const { id, request, options } = pending;
@@ -449,15 +465,15 @@ export class Scheduler {
     this.#schedule(node);
   }
 
-  #reply(pending: PendingRequest, answer: Answer): void {
-    this.after(this.#clientMs(), () => {
+  #reply(pending: PendingRequest, response: ClientResponse): void {
+    this.after(this.#generateClientLatencyMs(), () => {
       this.#count(4, pending.id);
-      pending.done(answer);
+      pending.done(response);
     });
   }
 
-  #clientMs(): number {
-    return this.#pace.clientMs * (0.5 + this.#random.ratio());
+  #generateClientLatencyMs(): number {
+    return this.#timing.clientMs * (0.5 + this.#random.ratio());
   }
 
   #schedule(node: ScheduledNode): void {
@@ -475,22 +491,22 @@ export class Scheduler {
     node.turnMs = Infinity;
     if (node.nextTurnMs(this.nowMs) > this.nowMs) return this.#schedule(node);
     this.#count(3, node.id);
-    const isTimersOnly = node.wasPaused && this.#pace.timersFirst && node.hasInput;
+    const isTimersOnly = node.wasPaused && this.#timing.timersFirst && node.hasInput;
     node.wasPaused = false;
-    const call = isTimersOnly ? this.#timersTurn(node) : this.#fullTurn(node);
-    if (isTimersOnly) this.#trace?.(traceLine(this.nowMs, `n${node.id}`, 'wakes up, timers first'));
+    const call = isTimersOnly ? this.#buildTimersTurn(node) : this.#buildFullTurn(node);
+    if (isTimersOnly) this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, 'wakes up, timers first'));
     for (const peer of call.connected)
-      this.#trace?.(traceLine(this.nowMs, `n${node.id}`, `has a new connection to n${peer}`));
+      this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, `has a new connection to n${peer}`));
     this.#finishTurn(node, this.#host.call(node.id, call));
   }
 
-  #timersTurn({ clock }: ScheduledNode): Turn {
+  #buildTimersTurn({ clock }: ScheduledNode): Turn {
     const nowMs = clock.read(this.nowMs);
     const input = { connected: [], frames: [], requests: [] };
     return { kind: 'turn', nowMs, clockRate: clock.rate, stalledMs: 0, heardEverything: false, ...input };
   }
 
-  #fullTurn(node: ScheduledNode): Turn {
+  #buildFullTurn(node: ScheduledNode): Turn {
     const { nowMs, connected, frames } = node.turnInput ?? node.takeInput(this.nowMs);
     node.turnInput = undefined;
     const { requests, timesOut } = node;
@@ -504,7 +520,7 @@ export class Scheduler {
   #finishTurn(node: ScheduledNode, result: HostResult): void {
     assert(result.kind === 'up' || result.kind === 'down', 'A turn or a start leaves a node up or down');
     this.#record(node, result);
-    for (const batch of outputBatches(result)) {
+    for (const batch of groupOutputBatches(result)) {
       node.delayed.add(batch);
       if (batch.afterMs === 0) this.#release(node, batch);
       else this.after(batch.afterMs, () => this.#release(node, batch));
@@ -512,11 +528,11 @@ export class Scheduler {
     if (result.kind === 'down') {
       // The node sent these replies before it crashed.
       for (const { id } of result.replies) node.unanswered.delete(id);
-      return this.#wentDown(node, result, true);
+      return this.#handleDown(node, result, true);
     }
-    node.seen = result.seen;
+    node.observation = result.seen;
     node.config = result.seen.raft.config;
-    const { turnMs, turnJitterMs } = this.#pace;
+    const { turnMs, turnJitterMs } = this.#timing;
     node.busyUntilMs = this.nowMs + turnMs + node.random.ratio() * turnJitterMs + result.diskMs;
     node.timerMs = Math.max(
       node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MS,
@@ -543,7 +559,7 @@ export class Scheduler {
   #send(from: NodeId, to: NodeId, sent: Uint8Array): void {
     // A client may add any id as a member, without a node for it.
     if (!this.network.has(to)) return;
-    const bytes = this.messages.isIdle ? sent : this.#passing(from, to, sent);
+    const bytes = this.messages.isIdle ? sent : this.#filterFrame(from, to, sent);
     if (bytes.length === 0) return;
     const { frame, arrivals } = this.network.send(from, to, bytes, this.nowMs);
     for (const arrival of arrivals)
@@ -554,10 +570,10 @@ export class Scheduler {
   }
 
   /** Returns the frame without the messages that are held or dropped. */
-  #passing(from: NodeId, to: NodeId, bytes: Uint8Array): Uint8Array {
-    const all = messagesOf({ from, to, bytes });
-    const passing = all.filter((message) => this.messages.passes(message));
-    return passing.length === all.length ? bytes : frameOf(passing);
+  #filterFrame(from: NodeId, to: NodeId, bytes: Uint8Array): Uint8Array {
+    const all = decodeFrameMessages({ from, to, bytes });
+    const passing = all.filter((message) => this.messages.admit(message));
+    return passing.length === all.length ? bytes : encodeFrameMessages(passing);
   }
 
   #end(
@@ -570,10 +586,10 @@ export class Scheduler {
     if (!node.isUp) return;
     this.#record(node, result);
     node.delayed.clear();
-    this.#wentDown(node, result, false);
+    this.#handleDown(node, result, false);
   }
 
-  #wentDown(
+  #handleDown(
     node: ScheduledNode,
     result: Extract<HostResult, { readonly kind: 'down' }>,
     inTurn: boolean,
@@ -589,9 +605,9 @@ export class Scheduler {
     this.#observer.wentDown(node.id, result, inTurn);
   }
 
-  #record({ id }: ScheduledNode, result: ActResult): void {
+  #record({ id }: ScheduledNode, result: RunResult): void {
     hashResult(this.hash, result);
     if (this.#trace === undefined) return;
-    for (const text of resultTexts(result)) this.#trace(traceLine(this.nowMs, `n${id}`, text));
+    for (const text of describeResult(result)) this.#trace(formatTraceLine(this.nowMs, `n${id}`, text));
   }
 }

@@ -4,7 +4,7 @@
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Message } from '../../raft/messages.ts';
-import type { Choice, Which } from './message-control.ts';
+import type { MessageFilter, Which } from './message-control.ts';
 import type { InFlightMessage } from './in-flight-message.ts';
 
 /** Groups of nodes that cannot reach each other. */
@@ -59,15 +59,15 @@ export class ExpectationFailure extends Error {
 }
 
 /** Returns the name that selectors use for the kind of a Raft message. */
-export function wordOf(message: Message): string {
+export function getMessageKindName(message: Message): string {
   if (message.kind === 'vote') return message.pre ? 'preVote' : 'vote';
   if (message.kind === 'voteReply') return message.pre ? 'preVoteReply' : 'voteReply';
   return message.kind;
 }
 
-/** Like {@link wordOf}, for any message between nodes. */
-export function envelopeWord(envelope: Envelope): string {
-  return envelope.kind === 'raft' ? wordOf(envelope.message) : envelope.kind;
+/** Like {@link getMessageKindName}, for any message between nodes. */
+export function getEnvelopeKindName(envelope: Envelope): string {
+  return envelope.kind === 'raft' ? getMessageKindName(envelope.message) : envelope.kind;
 }
 
 /**
@@ -76,15 +76,15 @@ export function envelopeWord(envelope: Envelope): string {
  *
  * @returns undefined for a word that is neither a link nor a kind of message
  */
-export function selectorOf(text: string): Selector | undefined {
+export function parseSelector(text: string): Selector | undefined {
   const links: Selector['links'][number][] = [];
   const kinds: string[] = [];
   let which: Selector['which'] = 'all';
   const words = text.replaceAll(/\bfrom (\S+)/g, '$1>').replaceAll(/\bto (\S+)/g, '>$1');
   for (const word of words.split(/\s+/).filter((each) => each !== '')) {
     const [sender = '', receiver] = word.split('>');
-    const from = sender === '' ? 0 : nodeOf(sender);
-    const to = receiver === '' ? 0 : nodeOf(receiver ?? '');
+    const from = sender === '' ? 0 : parseNodeId(sender);
+    const to = receiver === '' ? 0 : parseNodeId(receiver ?? '');
     if (word === 'next' || word === 'first') which = 'next';
     else if (word === 'last') which = word;
     else if (/^\d{1,4}(st|nd|rd|th)$/.test(word)) which = Number.parseInt(word, 10);
@@ -96,26 +96,26 @@ export function selectorOf(text: string): Selector | undefined {
 }
 
 /** Formats a number as an ordinal, such as `2nd`. */
-export function ordinal(n: number): string {
+export function formatOrdinal(n: number): string {
   const isTeen = n % 100 > 10 && n % 100 < 20;
   return `${n}${isTeen ? 'th' : (['th', 'st', 'nd', 'rd'][n % 10] ?? 'th')}`;
 }
 
-/** Formats a selector in the syntax that {@link selectorOf} parses. */
-export function selectorText({ links, kinds, which }: Selector): string {
+/** Formats a selector in the syntax that {@link parseSelector} parses. */
+export function formatSelector({ links, kinds, which }: Selector): string {
   const linkTexts = links.map(({ from, to }) => {
     if (to === 0) return `from n${from}`;
     return from === 0 ? `to n${to}` : `n${from}>n${to}`;
   });
   return [
-    ...(which === 'all' ? [] : [typeof which === 'number' ? ordinal(which) : which]),
+    ...(which === 'all' ? [] : [typeof which === 'number' ? formatOrdinal(which) : which]),
     ...kinds,
     ...linkTexts,
   ].join(' ');
 }
 
 /** Whether a selector matches a message on this link. */
-export function selects({ links, kinds }: Selector, from: NodeId, to: NodeId, kind: string): boolean {
+export function matchesSelector({ links, kinds }: Selector, from: NodeId, to: NodeId, kind: string): boolean {
   const isOnLink = links.some(
     (link) => (link.from === 0 || link.from === from) && (link.to === 0 || link.to === to),
   );
@@ -127,22 +127,22 @@ export function selects({ links, kinds }: Selector, from: NodeId, to: NodeId, ki
 }
 
 /** Converts a selector to a predicate on messages in flight. */
-export function choiceOf(selector: Selector): Choice<InFlightMessage> {
-  return ({ from, to, envelope }) => selects(selector, from, to, envelopeWord(envelope));
+export function createMessageFilter(selector: Selector): MessageFilter<InFlightMessage> {
+  return ({ from, to, envelope }) => matchesSelector(selector, from, to, getEnvelopeKindName(envelope));
 }
 
 /** A placeholder for the node that is the leader when a command is executed. */
 export const LEADER: NodeId = 0;
 
 /** Parses `n3` or `3`, and returns undefined for anything else. */
-export function nodeOf(text: string): NodeId | undefined {
+export function parseNodeId(text: string): NodeId | undefined {
   const [, number] = /^n?([1-9]\d{0,3})$/.exec(text) ?? [];
   return number === undefined ? undefined : Number(number);
 }
 
 /** Parses `n1 n2 | n3`, and returns undefined unless the text is a list of disjoint groups. */
-export function groupsOf(text: string): Groups | undefined {
-  const groups = text.split('|').map((group) => group.trim().split(/\s+/).map(nodeOf));
+export function parseGroups(text: string): Groups | undefined {
+  const groups = text.split('|').map((group) => group.trim().split(/\s+/).map(parseNodeId));
   const ids = groups.flat();
   if (ids.includes(undefined) || new Set(ids).size < ids.length) return undefined;
   return groups.map((group) => group.filter((each) => each !== undefined));

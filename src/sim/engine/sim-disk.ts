@@ -1,7 +1,7 @@
 /** The disk of a simulated node. It survives crashes. */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
-import { cutLog, flipBit, flipRecentBit } from './damage.ts';
+import { truncateLog, flipBit, flipRecentBit } from './damage.ts';
 import {
   type CallKind,
   CrashFileSystem,
@@ -19,7 +19,7 @@ export const DATA_DIRECTORY = 'data';
 const OPENING: ReadonlySet<CallKind> = new Set<CallKind>(['create', 'open', 'list', 'syncDirectory']);
 
 /** A real directory that mirrors the durable contents of a simulated disk. */
-export interface DiskHome extends DurableListener {
+export interface DiskMirror extends DurableListener {
   /** Reads the contents of the real directory. */
   load(): DiskImage;
   /** Starts to mirror a disk whose contents are already the same as those of the directory. */
@@ -36,7 +36,7 @@ export class SimDisk {
   fs: CrashFileSystem;
   /** The time that slow syncs have taken, on the scheduler's clock. The caller resets it to 0. */
   busyMs = 0;
-  readonly #home: DiskHome | undefined;
+  readonly #mirror: DiskMirror | undefined;
   /** Decides what survives a power cut. */
   readonly #random: Random;
   /** The copy that a `copy` call has set aside for a later `swap`. */
@@ -49,10 +49,10 @@ export class SimDisk {
    * @param options.seed a seed that is used for this disk only
    * @param options.home the real directory that mirrors the disk; by default the disk is empty and exists only in memory
    */
-  constructor(options: { readonly seed: string; readonly home?: DiskHome | undefined }) {
-    const { seed, home } = options;
+  constructor(options: { readonly seed: string; readonly mirror?: DiskMirror | undefined }) {
+    const { seed, mirror: home } = options;
     this.#random = new Random(seed);
-    this.#home = home;
+    this.#mirror = home;
     const image = home?.load();
     this.fs = new CrashFileSystem(image === undefined ? {} : { image });
     home?.adopt(this.fs.image.root);
@@ -60,7 +60,7 @@ export class SimDisk {
   }
 
   /** Executes a call and returns a description of what was done. */
-  obey(call: DiskCall): string {
+  execute(call: DiskCall): string {
     switch (call.kind) {
       case 'cutPower':
         this.losePower(call.mode);
@@ -78,8 +78,8 @@ export class SimDisk {
         return 'the disk is changed';
       case 'damage': {
         this.fs.intercept = undefined;
-        const harm = { flip: flipBit, flipRecent: flipRecentBit, cut: cutLog }[call.how];
-        const what = harm(this.fs, DATA_DIRECTORY, this.#random);
+        const damage = { flip: flipBit, flipRecent: flipRecentBit, cut: truncateLog }[call.how];
+        const what = damage(this.fs, DATA_DIRECTORY, this.#random);
         this.#replace(this.fs);
         return what;
       }
@@ -105,14 +105,14 @@ export class SimDisk {
   /** Switches to another file system, and updates the mirror to match it. */
   #replace(fs: CrashFileSystem): void {
     this.fs = fs;
-    this.#home?.named(fs.image.root);
+    this.#mirror?.directorySynced(fs.image.root);
     this.#attach();
   }
 
   /** Applies the capacity and the faults to the current file system. */
   #attach(): void {
     const { faults, syncMs, lies, noDescriptors } = this.#state;
-    this.fs.listener = this.#home;
+    this.fs.listener = this.#mirror;
     this.fs.capacityBytes = this.#capacityBytes;
     if (faults.length === 0 && syncMs === 0 && !lies && !noDescriptors) {
       this.fs.intercept = undefined;

@@ -16,9 +16,9 @@ import type { FileSystem } from '../../storage/fs.ts';
 import { openStore } from '../../storage/open-store.ts';
 import { type CrashFileSystem, type CrashMode, PowerCut } from './disk.ts';
 import {
-  type Breaker,
+  type MutantRegistry,
   type DownCause,
-  type Grant,
+  type SentVote,
   type HostCall,
   type HostResult,
   type NodeOutput,
@@ -32,16 +32,16 @@ type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
 /** A node with its disk, running or not. */
 export class SimNode {
   readonly disk: SimDisk;
-  readonly #breaker: Breaker;
+  readonly #mutantRegistry: MutantRegistry;
   #node: Node | undefined;
   #store: CheckpointStore | undefined;
   #observer: NodeObserver | undefined;
   #lastStart: Start | undefined;
-  #life = 0;
+  #bootId = 0;
   #isAwake = false;
   /** The time and rate of the node's clock at the beginning of this call, and how long the thread has been paused since. */
   #clock: Pick<Turn, 'nowMs' | 'clockRate' | 'stalledMs'> = { nowMs: 0, clockRate: 1, stalledMs: 0 };
-  #output = noOutput();
+  #output = createEmptyOutput();
   /** The ids of the requests that have no reply yet. */
   readonly #open: Set<number> = new Set();
 
@@ -49,9 +49,9 @@ export class SimNode {
   crashMode: CrashMode = 'any';
 
   /** @param disk must not be used by anything else while the node runs */
-  constructor(disk: SimDisk, breaker: Breaker) {
+  constructor(disk: SimDisk, mutantRegistry: MutantRegistry) {
     this.disk = disk;
-    this.#breaker = breaker;
+    this.#mutantRegistry = mutantRegistry;
   }
 
   get fs(): CrashFileSystem {
@@ -64,7 +64,7 @@ export class SimNode {
   }
 
   /** All keys and values of the running node as one string, for comparing stores. */
-  get rows(): string {
+  get keyValues(): string {
     const { engine } = defined(this.#store, 'store');
     const versions = [...engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER)];
     return versions.map(({ key, value }) => `${key}=${value}`).join(' ');
@@ -76,7 +76,7 @@ export class SimNode {
    */
   recoverCopy(): Node | undefined {
     if (this.#lastStart === undefined) return undefined;
-    const copy = new SimNode(new SimDisk({ seed: 'copy' }), this.#breaker);
+    const copy = new SimNode(new SimDisk({ seed: 'copy' }), this.#mutantRegistry);
     copy.disk.fs = this.fs.copy();
     copy.call(this.#lastStart);
     return copy.node;
@@ -92,10 +92,10 @@ export class SimNode {
         assert(this.#node !== undefined, 'No node runs');
         return this.#attempt(() => this.#turn(call));
       case 'crash':
-        return this.#down('requested', 'crashed');
+        return this.#goDown('requested', 'crashed');
       case 'cutPower':
       case 'wipe':
-        return this.#down('requested', this.disk.obey(call));
+        return this.#goDown('requested', this.disk.execute(call));
       case 'disk':
       case 'damage':
       case 'copy':
@@ -104,7 +104,7 @@ export class SimNode {
           this.#node === undefined || call.kind === 'disk' || call.kind === 'copy',
           'Only the disk of a stopped node is changed',
         );
-        return { kind: 'done', what: this.disk.obey(call) };
+        return { kind: 'done', what: this.disk.execute(call) };
       case 'status':
         return { kind: 'status', status: defined(this.#node, 'running node').localStatus() };
       default:
@@ -119,14 +119,14 @@ export class SimNode {
       run();
     } catch (error) {
       if (error instanceof PowerCut) this.disk.losePower(this.crashMode);
-      return this.#down(causeOf(error), reasonOf(error));
+      return this.#goDown(classifyFailure(error), describeFailure(error));
     }
-    return this.#up();
+    return this.#buildUpResult();
   }
 
-  #start({ plan, life, nowMs, clockRate }: Start): void {
+  #start({ plan, bootId, nowMs, clockRate }: Start): void {
     assert(this.#node === undefined, 'The node runs already');
-    this.#life = life;
+    this.#bootId = bootId;
     this.#clock = { nowMs, clockRate, stalledMs: 0 };
     const { incarnation } = openDataDirectory({
       fs: this.fs,
@@ -134,14 +134,14 @@ export class SimNode {
       cluster: plan.cluster,
       nodeId: plan.id,
       engine: plan.storage.kind,
-      newIncarnation: () => `n${plan.id}-${life}`,
+      newIncarnation: () => `n${plan.id}-${bootId}`,
     });
-    const { rules, safetyHooks } = this.#breaker(plan.broken);
-    const random = new Random(`${plan.seed}/${plan.id}/${life}`);
+    const { rules, safetyHooks } = this.#mutantRegistry(plan.broken);
+    const random = new Random(`${plan.seed}/${plan.id}/${bootId}`);
     const env = {
       fs: this.fs,
       transport: {
-        send: (to: NodeId, envelopes: readonly Envelope[]) => this.#send(life, to, envelopes),
+        send: (to: NodeId, envelopes: readonly Envelope[]) => this.#send(bootId, to, envelopes),
       },
       openStore: (fs: FileSystem, path: string) => {
         this.#store = openStore({ fs, directory: path, choice: plan.storage });
@@ -149,11 +149,11 @@ export class SimNode {
       },
       random,
       ids: random,
-      secrets: new Random(`${plan.seed}/${plan.id}/${life}/secrets`),
+      secrets: new Random(`${plan.seed}/${plan.id}/${bootId}/secrets`),
       // A slow sync blocks the thread in the middle of a turn.
       nowMs: () => this.#clock.nowMs + this.#clock.stalledMs + this.#clock.clockRate * this.disk.busyMs,
       wake: () => {
-        if (this.#life === life) this.#isAwake = true;
+        if (this.#bootId === bootId) this.#isAwake = true;
       },
       flushReplies: () => undefined,
     };
@@ -184,8 +184,8 @@ export class SimNode {
     node.turn(turn.nowMs, turn.heardEverything);
   }
 
-  #send(life: number, to: NodeId, envelopes: readonly Envelope[]): void {
-    if (life !== this.#life) return;
+  #send(bootId: number, to: NodeId, envelopes: readonly Envelope[]): void {
+    if (bootId !== this.#bootId) return;
     this.#output.sent.push({ to, bytes: ENVELOPES.encode(envelopes), afterMs: this.disk.busyMs });
     for (const envelope of envelopes) {
       if (envelope.kind !== 'raft') continue;
@@ -198,7 +198,7 @@ export class SimNode {
     }
   }
 
-  #up(): HostResult {
+  #buildUpResult(): HostResult {
     const node = defined(this.#node, 'running node');
     return {
       kind: 'up',
@@ -206,42 +206,42 @@ export class SimNode {
       deadlineMs: this.#isAwake ? this.#clock.nowMs : node.deadlineMs,
       diskMs: this.disk.busyMs,
       events: node.takeEvents(),
-      seen: defined(this.#observer, 'observer').look(),
+      seen: defined(this.#observer, 'observer').observe(),
     };
   }
 
-  #down(cause: DownCause, reason: string): HostResult {
+  #goDown(cause: DownCause, reason: string): HostResult {
     this.#node = undefined;
     this.#observer = undefined;
-    this.#life += 1; // Whatever the old node still sends is now ignored.
+    this.#bootId += 1; // Whatever the old node still sends is now ignored.
     this.fs.openFiles = 0; // The operating system closes the files of a process that ends.
     this.#open.clear();
     return { kind: 'down', reason, cause, ...this.#takeOutput() };
   }
 
-  #takeOutput(): ReturnType<typeof noOutput> {
+  #takeOutput(): ReturnType<typeof createEmptyOutput> {
     const output = this.#output;
-    this.#output = noOutput();
+    this.#output = createEmptyOutput();
     return output;
   }
 }
 
-function noOutput(): {
+function createEmptyOutput(): {
   readonly sent: NodeOutput['sent'][number][];
   readonly replies: NodeOutput['replies'][number][];
-  readonly granted: Grant[];
+  readonly granted: SentVote[];
   messages: number;
 } {
   return { sent: [], replies: [], granted: [], messages: 0 };
 }
 
-function causeOf(error: unknown): DownCause {
+function classifyFailure(error: unknown): DownCause {
   if (error instanceof PowerCut) return 'powerCut';
   if (error instanceof CorruptionError || error instanceof ContradictionError) return 'corruption';
   return error instanceof StorageError ? 'storage' : 'bug';
 }
 
-function reasonOf(error: unknown): string {
+function describeFailure(error: unknown): string {
   if (error instanceof AssertionError) return `broke an assertion: ${error.message}`;
   return getErrorMessage(error);
 }

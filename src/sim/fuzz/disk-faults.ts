@@ -221,8 +221,8 @@ export class DiskFaults {
     scheduler.wipe(id, false);
     supervisor.wentDown(id);
     for (const other of others) {
-      scheduler.network.mend(id, other);
-      scheduler.network.mend(other, id);
+      scheduler.network.restore(id, other);
+      scheduler.network.restore(other, id);
     }
   }
 }

@@ -7,12 +7,12 @@ import { Random } from '../../lib/random.ts';
 import { type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { LsmOptions } from '../../storage/lsm/table-format.ts';
-import { clockSpread } from '../engine/clock.ts';
+import { computeClockSpread } from '../engine/clock.ts';
 import type { Planned } from './fault-schedule.ts';
 import type { NodePlan } from '../engine/host.ts';
 import { FAULTLESS, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
-import type { Pace } from '../engine/pace.ts';
+import type { NodeTiming } from '../engine/pace.ts';
 
 export const FAULTS = [
   'partition',
@@ -59,7 +59,7 @@ export interface RunPlan {
   readonly timeoutOffsets: readonly number[];
   /** The largest deviation of a clock's rate from 1. Leader leases must tolerate this much drift. */
   readonly clockSpread: number;
-  readonly pace: Pace;
+  readonly pace: NodeTiming;
   /** The link quality outside the fault phase (`calm`) and during it (`rough`). */
   readonly calm: LinkQuality;
   readonly rough: LinkQuality;
@@ -162,7 +162,7 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
     heartbeatMs,
     // The word "priorities" is part of the seed. Changing it would change the run of every known seed.
     timeoutOffsets: drawTimeoutOffsets(new Random(`${name}/priorities`), size + spares),
-    clockSpread: clockSpread(tuning.raft.leaseDrift),
+    clockSpread: computeClockSpread(tuning.raft.leaseDrift),
     pace: {
       turnMs: 0.02 + random.ratio() * 0.1,
       turnJitterMs: random.pick([0.1, 0.5, 2]),

@@ -10,7 +10,7 @@ import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { LogPosition, RaftStatus } from '../../raft/messages.ts';
 import { ConfigAudit, isQuorum } from './config-audit.ts';
 import { Elections, namesOf } from './elections.ts';
-import type { Grant, HostResult, Observation } from '../engine/host.ts';
+import type { SentVote, HostResult, Observation } from '../engine/host.ts';
 import { LogHashes, rolled } from './log-hashes.ts';
 import { fail } from './violation.ts';
 
@@ -137,7 +137,7 @@ export class Invariants {
   }
 
   /** Checks that a node votes once per term, also across restarts. */
-  #checkVotes(tracked: Tracked, raft: RaftStatus, granted: readonly Grant[]): void {
+  #checkVotes(tracked: Tracked, raft: RaftStatus, granted: readonly SentVote[]): void {
     if (raft.role === 'leader') this.#elections.voted(tracked, raft.term, tracked.id);
     for (const { term, candidate } of granted) {
       this.#elections.voted(tracked, term, candidate);

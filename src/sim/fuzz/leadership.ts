@@ -28,13 +28,14 @@ export class Leadership {
     others: readonly ScheduledNode[],
     nowMs: number,
   ): void {
-    const raft = node.seen?.raft;
+    const raft = node.observation?.raft;
     if (raft === undefined || raft.role !== 'leader') return;
     const before = this.#led.get(node.id);
-    if (before?.term === raft.term && before.life === node.life) return this.#checkDisk(node, turn);
-    this.#led.set(node.id, { term: raft.term, life: node.life });
-    for (const { id, seen, clock } of others)
-      if (id !== node.id) checkLease({ winner: node.id, term: raft.term }, seen?.raft, clock.read(nowMs));
+    if (before?.term === raft.term && before.life === node.bootId) return this.#checkDisk(node, turn);
+    this.#led.set(node.id, { term: raft.term, life: node.bootId });
+    for (const { id, observation, clock } of others)
+      if (id !== node.id)
+        checkLease({ winner: node.id, term: raft.term }, observation?.raft, clock.read(nowMs));
   }
 
   /**
@@ -42,12 +43,12 @@ export class Leadership {
    * unless it is the only voter.
    */
   #checkDisk(
-    { id, syncMs, clock, seen }: ScheduledNode,
+    { id, syncMs, clock, observation }: ScheduledNode,
     turn: { readonly diskMs: number; readonly appended: number },
   ): void {
     // The node can measure the sync only with its own clock, which may drift.
     if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appended === 0) return;
-    if (seen?.raft.config.voters.every((voter) => voter === id) === true) return;
+    if (observation?.raft.config.voters.every((voter) => voter === id) === true) return;
     fail(
       'availability',
       `n${id} is still the leader, although its disk took ${Math.round(turn.diskMs)} ms for a write, and the limit is ${Math.round(this.#storageStallMs)} ms`,

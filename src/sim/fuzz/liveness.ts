@@ -60,10 +60,10 @@ interface Healthy {
 /** Lets all nodes complete pending membership changes. Until then, it is unknown which majority counts. */
 function endChanges(run: RunState): void {
   const { scheduler, plan } = run;
-  scheduler.remark('let membership changes finish');
+  scheduler.annotate('let membership changes finish');
   scheduler.network.heal(plan.calm);
   for (const { id, isUp } of scheduler.nodes) {
-    scheduler.mendDisk(id);
+    scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
     revive(run, id, 0);
   }
@@ -102,7 +102,7 @@ function healMajority(run: RunState, core: readonly NodeId[], random: Random): H
   const slow: NodeId[] = [];
   const fates: string[] = [];
   for (const { id, isUp } of scheduler.nodes) {
-    scheduler.mendDisk(id);
+    scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
     if (core.includes(id)) revive(run, id, random.ratio() * 20);
     else {
@@ -117,7 +117,7 @@ function healMajority(run: RunState, core: readonly NodeId[], random: Random): H
   run.serve(core);
   run.act();
   const names = core.map((id) => `n${id}`).join(' ');
-  scheduler.remark(`leave ${names} in peace; ${fates.join(', ') || 'nobody else is there'}`);
+  scheduler.annotate(`leave ${names} in peace; ${fates.join(', ') || 'nobody else is there'}`);
   return { core, slow };
 }
 
@@ -163,8 +163,10 @@ function membersIn(
 ): readonly ScheduledNode[] | undefined {
   const nodes = core.map((id) => run.scheduler.node(id));
   const able = [...nodes, ...slow.map((id) => run.scheduler.node(id))];
-  const leaders = able.filter(({ seen }) => seen?.raft.role === 'leader');
-  const [leader] = leaders.toSorted((a, b) => (b.seen?.raft.term ?? 0) - (a.seen?.raft.term ?? 0));
+  const leaders = able.filter(({ observation }) => observation?.raft.role === 'leader');
+  const [leader] = leaders.toSorted(
+    (a, b) => (b.observation?.raft.term ?? 0) - (a.observation?.raft.term ?? 0),
+  );
   if (leader?.config === undefined) return undefined;
   const members = listMembers(leader.config);
   return [leader, ...nodes.filter((node) => node !== leader && members.includes(node.id))];
@@ -173,7 +175,7 @@ function membersIn(
 /** Starts a node that is down, and restarts one whose disk has failed. */
 function revive(run: RunState, id: NodeId, delayMs: number): void {
   const node = run.scheduler.node(id);
-  if (node.isUp && node.seen?.storage === 'failed') run.scheduler.crash(id);
+  if (node.isUp && node.observation?.storage === 'failed') run.scheduler.crash(id);
   if (!node.isUp) run.supervisor.startAfter(id, delayMs);
 }
 
@@ -188,7 +190,7 @@ function elect(run: RunState, { core, slow }: Healthy): void {
     );
   const isDone = (): boolean => {
     const members = membersIn(run, core, slow);
-    const raft = members?.[0]?.seen?.raft;
+    const raft = members?.[0]?.observation?.raft;
     return raft !== undefined && members?.every((node) => follows(node, raft.id, raft.term)) === true;
   };
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
@@ -196,8 +198,8 @@ function elect(run: RunState, { core, slow }: Healthy): void {
   fail('liveness', `a healthy majority has no leader after ${withinMs} ms: ${describe(nodes)}`);
 }
 
-function follows({ seen }: ScheduledNode, leader: NodeId, term: number): boolean {
-  return seen !== undefined && seen.raft.leader === leader && seen.raft.term === term;
+function follows({ observation }: ScheduledNode, leader: NodeId, term: number): boolean {
+  return observation !== undefined && observation.raft.leader === leader && observation.raft.term === term;
 }
 
 /** Runs a few clients that write one value after another, and retry failed writes. */
@@ -225,12 +227,14 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
   for (let i = 0; i < WRITERS; i++) next();
   // A leader that sends one entry at a time may need long to commit the entries from before the recovery. That counts as
   // progress.
-  const left = Math.max(...core.concat(slow).map((id) => scheduler.node(id).seen?.raft.last.index ?? 0));
+  const left = Math.max(
+    ...core.concat(slow).map((id) => scheduler.node(id).observation?.raft.last.index ?? 0),
+  );
   let committed = 0;
   // Meanwhile, requests time out and are retried. So it also counts as progress if the leader commits faster than its log grows.
   let backlogMin = Infinity;
   const isDone = (): boolean => {
-    const raft = membersIn(run, core, slow)?.[0]?.seen?.raft;
+    const raft = membersIn(run, core, slow)?.[0]?.observation?.raft;
     if (raft !== undefined && raft.commit > committed) {
       const backlog = raft.last.index - raft.commit;
       if (committed < left || backlog < backlogMin) watch.acknowledged(scheduler.nowMs);
@@ -252,12 +256,12 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
 
 function bringBack(run: RunState): void {
   const { scheduler, supervisor, plan, workload } = run;
-  scheduler.remark('recover all nodes');
+  scheduler.annotate('recover all nodes');
   // Damage may be detected only now, and then the node must be restarted.
   supervisor.release();
   scheduler.network.heal(plan.calm);
   for (const id of run.sound) {
-    scheduler.mendDisk(id);
+    scheduler.healDisk(id);
     revive(run, id, 0);
   }
   run.serve(run.sound);
@@ -266,7 +270,9 @@ function bringBack(run: RunState): void {
   run.serve(members.map(({ id }) => id));
   workload.finalReads();
   run.act();
-  const hashes = new Set(settle(run, 'clients get no response').map(({ seen }) => seen?.stateHash));
+  const hashes = new Set(
+    settle(run, 'clients get no response').map(({ observation }) => observation?.stateHash),
+  );
   if (hashes.size > 1) fail('equal states', `after the recovery, the states are ${[...hashes].join(', ')}`);
 }
 
@@ -277,7 +283,7 @@ function settle(run: RunState, complaint: string): readonly ScheduledNode[] {
   const isSettled = (): boolean => {
     if (!workload.isIdle || scheduler.nodes.some(({ unanswered }) => unanswered.size > 0)) return false;
     const members = membersIn(run, run.sound);
-    const last = members?.[0]?.seen?.raft.last.index;
+    const last = members?.[0]?.observation?.raft.last.index;
     return members !== undefined && members.every((node) => isUpToDate(node, last));
   };
   const isDone = scheduler.run(untilMs, isSettled);
@@ -287,18 +293,18 @@ function settle(run: RunState, complaint: string): readonly ScheduledNode[] {
   return members;
 }
 
-function isUpToDate({ seen }: ScheduledNode, last: number | undefined): boolean {
-  if (seen === undefined) return false;
-  const { leader, applied, last: own, config } = seen.raft;
+function isUpToDate({ observation }: ScheduledNode, last: number | undefined): boolean {
+  if (observation === undefined) return false;
+  const { leader, applied, last: own, config } = observation.raft;
   return leader !== 0 && applied === own.index && own.index === last && config.outgoing.length === 0;
 }
 
 function describe(nodes: readonly ScheduledNode[]): string {
   return nodes
-    .map(({ id, seen, unanswered }) => {
+    .map(({ id, observation, unanswered }) => {
       const waiting = unanswered.size > 0 ? `, ${unanswered.size} requests wait` : '';
-      if (seen === undefined) return `n${id} down`;
-      const { role, term, leader, commit, applied, last } = seen.raft;
+      if (observation === undefined) return `n${id} down`;
+      const { role, term, leader, commit, applied, last } = observation.raft;
       return `n${id} ${role} of n${leader} in term ${term}, commit ${commit}, applied ${applied}, last ${last.index}@${last.term}${waiting}`;
     })
     .join('; ');

@@ -8,14 +8,14 @@ import type { Request } from '../../net/protocol.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { listMembers } from '../../raft/membership.ts';
-import { drawRate } from '../engine/clock.ts';
+import { generateClockRate } from '../engine/clock.ts';
 import type { CrashMode } from '../engine/disk.ts';
 import type { Observation } from '../engine/host.ts';
 import { DiskFaults } from './disk-faults.ts';
 import { Disturbances } from './fault-schedule.ts';
 import { type FaultKind, drawDuration } from './generate.ts';
 import { changesText, drawChanges } from './member-changes.ts';
-import { PARTITIONS, type Pair, partition } from '../engine/network.ts';
+import { PARTITIONS, type Pair, generatePartition } from '../engine/network.ts';
 import type { Target, Disturb } from './target.ts';
 
 /**
@@ -50,7 +50,7 @@ export class Nemesis {
     this.disturbances.begin(plan.disturbances, omit, ({ number, kind }) => {
       const random = new Random(`${plan.node.seed}/disturbance/${number}`);
       const text = this.#disturb[kind](this.#pickNode(random), random);
-      if (text !== undefined) scheduler.remark(text);
+      if (text !== undefined) scheduler.annotate(text);
       return text;
     });
   }
@@ -72,7 +72,7 @@ export class Nemesis {
     const { plan, scheduler } = this.#target;
     this.disturbances.later(random.ratio() * random.ratio() * plan.electionMs, () => {
       const text = this.disks.disturb.logRot(id, random);
-      if (text !== undefined) scheduler.remark(text);
+      if (text !== undefined) scheduler.annotate(text);
     });
   }
 
@@ -99,7 +99,7 @@ export class Nemesis {
     const draw = (id: NodeId, random: Random) => {
       const durationMs = drawDuration(plan, random);
       const how = random.pick(PARTITIONS);
-      const pairs = partition(how, plan.nodes, id, random);
+      const pairs = generatePartition(how, plan.nodes, id, random);
       const other = random.pick(plan.nodes);
       const forMs = `for ${Math.round(durationMs)} ms`;
       return { id, pairs, where: `(${how}) around n${id}`, other, durationMs, forMs };
@@ -152,7 +152,7 @@ export class Nemesis {
     if (leader === 0) return undefined;
     const durationMs = plan.electionMs * (1.5 + 2 * random.ratio());
     const writes = random.int(1, DEPOSED_WRITES_MAX);
-    this.#cut(partition('isolate', plan.nodes, leader, random), durationMs);
+    this.#cut(generatePartition('isolate', plan.nodes, leader, random), durationMs);
     for (let i = 0; i < writes; i++) {
       const request = createWriteRequest(createPut('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
       this.disturbances.later((random.ratio() * plan.electionMs) / 4, () => {
@@ -167,7 +167,7 @@ export class Nemesis {
     const { network } = this.#target.scheduler;
     for (const [from, to] of pairs) network.cut(from, to);
     this.disturbances.later(durationMs, () => {
-      for (const [from, to] of pairs) network.mend(from, to);
+      for (const [from, to] of pairs) network.restore(from, to);
       then();
     });
   }
@@ -188,7 +188,7 @@ export class Nemesis {
     const { nodes, electionMs } = plan;
     if (leader !== 0 && random.chance(0.5)) scheduler.crash(leader);
     else if (leader !== 0) {
-      const pairs = partition(random.chance(0.5) ? 'isolate' : 'halves', nodes, leader, random);
+      const pairs = generatePartition(random.chance(0.5) ? 'isolate' : 'halves', nodes, leader, random);
       this.#cut(pairs, electionMs * (0.5 + 2 * random.ratio()));
     }
     if (times > 1)
@@ -208,7 +208,7 @@ export class Nemesis {
         return `pause n${id} ${isWithinTurn ? 'within a turn ' : ''}for ${Math.round(durationMs)} ms`;
       },
       drift: (id, random) => {
-        const rate = drawRate(random, plan.clockSpread);
+        const rate = generateClockRate(random, plan.clockSpread);
         scheduler.node(id).clock.setRate(rate, scheduler.nowMs);
         return `let the clock of n${id} go ${rate.toFixed(3)} times as fast`;
       },
@@ -276,7 +276,7 @@ export class Nemesis {
     const { plan, scheduler, supervisor, replaced } = this.#target;
     this.disturbances.later(plan.electionMs * CHECK_EVERY, () => {
       if (!this.#isGone(id)) return looks > 1 ? this.#awaitRemoval(id, random, looks - 1) : undefined;
-      scheduler.remark(`n${id} is removed: replace its machine`);
+      scheduler.annotate(`n${id} is removed: replace its machine`);
       replaced(id);
       scheduler.wipe(id, true);
       supervisor.wentDown(id);
@@ -288,7 +288,7 @@ export class Nemesis {
   #isGone(id: NodeId): boolean {
     const { scheduler } = this.#target;
     const { leader } = scheduler;
-    const raft = leader === 0 ? undefined : scheduler.node(leader).seen?.raft;
+    const raft = leader === 0 ? undefined : scheduler.node(leader).observation?.raft;
     if (raft === undefined || raft.configIndex > raft.commit || raft.config.outgoing.length > 0) return false;
     // The node may itself be the leader, while the others are too new to have a configuration.
     if (listMembers(raft.config).includes(id)) return false;

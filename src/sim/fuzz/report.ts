@@ -5,7 +5,7 @@
 
 import { getErrorMessage } from '../../lib/errors.ts';
 import type { Disturbances, Disturbance } from './fault-schedule.ts';
-import type { Breaker } from '../engine/host.ts';
+import type { MutantRegistry } from '../engine/host.ts';
 import type { RunHash } from '../engine/run-hash.ts';
 import { InvariantViolation } from './violation.ts';
 
@@ -148,4 +148,4 @@ export function resultOf(
 }
 
 /** Runs one seed. A violation is part of the result, and never thrown. */
-export type RunSeed = (options: RunOptions, breaker: Breaker) => RunResult;
+export type RunSeed = (options: RunOptions, breaker: MutantRegistry) => RunResult;

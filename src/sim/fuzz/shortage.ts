@@ -48,7 +48,7 @@ function checkShortage(
   // A snapshot that is being written would free space later, and its node would have an advantage over the others.
   scheduler.run(scheduler.nowMs + plan.electionMs);
   const watch = new Watch(run, nodes, shortage.keepsLeader);
-  scheduler.remark(shortage.what);
+  scheduler.annotate(shortage.what);
   for (const { id } of nodes) scheduler.setDisk(id, shortage.disk());
   const shortageMs = SHORTAGE_ELECTIONS * plan.electionMs;
   for (let i = 0; i < REQUESTS; i++) {
@@ -60,8 +60,8 @@ function checkShortage(
     });
   }
   watch.run(shortageMs + ANSWER_ELECTIONS * plan.electionMs, true);
-  scheduler.remark('resources are available again');
-  for (const { id } of nodes) scheduler.mendDisk(id);
+  scheduler.annotate('resources are available again');
+  for (const { id } of nodes) scheduler.healDisk(id);
   // Each node notices by itself that the resource is back, and tells the leader in its next heartbeat response.
   watch.run((shortage.keepsLeader ? ANSWER_ELECTIONS : ELECTIONS) * plan.electionMs, false);
   for (let i = 0; i < WRITES_AFTER; i++) {
@@ -86,10 +86,10 @@ class Watch {
   constructor(run: RunState, nodes: readonly ScheduledNode[], keepsLeader: boolean) {
     this.#run = run;
     this.#nodes = nodes;
-    this.#snapshots = new Map(nodes.map(({ id, seen }) => [id, seen?.snapshotIndex]));
-    const node = nodes.find(({ seen }) => seen?.raft.role === 'leader');
+    this.#snapshots = new Map(nodes.map(({ id, observation }) => [id, observation?.snapshotIndex]));
+    const node = nodes.find(({ observation }) => observation?.raft.role === 'leader');
     if (node === undefined) fail(NAME, 'there is no leader, although there are no faults');
-    this.#leader = keepsLeader ? { node, term: node.seen?.raft.term ?? 0 } : undefined;
+    this.#leader = keepsLeader ? { node, term: node.observation?.raft.term ?? 0 } : undefined;
   }
 
   /**
@@ -113,7 +113,7 @@ class Watch {
   run(forMs: number, isDuringShortage: boolean): void {
     const { scheduler } = this.#run;
     scheduler.run(scheduler.nowMs + forMs, () => {
-      this.#hasBegun ||= this.#nodes.every(({ seen }) => seen?.storage !== 'ok');
+      this.#hasBegun ||= this.#nodes.every(({ observation }) => observation?.storage !== 'ok');
       // A node that has freed space by compaction can write again, and may become leader.
       if (isDuringShortage && this.#nodes.some((node) => this.#hasFreedSpace(node))) this.#leader = undefined;
       this.#check(scheduler.nowMs);
@@ -125,16 +125,19 @@ class Watch {
    * Whether a node has freed space. A node that reports healthy storage may simply not have noticed the exhaustion yet. That is
    * ruled out if all nodes had noticed it, or if the node has saved a snapshot since.
    */
-  #hasFreedSpace({ id, seen }: ScheduledNode): boolean {
-    return seen?.storage === 'ok' && (this.#hasBegun || seen.snapshotIndex !== this.#snapshots.get(id));
+  #hasFreedSpace({ id, observation }: ScheduledNode): boolean {
+    return (
+      observation?.storage === 'ok' &&
+      (this.#hasBegun || observation.snapshotIndex !== this.#snapshots.get(id))
+    );
   }
 
   #check(nowMs: number): void {
-    for (const { id, seen } of this.#nodes)
-      if (seen === undefined || seen.storage === 'failed') fail(NAME, `n${id} has stopped`);
+    for (const { id, observation } of this.#nodes)
+      if (observation === undefined || observation.storage === 'failed') fail(NAME, `n${id} has stopped`);
     if (this.#leader === undefined) return;
     const { node, term } = this.#leader;
-    const raft = node.seen?.raft;
+    const raft = node.observation?.raft;
     if (raft?.role !== 'leader' || raft.term !== term)
       fail(NAME, `n${node.id} no longer leads term ${term}, although no other node can write`);
     const withinMs = ANSWER_ELECTIONS * this.#run.plan.electionMs;

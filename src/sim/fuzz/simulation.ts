@@ -25,7 +25,7 @@ import {
   type RunSeed,
   resultOf,
 } from './report.ts';
-import { type Answer, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
+import { type ClientResponse, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
 import { TrafficMeter } from './service.ts';
 import { checkShortages } from './shortage.ts';
 import { Supervisor } from './supervisor.ts';
@@ -108,7 +108,7 @@ class Simulation implements RunState, SchedulerObserver {
     const wire: Pick<WorkloadOptions, 'nowMs' | 'ask'> = {
       nowMs: () => scheduler.nowMs,
       ask: (to, request, done, manner) => {
-        const answered = (answer: Answer): void => {
+        const answered = (answer: ClientResponse): void => {
           done(answer);
           this.act();
         };
@@ -241,7 +241,7 @@ class Simulation implements RunState, SchedulerObserver {
     if (!plan.hasWarmUp) return;
     const untilMs = 40 * plan.electionMs + 1000;
     const founders = plan.node.voters.map((id) => scheduler.node(id));
-    const isReady = (): boolean => founders.every(({ seen }) => (seen?.raft.applied ?? 0) >= 1);
+    const isReady = (): boolean => founders.every(({ observation }) => (observation?.raft.applied ?? 0) >= 1);
     if (!scheduler.run(untilMs, isReady))
       fail('liveness', `no leader in the first ${untilMs} ms, although there were no faults`);
   }

@@ -42,10 +42,10 @@ export class Supervisor {
   diskFailed(id: NodeId): void {
     const random = this.#randoms.get(id);
     if (random === undefined || this.#waiting.has(id)) return;
-    const life = this.#scheduler.node(id).life;
+    const life = this.#scheduler.node(id).bootId;
     this.#scheduler.after(10 + random.ratio() * 500, () => {
       const node = this.#scheduler.node(id);
-      if (node.isUp && node.life === life) this.#scheduler.crash(id);
+      if (node.isUp && node.bootId === life) this.#scheduler.crash(id);
     });
   }
 

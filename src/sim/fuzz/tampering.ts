@@ -36,7 +36,7 @@ export function rotDeposedLeader(run: RunState): void {
   if (nemesis.disks.damaged.size > 0) return;
   supervisor.hold();
   const { id } = leaderOf(run).raft;
-  scheduler.remark(`depose n${id}, and then corrupt its log`);
+  scheduler.annotate(`depose n${id}, and then corrupt its log`);
   const others = plan.nodes.filter((other) => other !== id);
   for (const other of others) {
     scheduler.network.cut(id, other);
@@ -52,18 +52,18 @@ export function rotDeposedLeader(run: RunState): void {
   scheduler.network.heal(plan.calm);
   write(run);
   awaitConvergence(run, `n${id} was deposed`);
-  scheduler.remark(nemesis.disks.disturb.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot');
+  scheduler.annotate(nemesis.disks.disturb.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot');
   scheduler.start(id);
   // A node that does not know how far its log went abstains until the next term, but it must catch up all the same.
   const { commit } = leaderOf(run).raft;
-  const hasCaughtUp = (): boolean => (scheduler.node(id).seen?.raft.applied ?? 0) >= commit;
+  const hasCaughtUp = (): boolean => (scheduler.node(id).observation?.raft.applied ?? 0) >= commit;
   if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp))
     fail('liveness', `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`);
 }
 
 function restoreOldCopy(run: RunState, id: NodeId): void {
   const { scheduler } = run;
-  scheduler.remark(`put an old copy of the disk of n${id} back`);
+  scheduler.annotate(`put an old copy of the disk of n${id} back`);
   scheduler.tamper(id, { kind: 'copy' });
   scheduler.crash(id);
   scheduler.start(id);
@@ -93,7 +93,7 @@ function cutLog(run: RunState, id: NodeId, random: Random): void {
   const leader = leaderOf(run);
   scheduler.crash(id);
   run.lostData(id);
-  scheduler.remark(`${scheduler.tamper(id, { kind: 'damage', how: 'cut' })} of n${id}`);
+  scheduler.annotate(`${scheduler.tamper(id, { kind: 'damage', how: 'cut' })} of n${id}`);
   scheduler.start(id);
   awaitConvergence(run, `n${id} has lost the end of its log`);
   if (leaderOf(run).raft.term !== leader.raft.term)
@@ -109,10 +109,13 @@ function awaitConvergence({ scheduler, plan }: RunState, why: string): void {
   const isEqual = (): boolean => {
     const { leader } = scheduler;
     if (leader === 0) return false;
-    const last = scheduler.node(leader).seen?.raft.last.index;
+    const last = scheduler.node(leader).observation?.raft.last.index;
     return scheduler.nodes.every(
-      ({ seen }) =>
-        seen !== undefined && seen.raft.applied === last && seen.raft.leader === leader && !seen.isAbstaining,
+      ({ observation }) =>
+        observation !== undefined &&
+        observation.raft.applied === last &&
+        observation.raft.leader === leader &&
+        !observation.isAbstaining,
     );
   };
   const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
@@ -138,9 +141,9 @@ function write({ scheduler, plan }: RunState): void {
     fail('liveness', `only ${done} of ${WRITES} writes were answered in ${withinMs} ms`);
 }
 
-function leaderOf({ scheduler }: RunState): NonNullable<ScheduledNode['seen']> {
+function leaderOf({ scheduler }: RunState): NonNullable<ScheduledNode['observation']> {
   assert(scheduler.leader !== 0, 'A healthy cluster has a leader');
-  return defined(scheduler.node(scheduler.leader).seen, 'a leader that runs');
+  return defined(scheduler.node(scheduler.leader).observation, 'a leader that runs');
 }
 
 /** Returns the leader's match index for this node. */

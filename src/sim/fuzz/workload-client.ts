@@ -12,7 +12,7 @@ import type { Random } from '../../lib/random.ts';
 import type { Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import { OPEN_SESSION, decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import type { Answer } from '../engine/scheduler.ts';
+import type { ClientResponse } from '../engine/scheduler.ts';
 import { fail } from './violation.ts';
 import type { RunPlan } from './generate.ts';
 
@@ -23,7 +23,7 @@ export interface ClientContext {
   /** The time of the last call or response. */
   readonly nowMs: number;
   /** Sends a request to a node. `done` is called at most once. */
-  ask(node: NodeId, request: Request, done: (answer: Answer) => void, manner: SubmitOptions): void;
+  ask(node: NodeId, request: Request, done: (answer: ClientResponse) => void, manner: SubmitOptions): void;
   /** Returns a unique time stamp for the history. */
   stamp(): bigint;
   /** Returns an unused process number for the history. */
@@ -162,14 +162,14 @@ export class WorkloadClient {
     this.wakeMs = nowMs + options.clientTimeoutMs;
     const request = Symbol('request');
     this.#inFlight = request;
-    const done = (answer: Answer): void => {
+    const done = (answer: ClientResponse): void => {
       if (this.#inFlight === request) this.#answered(task, answer);
     };
     this.#workload.ask(node, task.request, done, { forward: this.#random.chance(0.7), repeat: true });
   }
 
   /** Handles a response. `lost` means that the node crashed, or that the client timed out. */
-  #answered(task: Task, answer: Answer): void {
+  #answered(task: Task, answer: ClientResponse): void {
     this.#inFlight = undefined;
     if (answer === 'lost') {
       task.mayHaveHappened = true;

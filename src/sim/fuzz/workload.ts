@@ -8,7 +8,7 @@ import { Random } from '../../lib/random.ts';
 import type { RunPlan } from './generate.ts';
 import type { Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import type { Answer } from '../engine/scheduler.ts';
+import type { ClientResponse } from '../engine/scheduler.ts';
 import { fail } from './violation.ts';
 import { type ClientContext, WorkloadClient, isWrite } from './workload-client.ts';
 
@@ -22,7 +22,7 @@ export interface WorkloadOptions extends Pick<
   readonly ask: (
     node: NodeId,
     request: Request,
-    done: (answer: Answer) => void,
+    done: (answer: ClientResponse) => void,
     manner: SubmitOptions,
   ) => void;
 }
@@ -93,8 +93,8 @@ export class Workload implements ClientContext {
   }
 
   /** Sends a request of a client. Only a reply updates {@link nowMs}. */
-  ask(node: NodeId, request: Request, done: (answer: Answer) => void, manner: SubmitOptions): void {
-    const answered = (answer: Answer): void => {
+  ask(node: NodeId, request: Request, done: (answer: ClientResponse) => void, manner: SubmitOptions): void {
+    const answered = (answer: ClientResponse): void => {
       if (answer !== 'lost') this.nowMs = this.options.nowMs();
       done(answer);
     };

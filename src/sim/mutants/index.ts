@@ -5,7 +5,7 @@
 import { OxideError } from '../../lib/errors.ts';
 import { SAFETY_HOOKS } from '../../node/safety-hooks.ts';
 import { RULES } from '../../raft/rules.ts';
-import type { Breaker } from '../engine/host.ts';
+import type { MutantRegistry } from '../engine/host.ts';
 import { BROKEN_DUTIES } from './node.ts';
 import { BROKEN_RULES } from './raft.ts';
 
@@ -20,7 +20,7 @@ export const BREAKABLE: readonly { readonly name: string; readonly what: string 
  *
  * @throws OxideError for an unknown name
  */
-export const breaker: Breaker = (name) => {
+export const breaker: MutantRegistry = (name) => {
   if (name === undefined) return { rules: RULES, safetyHooks: SAFETY_HOOKS };
   const rule = BROKEN_RULES.find((twin) => twin.name === name);
   if (rule !== undefined) return { rules: rule.rules, safetyHooks: SAFETY_HOOKS };

@@ -5,7 +5,7 @@
 import type { MessageAct, TimeAct, ShownCluster, TimeControl } from '../time-travel/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { type Groups, LEADER, type Selector, selectorText } from '../engine/selectors.ts';
+import { type Groups, LEADER, type Selector, formatSelector } from '../engine/selectors.ts';
 import type { Condition } from './conditions.ts';
 import { type ClientRequest, requestText } from './client-request.ts';
 import type { WatchFault } from '../../net/watch-faults.ts';
@@ -228,7 +228,7 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     isReadOnly: true,
   },
   message: {
-    text: ({ act, which }) => `${act} ${selectorText(which)}`.trim(),
+    text: ({ act, which }) => `${act} ${formatSelector(which)}`.trim(),
     perform({ act, which }, { cluster }) {
       if (cluster.handle === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION);
       cluster.handle(act, which);

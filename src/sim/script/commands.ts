@@ -6,7 +6,7 @@ import type { LinkFaults } from '../../cluster/view.ts';
 import type { MessageAct, TimeAct } from '../time-travel/api.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
-import { LEADER, groupsOf, nodeOf, selectorOf } from '../engine/selectors.ts';
+import { LEADER, parseGroups, parseNodeId, parseSelector } from '../engine/selectors.ts';
 import { type Act, type Change, type NodeAct, RUN_MS_MAX, TIME_WORDS } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
 import { CONDITIONS, parseCondition } from './conditions.ts';
@@ -48,7 +48,7 @@ export const COMMANDS: readonly StageCommand[] = [
     form: 'partition n1 n2 | n3 n4 n5',
     does: 'partition into groups',
     parse: (rest) => {
-      const groups = groupsOf(rest);
+      const groups = parseGroups(rest);
       return groups === undefined || groups.length < 2 ? undefined : { kind: 'partition', groups };
     },
   },
@@ -218,7 +218,7 @@ function parseWithNode(act: (node: number) => Act): StageCommand['parse'] {
 }
 
 function nodeOrLeader(text: string): number | undefined {
-  return text === 'leader' ? LEADER : nodeOf(text);
+  return text === 'leader' ? LEADER : parseNodeId(text);
 }
 
 function onHardware(
@@ -244,7 +244,7 @@ function onLink(
   const [, , example = ''] = form.split(' ');
   const parse = (rest: string): Act | undefined => {
     const [link, amount] = split(rest);
-    const [from, to, ...others] = link.split('>').map(nodeOf);
+    const [from, to, ...others] = link.split('>').map(parseNodeId);
     const faults = (example === '') === (amount === '') ? faultsOf(amount) : undefined;
     if (from === undefined || to === undefined || others.length > 0 || faults === undefined) return undefined;
     return { kind: 'link', from, to, faults };
@@ -283,7 +283,7 @@ function time(act: TimeAct, does: string): StageCommand {
 
 function onMessages(act: MessageAct, example: string, does: string): StageCommand {
   const parse = (rest: string): Act | undefined => {
-    const which = act === 'release' && rest !== '' ? undefined : selectorOf(rest);
+    const which = act === 'release' && rest !== '' ? undefined : parseSelector(rest);
     return which && { kind: 'message', act, which };
   };
   return simulatedOnly({ form: `${act} ${example}`.trim(), does, parse });
@@ -352,7 +352,7 @@ function onStore(
 ): StageCommand {
   const parse = (rest: string): Act | undefined => {
     const [, before = '', node = ''] = /^(.*)\svia\s+(\S+)$/s.exec(rest) ?? [];
-    const via = nodeOf(node);
+    const via = parseNodeId(node);
     const request = requestOf(via === undefined ? rest : before);
     return request && { kind: 'request', request, via: via ?? 0 };
   };

@@ -7,7 +7,7 @@ import { findEntry, isSameEntry } from '../time-travel/safety.ts';
 import type { Message, SafetyProperty } from '../time-travel/trace.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import type { HistoryVerdict } from '../linearizability/client-history.ts';
-import { nodeOf } from '../engine/selectors.ts';
+import { parseNodeId } from '../engine/selectors.ts';
 import { type FollowedWrite, holdersOf } from './write-fate.ts';
 
 /** The state of a client's request. `unknown` means that it may or may not have taken effect. */
@@ -344,7 +344,7 @@ export const CONDITIONS: readonly { readonly form: string; readonly says: string
 /** Parses a condition, and returns undefined if the text is not one. */
 export function parseCondition(text: string): Condition | undefined {
   const [, key, value, on = ''] = /^(\S+)\s+=\s+(.+?)(?:\s+on\s+(n?\d+))?$/.exec(text) ?? [];
-  if (key !== undefined && value !== undefined) return valueAt(key, value, nodeOf(on) ?? 0);
+  if (key !== undefined && value !== undefined) return valueAt(key, value, parseNodeId(on) ?? 0);
   const words = text
     .split(/\s+/)
     .join(' ')

@@ -2,7 +2,7 @@
 import { ClusterIdentity } from '../../cluster/identity.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { CrashFileSystem } from '../engine/disk.ts';
-import type { DiskHome } from '../engine/sim-disk.ts';
+import type { DiskMirror } from '../engine/sim-disk.ts';
 
 export interface DataOptions {
   readonly nodes: number | undefined;
@@ -15,7 +15,7 @@ export interface ClusterData {
   /** Counts the runs on this data, from 1. */
   readonly run: number;
   /** Returns the real directory that mirrors a node's disk, or undefined if the disk exists only in memory. */
-  diskOf(id: number): DiskHome | undefined;
+  diskOf(id: number): DiskMirror | undefined;
   /** Locks the directory of a node. */
   lockNode(id: number): Promise<void>;
   /** Removes the data of a node that is down. */

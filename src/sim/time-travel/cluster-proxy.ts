@@ -28,7 +28,7 @@ import {
 } from '../../net/request-kinds.ts';
 import { CLIENT_SESSION_IDS_END, generateSessionId } from '../../net/session.ts';
 import { ProxySession } from '../../node/proxy-session.ts';
-import type { Answer } from '../engine/scheduler.ts';
+import type { ClientResponse } from '../engine/scheduler.ts';
 import type { VisitListener } from './api.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
@@ -223,7 +223,7 @@ export class ClusterProxy implements NodeService {
       if (this.#isInGrace && (this.#leader === 0 || this.#last.revision < this.#revision)) return;
       if (node === 0) return this.#finish(pending, ALL_DOWN);
     } else if (this.#leader === 0) return;
-    const onAnswer = (answer: Answer): void => {
+    const onAnswer = (answer: ClientResponse): void => {
       const reply = answer === 'lost' ? LOST : answer;
       pending.attempt = undefined;
       if (reply.kind !== 'error' || !RETRYABLE.has(reply.code) || !isRepeatable(request))

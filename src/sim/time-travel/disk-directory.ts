@@ -17,15 +17,21 @@ import {
 import { dirname, join } from 'node:path';
 import { StorageError, getErrorMessage } from '../../lib/errors.ts';
 import type { Directory, DiskImage } from '../engine/disk.ts';
-import { type DataChange, type DiskFile, afterCut, newFile, readAll } from '../engine/disk-file.ts';
-import { DATA_DIRECTORY, type DiskHome } from '../engine/sim-disk.ts';
+import {
+  type DataChange,
+  type DiskFile,
+  computeContentAfterPowerCut,
+  createFile,
+  readAll,
+} from '../engine/disk-file.ts';
+import { DATA_DIRECTORY, type DiskMirror } from '../engine/sim-disk.ts';
 import { LOCK_PREFIX } from '../../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX } from '../../storage/files.ts';
 import { emptyDirectory } from '../../cluster/directory-lock.ts';
 
 type Entries = Directory['durable'];
 
-export class DiskDirectory implements DiskHome {
+export class DiskDirectory implements DiskMirror {
   readonly #path: string;
   /** The mirrored files, by path. */
   #files: ReadonlyMap<string, DiskFile> = new Map();
@@ -47,7 +53,7 @@ export class DiskDirectory implements DiskHome {
     this.#files = new Map(this.#filesBelow(root));
   }
 
-  synced(file: DiskFile, changes: readonly DataChange[]): void {
+  fileSynced(file: DiskFile, changes: readonly DataChange[]): void {
     if (changes.length === 0) return;
     this.#attempt(() => {
       for (const descriptor of this.#descriptorsOf(file))
@@ -55,7 +61,7 @@ export class DiskDirectory implements DiskHome {
     });
   }
 
-  named(root: Directory): void {
+  directorySynced(root: Directory): void {
     this.#attempt(() => {
       this.#close();
       if (!root.durable.has(DATA_DIRECTORY)) emptyDirectory(this.#path);
@@ -64,7 +70,9 @@ export class DiskDirectory implements DiskHome {
         if (this.#files.get(path) === file) continue;
         mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
         // The rename ensures that a reader sees either the old file or the new one.
-        writeFileSync(`${path}${TEMPORARY_SUFFIX}`, readAll(afterCut(file)), { mode: 0o600 });
+        writeFileSync(`${path}${TEMPORARY_SUFFIX}`, readAll(computeContentAfterPowerCut(file)), {
+          mode: 0o600,
+        });
         renameSync(`${path}${TEMPORARY_SUFFIX}`, path);
       }
       for (const path of this.#files.keys()) if (!files.has(path)) rmSync(path, { force: true });
@@ -122,7 +130,7 @@ function loadEntries(path: string): Entries {
     const { name } = entry;
     if (entry.isDirectory()) entries.set(name, directoryOf(loadEntries(join(path, name))));
     else if (entry.isFile() && !name.startsWith(LOCK_PREFIX))
-      entries.set(name, newFile(new Uint8Array(readFileSync(join(path, name)))));
+      entries.set(name, createFile(new Uint8Array(readFileSync(join(path, name)))));
   }
   return entries;
 }

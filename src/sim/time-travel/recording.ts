@@ -22,7 +22,7 @@ import {
 import { request } from '../../net/client-messages.ts';
 import { line, truncatedText } from '../../net/watch-codec.ts';
 import { NODES_MAX } from '../../net/faults.ts';
-import { selectorOf, selectorText } from '../engine/selectors.ts';
+import { parseSelector, formatSelector } from '../engine/selectors.ts';
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { VirtualAct } from './api.ts';
 
@@ -84,7 +84,7 @@ const anyAct: Schema<VirtualAct> = variants({
     13,
     {
       act: enumeration('hold', 'release', 'drop', 'deliver', 'duplicate'),
-      which: via(line, selectorText, selectorOf),
+      which: via(line, formatSelector, parseSelector),
     },
   ],
   disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],

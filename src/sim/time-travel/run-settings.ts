@@ -2,7 +2,7 @@
 import type { RaftConfig } from '../../raft/config.ts';
 import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
 import type { LinkQuality } from '../engine/network.ts';
-import type { Pace } from '../engine/pace.ts';
+import type { NodeTiming } from '../engine/pace.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { SLOW_SYNC_MS } from '../../cluster/hardware.ts';
@@ -45,14 +45,14 @@ const QUALITY: LinkQuality = {
   reorder: 0,
   framesMax: 100_000,
 };
-const PACE: Pace = {
+const PACE: NodeTiming = {
   turnMs: 0.1,
   turnJitterMs: 0.1,
   clientMs: 1,
   timersFirst: false,
   dropsOldFrames: true,
 };
-const INSTANT_PACE: Pace = { ...PACE, turnMs: 0, turnJitterMs: 0, clientMs: 0, isInstant: true };
+const INSTANT_PACE: NodeTiming = { ...PACE, turnMs: 0, turnJitterMs: 0, clientMs: 0, isInstant: true };
 
 export function linkQuality(
   { loss, delayMs }: Pick<LinkView, 'loss' | 'delayMs'>,
@@ -149,7 +149,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
     tuneNode: (id) => orderTimeouts(eager, id),
     pace: isInstant ? INSTANT_PACE : PACE,
     quality: linkQuality({ loss: 0, delayMs: 0 }, isInstant),
-    livesBefore: (run - 1) * LIVES_MAX,
+    earlierBoots: (run - 1) * LIVES_MAX,
   };
 }
 

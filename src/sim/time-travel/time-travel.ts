@@ -7,7 +7,7 @@ import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
-import type { Breaker, NodeHost } from '../engine/host.ts';
+import type { MutantRegistry, NodeHost } from '../engine/host.ts';
 import type { Beginning, TimeAct, TimeControl, TimedCommand, VirtualAct } from './api.ts';
 import type { PastViews } from './past-views.ts';
 import { BEGINNING, type Position } from './recording.ts';
@@ -28,7 +28,7 @@ interface Parts {
   readonly clients: VirtualClients;
   readonly nodes: VirtualNodes;
   readonly identity: ClusterIdentity;
-  readonly breaker: Breaker | undefined;
+  readonly breaker: MutantRegistry | undefined;
   /** Replaces all nodes with new ones, in their state at the start of the run. */
   readonly startOver: (why: string) => NodeHost;
   /** Called with an event when the run has reached its new position. */

@@ -2,7 +2,7 @@
 import type { Clock } from '../../client/clock.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { Request } from '../../net/protocol.ts';
-import type { Answer } from '../engine/scheduler.ts';
+import type { ClientResponse } from '../engine/scheduler.ts';
 import { ClientHistory, shortened } from '../linearizability/client-history.ts';
 import type { Step } from '../linearizability/history.ts';
 import type { LogEntry, Occurrence, Violation } from './trace.ts';
@@ -38,7 +38,7 @@ export class TraceClients {
    */
   end(
     id: number,
-    answer: Answer,
+    answer: ClientResponse,
     findEntry: (server: number, index: number) => LogEntry | undefined,
   ): Occurrence | undefined {
     const open = this.#open.get(id);

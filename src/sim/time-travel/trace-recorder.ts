@@ -1,7 +1,7 @@
 /** Records the trace of one run of a simulated cluster, and checks its safety properties. It only reads, so the run stays the same. */
 import type { LinkView } from '../../cluster/view.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
-import type { Answer, Scheduler } from '../engine/scheduler.ts';
+import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { VirtualAct } from './api.ts';
 import { SafetyChecker, findEntry } from './safety.ts';
 import { TraceClients } from './trace-clients.ts';
@@ -63,7 +63,7 @@ export class TraceRecorder {
   }
 
   /** Records the response to a request, when it reaches its client. */
-  recordAnswer(id: number, answer: Answer): void {
+  recordAnswer(id: number, answer: ClientResponse): void {
     const response = this.#clients.end(id, answer, (serverId, index) => {
       const server = this.#frames.at(-1)?.servers.find((each) => each.id === serverId);
       return server && findEntry(server, index);

@@ -15,7 +15,7 @@ interface Reading {
   /** The state is read again only if one of these values has changed. */
   readonly sources: readonly unknown[];
   /** The node's last observation, which includes its deadline on its own clock. */
-  readonly seen: ScheduledNode['seen'];
+  readonly seen: ScheduledNode['observation'];
 }
 
 const EMPTY = {
@@ -45,10 +45,10 @@ export class TraceServers {
   read(received: readonly Message[]): readonly ServerState[] {
     const { nodes, config, nowMs } = this.#scheduler;
     return nodes.map((node) => {
-      const { id, seen, clock, syncMs, pausedUntilMs } = node;
-      const status = seen === undefined ? 'crashed' : pausedUntilMs > nowMs ? 'frozen' : 'running';
+      const { id, observation, clock, syncMs, pausedUntilMs } = node;
+      const status = observation === undefined ? 'crashed' : pausedUntilMs > nowMs ? 'frozen' : 'running';
       const membership = findMembership(config ?? node.config, id);
-      const sources = [seen ?? this.#host.node(id).fs, status, membership, clock.rate, syncMs];
+      const sources = [observation ?? this.#host.node(id).fs, status, membership, clock.rate, syncMs];
       const before = this.#readings.get(id);
       if (before?.sources.every((source, i) => source === sources[i]) === true) return before.state;
       const read = {
@@ -59,26 +59,26 @@ export class TraceServers {
         ...this.#readRaft(node, before, received),
       } as const;
       const state = share(before?.state, read);
-      this.#readings.set(id, { state, sources, seen });
+      this.#readings.set(id, { state, sources, seen: observation });
       return state;
     });
   }
 
   #readRaft(
-    { id, seen, clock }: ScheduledNode,
+    { id, observation, clock }: ScheduledNode,
     before: Reading | undefined,
     received: readonly Message[],
   ): Omit<ServerState, 'id' | 'status' | 'membership' | 'faults'> {
     const { nowMs } = this.#scheduler;
     const machine = this.#host.node(id);
     const known = before?.state;
-    if (seen === undefined || machine.node === undefined) {
+    if (observation === undefined || machine.node === undefined) {
       const stored = machine.recoverCopy();
       if (stored === undefined) return { ...EMPTY, log: known?.log ?? [], electionTimer: undefined };
       const log = stored.tail(Infinity).map(describeEntry);
       return { ...describeRaft(stored.observe()), lastApplied: 0, log, electionTimer: undefined };
     }
-    const { role, term, deadlineMs, config, last } = seen.raft;
+    const { role, term, deadlineMs, config, last } = observation.raft;
     const isVoter = config.voters.includes(id) || config.outgoing.includes(id);
     const isSameTimer = before?.seen?.raft.deadlineMs === deadlineMs;
     const startMs = (isSameTimer ? known?.electionTimer?.startMs : undefined) ?? nowMs;
@@ -90,13 +90,14 @@ export class TraceServers {
       this.#heardMs.delete(id);
     if (hearsLeader && role === 'follower') this.#heardMs.set(id, clock.read(nowMs));
     const heardMs = this.#heardMs.get(id);
-    const changed = seen === before?.seen ? [] : machine.node.tail(seen.appended.length).map(describeEntry);
+    const changed =
+      observation === before?.seen ? [] : machine.node.tail(observation.appended.length).map(describeEntry);
     return {
-      ...describeRaft(seen),
-      log: updateLog(known?.log ?? [], seen.base.index, last.index, changed),
+      ...describeRaft(observation),
+      log: updateLog(known?.log ?? [], observation.base.index, last.index, changed),
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
       trustsLeaderUntilMs: heardMs === undefined ? undefined : clock.toTrueTime(heardMs + ELECTION_MS),
-      isAbstaining: seen.isAbstaining,
+      isAbstaining: observation.isAbstaining,
     };
   }
 }
@@ -150,8 +151,8 @@ function findMembership(config: Config | undefined, id: number): ServerState['me
   return memberRole === 'promoting' ? 'learner' : memberRole;
 }
 
-function listFaults({ seen, syncMs, clock }: ScheduledNode): readonly string[] {
-  const storage = seen?.storage ?? 'ok';
+function listFaults({ observation, syncMs, clock }: ScheduledNode): readonly string[] {
+  const storage = observation?.storage ?? 'ok';
   return [
     ...(storage === 'ok' ? [] : [storage === 'failed' ? 'failed disk' : 'full disk']),
     ...(syncMs > 0 ? ['slow disk'] : []),

@@ -1,9 +1,9 @@
 /** Follows each message of a traced run from its sender to its receiver. A message is recognized by the identity of its envelope. */
 import type { Envelope } from '../../net/protocol.ts';
-import { type InFlightMessage, messagesOf } from '../engine/in-flight-message.ts';
+import { type InFlightMessage, decodeFrameMessages } from '../engine/in-flight-message.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
-import { envelopeWord, ordinal } from '../engine/selectors.ts';
+import { getEnvelopeKindName, formatOrdinal } from '../engine/selectors.ts';
 import { describeEnvelope } from './trace-messages.ts';
 import type { Frame, Message, PendingMessage } from './trace.ts';
 
@@ -58,14 +58,14 @@ export class TraceTraffic {
       return message.id;
     };
     const inboxes = nodes.flatMap(({ id, frames }) =>
-      frames.flatMap((frame) => messagesOf({ ...frame, to: id })),
+      frames.flatMap((frame) => decodeFrameMessages({ ...frame, to: id })),
     );
     const arrived = inboxes.map((raw) => {
       const dueMs = Math.min(nowMs, this.#messages.get(raw.envelope)?.dueMs ?? nowMs);
       return add(raw, 'inFlight', dueMs, false);
     });
     for (const raw of inFlight) add(raw, 'inFlight', raw.atMs, true);
-    for (const raw of messages.inHand) add(raw, 'held', undefined, true);
+    for (const raw of messages.held) add(raw, 'held', undefined, true);
     for (const raw of lost) add(raw, 'lost', raw.atMs, false);
     const received: Message[] = [];
     for (const gone of before.values()) {
@@ -86,7 +86,7 @@ export class TraceTraffic {
     if (message === undefined) {
       const content = describeEnvelope(envelope, {
         id: from,
-        term: this.#scheduler.node(from).seen?.raft.term ?? 0,
+        term: this.#scheduler.node(from).observation?.raft.term ?? 0,
       });
       if (content === undefined) return undefined;
       const original = envelope.kind === 'raft' ? envelope.message : envelope;
@@ -106,8 +106,8 @@ export class TraceTraffic {
  * @param counts the number of messages seen so far for each kind and link, which this call updates
  */
 function createSelector({ from, to, envelope }: InFlightMessage, counts: Map<string, number>): string {
-  const name = `${envelopeWord(envelope)} n${from}>n${to}`;
+  const name = `${getEnvelopeKindName(envelope)} n${from}>n${to}`;
   const count = (counts.get(name) ?? 0) + 1;
   counts.set(name, count);
-  return `${count === 1 ? 'next' : ordinal(count)} ${name}`;
+  return `${count === 1 ? 'next' : formatOrdinal(count)} ${name}`;
 }

@@ -16,7 +16,7 @@ import {
   createErrorReply,
 } from '../../net/protocol.ts';
 import type { Watches } from '../../node/watches.ts';
-import type { Answer } from '../engine/scheduler.ts';
+import type { ClientResponse } from '../engine/scheduler.ts';
 import type { ClientOptions } from '../../client/api.ts';
 import { NativeHandler } from '../../server/native/handler.ts';
 import type { VirtualRun } from './virtual-run.ts';
@@ -50,8 +50,10 @@ export class VirtualClients {
   /** The clients for membership changes, which are closed when another run begins. */
   readonly #bound: Set<StoreClient> = new Set();
   /** Unanswered requests with their callbacks and the times at which they were sent. */
-  readonly #waiting: Map<number, { readonly onAnswer: (answer: Answer) => void; readonly sentMs: number }> =
-    new Map();
+  readonly #waiting: Map<
+    number,
+    { readonly onAnswer: (answer: ClientResponse) => void; readonly sentMs: number }
+  > = new Map();
   /** The watches of each running node. */
   readonly #watches: Map<number, Watches> = new Map();
   readonly #watchesAt: WatchesAt;
@@ -165,7 +167,7 @@ export class VirtualClients {
     node: number,
     request: Request,
     { forward, repeat = false }: SubmitOptions,
-    done: (answer: Answer) => void,
+    done: (answer: ClientResponse) => void,
   ): () => void {
     // The recording could not be decoded with an oversized request in it.
     const refusal = validateRequest(request);
@@ -210,7 +212,7 @@ export class VirtualClients {
   }
 
   /** Calls `onAnswer` with the reply to a request, also in the replay of a shared run. */
-  onReply(id: number, onAnswer: (answer: Answer) => void): void {
+  onReply(id: number, onAnswer: (answer: ClientResponse) => void): void {
     this.#waiting.set(id, { onAnswer, sentMs: this.#time.nowMs() });
   }
 
@@ -225,7 +227,7 @@ export class VirtualClients {
   }
 
   /** Passes a response to the callback of its request. In a replay there may be no callback. */
-  answered(id: number, answer: Answer): void {
+  answered(id: number, answer: ClientResponse): void {
     const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
     waiting?.onAnswer(answer);

@@ -8,7 +8,7 @@ import { assert } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { NodeService, Request } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
-import type { Breaker, HostResult } from '../engine/host.ts';
+import type { MutantRegistry, HostResult } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import type { SchedulerObserver } from '../engine/scheduler.ts';
 import type { Selector } from '../engine/selectors.ts';
@@ -67,7 +67,7 @@ export interface VirtualClusterOptions
   /** See {@link Beginning}. This option also applies to the replay of a shared run. */
   readonly isTraced?: boolean | undefined;
   /** Looks up mutants by name. It is required if `broken` is set. */
-  readonly breaker?: Breaker;
+  readonly breaker?: MutantRegistry;
   /** Leaves the start of the nodes to {@link VirtualCluster.play}. Default false. */
   readonly isToPlay?: boolean;
   /**
@@ -221,7 +221,7 @@ export class VirtualCluster implements ShownCluster {
   #newHost(seed: number): InProcessHost {
     return new InProcessHost({
       seed: runSeed(seed),
-      homeOf: (id) => this.#data.diskOf(id),
+      getDiskMirror: (id) => this.#data.diskOf(id),
       breaker: this.#options.breaker,
     });
   }
@@ -296,7 +296,7 @@ export class VirtualCluster implements ShownCluster {
   }
 
   handle(act: MessageAct, which: Selector): void {
-    const found = act === 'release' ? this.#run.scheduler.messages.inHand : this.#run.find(which);
+    const found = act === 'release' ? this.#run.scheduler.messages.held : this.#run.find(which);
     if (found.length === 0 && act !== 'hold' && act !== 'release')
       throw new OxideError('bad_request', 'No such message is in flight');
     this.#run.act({ kind: 'message', act, which });
@@ -330,7 +330,10 @@ export class VirtualCluster implements ShownCluster {
       clients: this.#clients,
       listWorking: () =>
         (this.#run.isReplaying ? [] : this.#run.scheduler.up)
-          .filter(({ pausedUntilMs, seen }) => pausedUntilMs !== Infinity && seen?.storage !== 'failed')
+          .filter(
+            ({ pausedUntilMs, observation }) =>
+              pausedUntilMs !== Infinity && observation?.storage !== 'failed',
+          )
           .flatMap(({ id }) => this.#host.node(id).node?.facts ?? []),
       openBackup: (id) => this.#host.node(id).node?.backup(),
       isWiped: () => this.#nodes.all.every(({ isWiped, state }) => isWiped && state === 'crashed'),

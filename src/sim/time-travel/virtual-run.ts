@@ -5,10 +5,10 @@ import { OxideError } from '../../lib/errors.ts';
 import type { Request } from '../../net/protocol.ts';
 import type { NodeHost } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
-import { only } from '../engine/message-control.ts';
+import { selectItems } from '../engine/message-control.ts';
 import type { InFlightMessage } from '../engine/in-flight-message.ts';
-import { type Answer, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
-import { choiceOf, type Selector } from '../engine/selectors.ts';
+import { type ClientResponse, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
+import { createMessageFilter, type Selector } from '../engine/selectors.ts';
 import type { MessageAct, VirtualAct } from './api.ts';
 import { NetworkFaults, type LogAction } from '../../cluster/network-faults.ts';
 import { CLOCK_RATES } from '../../cluster/hardware.ts';
@@ -30,7 +30,7 @@ interface RunOptions {
   readonly settings: RunSettings;
   readonly observer: SchedulerObserver;
   /** Receives the response to a `request`, at most once. */
-  readonly answered: (id: number, answer: Answer) => void;
+  readonly answered: (id: number, answer: ClientResponse) => void;
   /** Logs an event about the network, or the hardware of a node. */
   readonly logAct: LogAction;
   /** Called before each action, including those of a replay. */
@@ -99,11 +99,11 @@ export class VirtualRun {
   get isCatchingUp(): boolean {
     const { leader, nowMs, up } = this.#scheduler;
     if (leader === 0 || nowMs - this.#actedAtMs > CATCH_UP_MS) return false;
-    const commit = this.#scheduler.node(leader).seen?.raft.commit ?? 0;
+    const commit = this.#scheduler.node(leader).observation?.raft.commit ?? 0;
     return up.some(
-      ({ id, seen, pausedUntilMs }) =>
-        seen !== undefined &&
-        seen.raft.applied < commit &&
+      ({ id, observation, pausedUntilMs }) =>
+        observation !== undefined &&
+        observation.raft.applied < commit &&
         pausedUntilMs <= nowMs &&
         !this.#isCut(leader, id),
     );
@@ -304,7 +304,7 @@ export class VirtualRun {
       case 'message':
         return this.#handle(act.act, act.which);
       case 'disk':
-        if (act.disk === 'healthy') scheduler.mendDisk(act.node);
+        if (act.disk === 'healthy') scheduler.healDisk(act.node);
         else scheduler.setDisk(act.node, DISKS[act.disk]);
         return this.#options.logAct(
           act.node,
@@ -318,7 +318,7 @@ export class VirtualRun {
       case 'request': {
         const { id, request, forward, repeat = false } = act;
         this.#lastRequestId = Math.max(this.#lastRequestId, id);
-        const onAnswer = (answer: Answer): void => {
+        const onAnswer = (answer: ClientResponse): void => {
           this.#recorder?.recordAnswer(id, answer);
           this.#options.answered(id, answer);
         };
@@ -352,19 +352,19 @@ export class VirtualRun {
   #setLink({ from, to, blocked, ...faults }: LinkView): void {
     const { network } = this.#scheduler;
     if (blocked && !network.isCut(from, to)) network.cut(from, to);
-    if (!blocked) network.mend(from, to);
+    if (!blocked) network.restore(from, to);
     network.setQuality(from, to, linkQuality(faults, this.#settings.isInstant));
   }
 
   /** Finds the selected messages among those that are in flight or held. */
   find(which: Selector): readonly InFlightMessage[] {
     const { inFlight, messages } = this.scheduler;
-    return only(which.which, [...inFlight, ...messages.inHand].filter(choiceOf(which)));
+    return selectItems(which.which, [...inFlight, ...messages.held].filter(createMessageFilter(which)));
   }
 
   #handle(act: MessageAct, which: Selector): void {
     const { messages } = this.scheduler;
-    const choice = choiceOf(which);
+    const choice = createMessageFilter(which);
     switch (act) {
       case 'hold':
         messages.pick(choice, which.which);

@@ -3,7 +3,7 @@ import { at } from '../../../src/lib/assert.ts';
 import type { LogIndex, NodeId, Term } from '../../../src/raft/entry.ts';
 import { type Config, bootstrapConfig } from '../../../src/raft/membership.ts';
 import type { PeerProgress, Role } from '../../../src/raft/messages.ts';
-import type { Grant, Observation } from '../../../src/sim/engine/host.ts';
+import type { SentVote, Observation } from '../../../src/sim/engine/host.ts';
 
 export interface FakeEntry {
   readonly term: Term;
@@ -30,7 +30,7 @@ export class FakeNode {
   transferTo: NodeId = 0;
   leaseUntilMs = 0;
   isQuiesced = false;
-  granted: Grant[] = [];
+  granted: SentVote[] = [];
   /** The term at which the snapshot ends, if it differs from that of the entry in the log. */
   baseTerm: Term | undefined;
   /** The whole log, including the entries that a snapshot has replaced. */

@@ -12,8 +12,8 @@ import {
   type LinkQuality,
   Network,
   PARTITIONS,
-  pairsOf,
-  partition,
+  listPairs,
+  generatePartition,
 } from '../../../src/sim/engine/network.ts';
 import { RunHash } from '../../../src/sim/engine/run-hash.ts';
 import { ENVELOPES } from '../../../src/net/codec.ts';
@@ -115,9 +115,9 @@ describe('Network', () => {
     net.cut(1, 2);
     net.cut(1, 2);
     expect(net.arrive(1, 2, frame)).toBe(false);
-    net.mend(1, 2);
+    net.restore(1, 2);
     expect(net.isCut(1, 2)).toBe(true);
-    net.mend(1, 2);
+    net.restore(1, 2);
     expect(net.isCut(1, 2)).toBe(false);
     expect(net.isCut(2, 1)).toBe(false);
   });
@@ -143,15 +143,15 @@ describe('Network', () => {
 describe('partition()', () => {
   test.each(PARTITIONS)('%s cuts some links, but not all', (kind) => {
     for (let seed = 0; seed < 50; seed++) {
-      const pairs = partition(kind, NODES, 3, new Random(seed));
+      const pairs = generatePartition(kind, NODES, 3, new Random(seed));
       expect(pairs.length).toBeGreaterThan(0);
-      expect(pairs.length).toBeLessThan(pairsOf(NODES).length);
+      expect(pairs.length).toBeLessThan(listPairs(NODES).length);
       expect(new Set(pairs.map(String)).size).toBe(pairs.length);
     }
   });
 
   test('a bridge connects two halves only through the center node', () => {
-    const cut = new Set(partition('bridge', NODES, 3, new Random(1)).map(String));
+    const cut = new Set(generatePartition('bridge', NODES, 3, new Random(1)).map(String));
     for (const id of [1, 2, 4, 5]) {
       expect(cut.has(`3,${id}`)).toBe(false);
       expect(cut.has(`${id},3`)).toBe(false);
@@ -160,7 +160,7 @@ describe('partition()', () => {
   });
 
   test('a ring gives every node a different majority', () => {
-    const cut = new Set(partition('ring', NODES, 3, new Random(1)).map(String));
+    const cut = new Set(generatePartition('ring', NODES, 3, new Random(1)).map(String));
     const seen = NODES.map((from) => NODES.filter((to) => to === from || !cut.has(`${from},${to}`)));
     for (const group of seen) expect(group.length).toBe(3);
     expect(new Set(seen.map(String)).size).toBe(NODES.length);

@@ -52,7 +52,7 @@ class Rig {
     return this.#node.call({
       kind: 'start',
       plan: this.#plan,
-      life: this.#life,
+      bootId: this.#life,
       nowMs: this.#nowMs,
       clockRate: 1,
     });
@@ -251,7 +251,13 @@ function voteIn(term: number, before: readonly Envelope[]): HostCall {
 /** Returns the result of a turn in which the node votes while its power is cut. */
 function votesAtTheEnd(broken: string | undefined): HostResult {
   const node = new SimNode(new SimDisk({ seed: 'test' }), breaker);
-  node.call({ kind: 'start', plan: { ...PLAN, voters: [1, 2, 3], broken }, life: 1, nowMs: 0, clockRate: 1 });
+  node.call({
+    kind: 'start',
+    plan: { ...PLAN, voters: [1, 2, 3], broken },
+    bootId: 1,
+    nowMs: 0,
+    clockRate: 1,
+  });
   const greeting = node.call(voteIn(6, [HELLO]));
   const sent = greeting.kind === 'up' ? greeting.sent : [];
   const [first] = sent.flatMap(({ bytes }) => ENVELOPES.decode(bytes));

@@ -1,7 +1,7 @@
 /** Tests that a node with a slow disk sends its output only when the sync is done, if at all. */
 import { describe, expect, test } from 'vitest';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
-import { outputBatches } from '../../../src/sim/engine/scheduled-node.ts';
+import { groupOutputBatches } from '../../../src/sim/engine/scheduled-node.ts';
 import type { HostCall, HostResult, NodeHost } from '../../../src/sim/engine/host.ts';
 import { FAULTLESS } from '../../../src/sim/engine/network.ts';
 import { type SchedulerObserver, Scheduler } from '../../../src/sim/engine/scheduler.ts';
@@ -113,16 +113,16 @@ describe('a node on a slow disk', () => {
   test('sends at once when its disk is repaired', () => {
     const { host, scheduler, answers } = cluster(500);
     scheduler.run(300);
-    scheduler.mendDisk(1);
+    scheduler.healDisk(1);
     scheduler.run(310);
     expect([host.arrived.length, answers]).toEqual([1, ['ok']]);
   });
 });
 
-test('outputBatches() groups output by the time it is sent, and keeps its order', () => {
+test('groupOutputBatches() groups output by the time it is sent, and keeps its order', () => {
   const sent = [0, 0, 5, 9].map((afterMs) => ({ to: 2, bytes: FRAME, afterMs }));
   const replies = [5, 7].map((afterMs, id) => ({ id, reply: { kind: 'ok', index: 1 } as const, afterMs }));
-  const batches = outputBatches({ sent, replies });
+  const batches = groupOutputBatches({ sent, replies });
   expect(batches.map((one) => [one.afterMs, one.sent.length, one.replies.length])).toEqual([
     [0, 2, 0],
     [5, 1, 1],

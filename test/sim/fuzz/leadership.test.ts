@@ -22,7 +22,7 @@ function leader(
   node.leaseUntilMs = leaseUntilMs;
   const { raft, storage } = node.show();
   const base = { index: 0, term: 0 };
-  scheduled.seen = {
+  scheduled.observation = {
     raft,
     storage,
     base,
@@ -32,7 +32,7 @@ function leader(
     snapshotIndex: 0,
     stateHash: '',
   };
-  scheduled.life = 1;
+  scheduled.bootId = 1;
   return scheduled;
 }
 

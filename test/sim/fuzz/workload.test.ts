@@ -10,7 +10,7 @@ import { fromLatin1, latin1 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { type Operation, stepsOf } from '../../../src/sim/linearizability/history.ts';
-import type { Answer } from '../../../src/sim/engine/scheduler.ts';
+import type { ClientResponse } from '../../../src/sim/engine/scheduler.ts';
 import { Workload, type WorkloadOptions } from '../../../src/sim/fuzz/workload.ts';
 import { expectViolation } from './story.ts';
 import type { Command } from '../../../src/kv/command.ts';
@@ -20,7 +20,7 @@ import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 interface Ask {
   readonly node: number;
   readonly request: Request;
-  readonly done: (answer: Answer) => void;
+  readonly done: (answer: ClientResponse) => void;
 }
 
 /** A single-threaded store with sessions, which behaves as a correct cluster should. */

@@ -87,26 +87,26 @@ function act(fs: CrashFileSystem, open: Map<string, File>, random: Random): void
 test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, with seed %i', (seed) => {
   const random = new Random(seed);
   const path = join(newFolder(), 'node-1');
-  const disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
+  const disk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
   disk.fs.makeDirectory('data/log');
   disk.fs.syncDirectory('');
   let open = new Map<string, File>();
   for (let step = 0; step < 400; step++) {
     act(disk.fs, open, random);
     if (random.int(0, 99) < 2) {
-      disk.obey({ kind: 'cutPower', mode: 'any' });
+      disk.execute({ kind: 'cutPower', mode: 'any' });
       open = new Map();
     }
     expect(realFiles(path), `after step ${step}`).toEqual(durableFiles(disk.fs));
   }
   expect(realFiles(path).size).toBeGreaterThan(0);
-  const again = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
+  const again = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
   expect(durableFiles(again.fs)).toEqual(realFiles(path));
 });
 
 test('DiskDirectory empties a wiped directory, except for its lock', () => {
   const path = newFolder();
-  const disk = new SimDisk({ seed: 'test', home: new DiskDirectory(path) });
+  const disk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
   writeFileSync(join(path, 'LOCK.1'), '');
   disk.fs.makeDirectory('data/log');
   disk.fs.syncDirectory('');
@@ -114,6 +114,6 @@ test('DiskDirectory empties a wiped directory, except for its lock', () => {
   disk.fs.syncDirectory('data/log');
   disk.fs.syncDirectory('data');
   expect(readdirSync(path)).toEqual(['LOCK.1', 'log']);
-  disk.obey({ kind: 'wipe' });
+  disk.execute({ kind: 'wipe' });
   expect(readdirSync(path)).toEqual(['LOCK.1']);
 });

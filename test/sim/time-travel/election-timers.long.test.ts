@@ -40,7 +40,10 @@ test('the eager nodes lead terms 1, 2 and 3 in their order, with 200 seeds', () 
     for (const id of nodes) scheduler.start(id);
     for (const [i, id] of eager.slice(0, 3).entries()) {
       scheduler.run(scheduler.nowMs + 2000, () => scheduler.leader !== 0);
-      expect([scheduler.leader, scheduler.node(id).seen?.raft.term], `seed ${seed}`).toEqual([id, i + 1]);
+      expect([scheduler.leader, scheduler.node(id).observation?.raft.term], `seed ${seed}`).toEqual([
+        id,
+        i + 1,
+      ]);
       scheduler.run(scheduler.nowMs + 30 + 50 * random.ratio());
       scheduler.crash(id);
     }

@@ -9,7 +9,7 @@ import { type MemberChange, bootstrapConfig, listMembers } from '../../../raft/m
 import type { Event, Input, RequestOutcome, Output, Write } from '../../../raft/messages.ts';
 import { Raft } from '../../../raft/raft.ts';
 import { describeEvent } from '../../../node/events.ts';
-import type { Breaker } from '../../engine/host.ts';
+import type { MutantRegistry } from '../../engine/host.ts';
 import { CoreChecker } from './checker.ts';
 import { commandOf } from './model-log.ts';
 import { Replica, refuses } from './replica.ts';
@@ -43,7 +43,7 @@ export class CoreCluster {
   timerLateMs = 0;
   /** The probability that the report of a finished sync is delayed until the next sync. */
   reportLateness = 0;
-  readonly #code: ReturnType<Breaker>;
+  readonly #code: ReturnType<MutantRegistry>;
   readonly #hooks: ScriptHooks | undefined;
   readonly #stability: Stability;
   readonly #random: Random;
@@ -54,7 +54,7 @@ export class CoreCluster {
    */
   constructor(
     plan: CorePlan,
-    code: ReturnType<Breaker>,
+    code: ReturnType<MutantRegistry>,
     trace?: (line: string) => void,
     hooks?: ScriptHooks,
   ) {

@@ -2,7 +2,7 @@
 import type { Role } from '../../../raft/messages.ts';
 import type { CoreLink, MessageKind } from './links.ts';
 import { type Disturb, type FaultContext } from './fault-context.ts';
-import { PARTITIONS, partition } from '../../engine/network.ts';
+import { PARTITIONS, generatePartition } from '../../engine/network.ts';
 import type { Watcher } from './observers.ts';
 
 const MUTES: readonly { readonly what: string; readonly kinds: readonly MessageKind[] }[] = [
@@ -63,7 +63,7 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
     const { random, cluster } = fault;
     const { id } = fault.victim();
     const how = random.pick(PARTITIONS);
-    const pairs = partition(
+    const pairs = generatePartition(
       how,
       cluster.nodes.map((node) => node.id),
       id,

@@ -2,7 +2,7 @@
 import type { Event, Message } from '../../../raft/messages.ts';
 import { type MemberChange } from '../../../raft/membership.ts';
 import { changesText, drawChanges } from '../member-changes.ts';
-import { drawRate } from '../../engine/clock.ts';
+import { generateClockRate } from '../../engine/clock.ts';
 import type { Replica } from './replica.ts';
 import { type Disturb, type FaultContext, names } from './fault-context.ts';
 import type { Watcher } from './observers.ts';
@@ -95,7 +95,8 @@ export const NODE_FAULTS: Readonly<
   },
   'uneven clocks': (fault) => {
     const { nodes, time, plan } = fault.cluster;
-    for (const node of nodes) node.clock.setRate(drawRate(fault.random, plan.clockSpread), time.nowMs);
+    for (const node of nodes)
+      node.clock.setRate(generateClockRate(fault.random, plan.clockSpread), time.nowMs);
     return 'every clock runs at its own rate';
   },
   'late timers': (fault) => {
@@ -118,7 +119,7 @@ export const NODE_FAULTS: Readonly<
   },
   clock: (fault) => {
     const node = fault.victim();
-    const rate = drawRate(fault.random, fault.cluster.plan.clockSpread);
+    const rate = generateClockRate(fault.random, fault.cluster.plan.clockSpread);
     node.clock.setRate(rate, fault.cluster.time.nowMs);
     return `the clock of n${node.id} runs at ${rate.toFixed(3)}`;
   },

@@ -5,7 +5,7 @@
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
 import type { RaftOptions } from '../../../raft/config.ts';
-import { clockSpread } from '../../engine/clock.ts';
+import { computeClockSpread } from '../../engine/clock.ts';
 import type { Planned } from '../fault-schedule.ts';
 import { drawTimeoutOffsets } from '../generate.ts';
 import type { SyncSpeed } from './replica.ts';
@@ -184,7 +184,7 @@ export function planCore(seed: number, name = `core/${seed}`): CorePlan {
     voters,
     raft,
     timeoutOffsets: drawTimeoutOffsets(random, nodes, 0.85),
-    clockSpread: clockSpread(raft.leaseDrift),
+    clockSpread: computeClockSpread(raft.leaseDrift),
     snapshotEntries: random.pick([Infinity, Infinity, 1, 3, 10, 40, 150]),
     snapshotKeeps: random.pick([0, 0, 2, 20]),
     turnMs: random.chance(0.7) ? 0 : random.ratio() * random.pick([2, 10]),

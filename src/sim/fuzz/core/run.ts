@@ -2,7 +2,7 @@
 import { Random } from '../../../lib/random.ts';
 import { WITHOUT_EXTENSIONS } from '../../../raft/config.ts';
 import { Disturbances } from '../fault-schedule.ts';
-import type { Breaker } from '../../engine/host.ts';
+import type { MutantRegistry } from '../../engine/host.ts';
 import { type RunOptions, type RunResult, type RunSeed, resultOf } from '../report.ts';
 import { Clients } from './clients.ts';
 import { heal } from './healing.ts';
@@ -22,22 +22,22 @@ const DISTURB: Readonly<Record<DisturbanceKind, Disturb>> = {
 };
 
 /** Runs one seed of the profile `core`; see {@link RunSeed}. It simulates half a minute in some tens of milliseconds. */
-export const runCore: RunSeed = (options: RunOptions, breaker: Breaker): RunResult =>
+export const runCore: RunSeed = (options: RunOptions, breaker: MutantRegistry): RunResult =>
   runPlan(planCore(options.seed), options, breaker);
 
 /** Runs one seed of the profile `log`, which is like `core` but uses the real log on simulated disks. */
-export const runLog: RunSeed = (options: RunOptions, breaker: Breaker): RunResult =>
+export const runLog: RunSeed = (options: RunOptions, breaker: MutantRegistry): RunResult =>
   runPlan(planLog(options.seed), options, breaker);
 
 /** Runs one seed of the profile `paper-core`, which is like `core` but holds elections as in the paper. */
-export const runPaperCore: RunSeed = (options: RunOptions, breaker: Breaker): RunResult => {
+export const runPaperCore: RunSeed = (options: RunOptions, breaker: MutantRegistry): RunResult => {
   const plan = planCore(options.seed, `paper-core/${options.seed}`);
   const result = runPlan({ ...plan, raft: { ...plan.raft, ...WITHOUT_EXTENSIONS } }, options, breaker);
   return { ...result, report: { ...result.report, profile: 'paper-core' } };
 };
 
 /** Runs a plan, which may be generated from a seed or modified by the caller. */
-export function runPlan(plan: CorePlan, options: RunOptions, breaker: Breaker): RunResult {
+export function runPlan(plan: CorePlan, options: RunOptions, breaker: MutantRegistry): RunResult {
   const cluster = new CoreCluster(plan, breaker(options.broken), options.trace);
   const { time, paths, requests } = cluster;
   const disturbances = new Disturbances(time);
