@@ -4,7 +4,7 @@ import type { ShownCluster } from '../sim/time-travel/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../cluster/view.ts';
 import { getErrorMessage } from '../lib/errors.ts';
-import { readScript, runScript, ScriptFailure, type ScriptLine } from '../sim/script/script.ts';
+import { parseScript, runScript, ScriptFailure, type ScriptLine } from '../sim/script/script.ts';
 import { jsonLine, plainLine } from '../demo/tui/plain.ts';
 import type { Context } from './command.ts';
 import { readAll } from './context.ts';
@@ -16,7 +16,7 @@ const LEVEL: EventLevel = 2;
 
 /** Reads and parses a script. @throws UsageError if the script cannot be read or has an invalid line */
 export async function openScript(path: string, context: Context): Promise<readonly ScriptLine[]> {
-  return await readSource('script', path, readScript, context);
+  return await readSource('script', path, parseScript, context);
 }
 
 /**
@@ -62,7 +62,7 @@ export async function playScript(options: {
     if (!(error instanceof ScriptFailure)) throw error;
     throw new CommandError('script_failed', `The script failed in ${error.message}`);
   }
-  const count = script.filter(({ act }) => act?.kind === 'expect').length;
+  const count = script.filter(({ action }) => action?.kind === 'expect').length;
   const atMs = cluster.time?.nowMs() ?? 0;
   if (json) context.out.json({ ok: true, expectations: count, atMs });
   else context.err.line(`The script completed in ${(atMs / 1000).toFixed(3)} s, and all expectations held`);
@@ -71,7 +71,7 @@ export async function playScript(options: {
 function print(what: ScriptLine | ClusterEvent, json: boolean, { out }: Context): void {
   if ('number' in what) {
     if (!json) out.line(what.text);
-    else if (what.act !== undefined) out.json({ line: what.number, command: what.text });
+    else if (what.action !== undefined) out.json({ line: what.number, command: what.text });
   } else if (shouldPrintEvent(what)) {
     if (json) out.write(`${jsonLine(what)}\n`);
     else if (what.level <= LEVEL) out.line(`  ${plainLine(what)}`);

@@ -59,7 +59,7 @@ async function check(level: Level, json: boolean, context: Context): Promise<num
   const { out, err } = context;
   const { checkLevel } = await import('../../demo/lessons/level-check.ts');
   const { breaker } = await import('../../sim/mutants/index.ts');
-  const { Stage } = await import('../../sim/script/executor.ts');
+  const { Stage: Executor } = await import('../../sim/script/executor.ts');
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const counts = { good: 0, bad: 0 };
   const printFindings = async (cluster: ShownCluster): Promise<void> => {

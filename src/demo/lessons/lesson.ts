@@ -4,11 +4,11 @@
  */
 import type { Beginning } from '../../sim/time-travel/api.ts';
 import { defined } from '../../lib/assert.ts';
-import { type Act, atNode, performAct } from '../../sim/script/action.ts';
+import { type Action, resolveLeader, performAction } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { type Condition, parseCondition } from '../../sim/script/conditions.ts';
-import { nextLineAfter } from '../../sim/script/script.ts';
-import type { Stage } from '../../sim/script/executor.ts';
+import { waitForNextLine } from '../../sim/script/script.ts';
+import type { Executor } from '../../sim/script/executor.ts';
 
 /** A question that asks the learner for a prediction. The run then shows which answer is right. */
 export interface Question {
@@ -56,14 +56,14 @@ export function createQuestion(text: string, ...choices: readonly string[]): Que
 /** Starts the run of a lesson, and plays its prelude. `perform` executes the actions of the prelude, which cannot be undone. */
 export async function takePosition(
   position: Position,
-  stage: Stage,
-  perform: (act: Act, stage: Stage) => Promise<unknown> = performAct,
+  stage: Executor,
+  perform: (act: Action, stage: Executor) => Promise<unknown> = performAction,
 ): Promise<void> {
   await stage.time.restart({ ...position, isTraced: true });
   stage.resume();
   for (const line of position.before) {
-    const act = atNode(actIn(line), stage.cluster.view().leader);
-    await nextLineAfter(act, perform(act, stage));
+    const act = resolveLeader(actIn(line), stage.cluster.view().leader);
+    await waitForNextLine(act, perform(act, stage));
   }
 }
 
@@ -72,7 +72,7 @@ export function goalsOf({ goals }: Pick<Position, 'goals'>): readonly Condition[
 }
 
 /** Parses a line that is known to be a valid command. */
-export function actIn(line: string): Act {
+export function actIn(line: string): Action {
   const parsed = parseCommand(line);
-  return defined(parsed.kind === 'ok' ? parsed.act : undefined, `command "${line}"`);
+  return defined(parsed.kind === 'ok' ? parsed.action : undefined, `command "${line}"`);
 }

@@ -4,11 +4,11 @@
  */
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { isUseOf } from '../../sim/script/commands.ts';
+import { matchesCommand } from '../../sim/script/commands.ts';
 import { actIn, goalsOf } from './lesson.ts';
 import { type Level, isAct } from './level.ts';
 import { type Played, explainMismatch, playLevel } from './level-play.ts';
-import type { Stage } from '../../sim/script/executor.ts';
+import type { Executor } from '../../sim/script/executor.ts';
 
 /** The result of one check, in a sentence. */
 export interface LevelFinding {
@@ -24,7 +24,7 @@ const HINT_CHARACTERS_MAX = 160;
 const RETRY_MS_MAX = 40_000;
 
 /** Checks a level. Each finding is yielded as soon as it is known, because playing the level takes a noticeable time. */
-export async function* checkLevel(level: Level, stage: Stage): AsyncGenerator<LevelFinding> {
+export async function* checkLevel(level: Level, stage: Executor): AsyncGenerator<LevelFinding> {
   const { lineNumbers, before, solution, tries } = level;
   yield* checkLengths(level);
   try {
@@ -52,7 +52,7 @@ export async function* checkLevel(level: Level, stage: Stage): AsyncGenerator<Le
   }
 }
 
-async function* checkVariants(level: Level, stage: Stage): AsyncGenerator<LevelFinding> {
+async function* checkVariants(level: Level, stage: Executor): AsyncGenerator<LevelFinding> {
   const { broken, ...withAllRules } = level;
   const { solution, lineNumbers } = level;
   if (broken !== undefined)
@@ -71,7 +71,7 @@ async function* checkTry(
   level: Level,
   acts: readonly string[],
   line: number,
-  stage: Stage,
+  stage: Executor,
 ): AsyncGenerator<LevelFinding> {
   const lines = acts.map(() => line);
   yield* checkTools(level, acts, lines);
@@ -88,7 +88,7 @@ async function* checkTry(
  * Lets time run until no outcome is pending. A rejection is final only when the client stops retrying, which may be long after
  * the last line.
  */
-async function waitForOutcomes(outcomes: Played['outcomes'], { time }: Stage): Promise<void> {
+async function waitForOutcomes(outcomes: Played['outcomes'], { time }: Executor): Promise<void> {
   const isDone = (): boolean => !outcomes.some(({ isPending }) => isPending);
   if (!isDone()) await time.runFor(RETRY_MS_MAX, isDone);
 }
@@ -113,7 +113,7 @@ function describeFailures(
   });
 }
 
-function describeUnmetGoals(level: Level, stage: Stage): readonly string[] {
+function describeUnmetGoals(level: Level, stage: Executor): readonly string[] {
   return goalsOf(level).flatMap((goal, i) => {
     const why = explainMismatch(goal, stage);
     return why === undefined
@@ -138,6 +138,6 @@ function* checkTools(
   lines: readonly number[],
 ): Generator<LevelFinding> {
   for (const [i, text] of commands.entries())
-    if (isAct(text) && !tools.some((tool) => isUseOf(tool, text)))
+    if (isAct(text) && !tools.some((tool) => matchesCommand(tool, text)))
       yield { isGood: false, text: `line ${lines[i]}: "${text}": "# tools" does not offer this command` };
 }

@@ -5,7 +5,7 @@
 import { at } from '../../lib/assert.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
 import { sanitize } from '../../lib/text.ts';
-import { COMMANDS, type StageCommand, findCommand, parseCommand } from '../../sim/script/commands.ts';
+import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../../sim/script/commands.ts';
 import { BREAKABLE } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
 import { EXTENSIONS } from '../../sim/time-travel/api.ts';
@@ -19,7 +19,7 @@ export interface Level extends Position {
   /** The section of the Raft paper that the level is about. */
   readonly rule: string;
   /** The commands that the level offers to the learner, in the order in which it lists them. */
-  readonly tools: readonly StageCommand[];
+  readonly tools: readonly CommandDefinition[];
   /** Typical wrong attempts, none of which solves the level. */
   readonly tries: readonly FirstTry[];
   readonly nearMisses: readonly NearMiss[];
@@ -217,7 +217,7 @@ function readQuestion(questions: readonly Line[], answers: readonly Line[]): Que
  * Parses a tool, which is named by a prefix of a command's syntax. For example, `heal` heals all links, and `heal n1>n2` a single
  * one.
  */
-function readTool(tool: Line): StageCommand {
+function readTool(tool: Line): CommandDefinition {
   const names = new Set(COMMANDS.flatMap(({ form }) => [form, form.split(' ')[0] ?? form]));
   return findCommand(tool.value) ?? rejectWord(tool, 'command', [...names]);
 }

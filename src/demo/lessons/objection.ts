@@ -3,8 +3,8 @@
  * the traces of both runs reveals the first step that the rule prevents, which is then explained in the terms of the Raft paper.
  */
 import { majority } from '../../raft/quorum.ts';
-import type { Stage } from '../../sim/script/executor.ts';
-import { nextLineAfter } from '../../sim/script/script.ts';
+import type { Executor } from '../../sim/script/executor.ts';
+import { waitForNextLine } from '../../sim/script/script.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { findEntry, findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
@@ -44,7 +44,7 @@ interface Step {
 export async function findObjection(
   level: Level,
   acts: readonly TimedCommand[],
-  stage: Stage,
+  stage: Executor,
 ): Promise<Objection | undefined> {
   const { broken: _, ...correct } = level;
   const { time } = stage;
@@ -57,13 +57,13 @@ export async function findObjection(
     await runTo(atMs, stage);
     const act = actIn(text);
     // With the rule on, a move may be impossible, for example because its message was never sent.
-    await nextLineAfter(act, stage.perform(act)).catch(() => undefined);
+    await waitForNextLine(act, stage.perform(act)).catch(() => undefined);
   }
   await runTo((steps.at(-1)?.atMs ?? 0) + SETTLE_MS, stage);
   return findPrevented(steps, time.trace());
 }
 
-async function runTo(atMs: number, { time }: Stage): Promise<void> {
+async function runTo(atMs: number, { time }: Executor): Promise<void> {
   const ms = atMs + JUST_MS - time.nowMs();
   if (ms > 0) await time.runFor(ms, () => false);
 }

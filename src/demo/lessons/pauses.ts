@@ -3,9 +3,9 @@
  * the learner's moves.
  */
 import { at } from '../../lib/assert.ts';
-import { actText } from '../../sim/script/action.ts';
+import { formatAction } from '../../sim/script/action.ts';
 import type { ConditionResult } from '../../sim/script/conditions.ts';
-import type { Stage } from '../../sim/script/executor.ts';
+import type { Executor } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
 import { actIn, goalsOf } from './lesson.ts';
@@ -45,9 +45,9 @@ const RESPONSES: Readonly<Record<ConditionResult, string>> = {
  * Returns a function to call while time runs. That function returns the reason to pause now, in lesson markup, or undefined if
  * time should keep running.
  */
-export function watchForPause(level: Level, stage: Stage, moves: Moves): () => string | undefined {
+export function watchForPause(level: Level, stage: Executor, moves: Moves): () => string | undefined {
   const getServers = (): readonly ServerState[] => stage.time.trace().at(-1)?.servers ?? [];
-  const [startMs, answerCount] = [stage.clock.nowMs(), stage.answerCount];
+  const [startMs, answerCount] = [stage.clock.nowMs(), stage.responseCount];
   const startTerms = new Set(
     getServers()
       .filter(isLeader)
@@ -62,7 +62,7 @@ export function watchForPause(level: Level, stage: Stage, moves: Moves): () => s
       (each) => isLeader(each) && !startTerms.has(`${each.id} ${each.currentTerm}`),
     );
     const election = elected && `n${elected.id} has been elected leader of term ${elected.currentTerm}.`;
-    const news = stage.answerCount === answerCount ? election : RESPONSES[stage.lastVerdict ?? 'waiting'];
+    const news = stage.responseCount === answerCount ? election : RESPONSES[stage.lastVerdict ?? 'waiting'];
     if (isSolutionWaiting && findNextStep(level, moves, stage) === 'move')
       return `${news ?? ''} ${GOOD_MOMENT}`.trim();
     if (news !== undefined) return news;
@@ -79,7 +79,7 @@ export function watchForPause(level: Level, stage: Stage, moves: Moves): () => s
 }
 
 /** Returns the text to show at a pause. The level's feedback on the moves takes precedence over the generic `reason`. */
-export function commentOnPause(level: Level, stage: Stage, moves: Moves, reason: string): string {
+export function commentOnPause(level: Level, stage: Executor, moves: Moves, reason: string): string {
   const answer = reason === '' ? undefined : level.tries.find(({ acts }) => isTry(acts, moves))?.answer;
   // A wrong attempt can have the same moves as the solution. Then only its end shows that it has failed.
   const early = findNextStep(level, moves, stage) === undefined ? answer : undefined;
@@ -101,7 +101,7 @@ function isLeader({ role, status }: ServerState): boolean {
 }
 
 /** Returns the text of the level's first near miss whose conditions all hold now. */
-export function findNearMiss({ nearMisses }: Level, stage: Stage): string | undefined {
+export function findNearMiss({ nearMisses }: Level, stage: Executor): string | undefined {
   return nearMisses.find(({ conditions }) =>
     goalsOf({ goals: conditions }).every((each) => stage.holds(each)),
   )?.text;
@@ -126,7 +126,7 @@ function isTry(lines: readonly string[], moves: Moves): boolean {
 }
 
 /** Returns what the solution does after these moves, or undefined if they differ from it or complete it. */
-function findNextStep({ solution }: Level, moves: Moves, stage: Stage): 'move' | 'wait' | undefined {
+function findNextStep({ solution }: Level, moves: Moves, stage: Executor): 'move' | 'wait' | undefined {
   const passedMs = stage.clock.nowMs() - (moves.at(-1)?.atMs ?? 0);
   let index = 0;
   for (const line of solution) {
@@ -153,5 +153,5 @@ function isSame(moves: Moves, index: number, line: string): boolean {
   const [via, node = ''] = / via (n\d)$/.exec(text) ?? [];
   const isAnyNode = via !== undefined && !moves.slice(0, index).some((act) => act.text.includes(node));
   const sent = isAnyNode && !line.includes(' via ') ? text.slice(0, -via.length) : text;
-  return sent.replace(/ next\b/, '') === actText(actIn(line)).replace(/ next\b/, '');
+  return sent.replace(/ next\b/, '') === formatAction(actIn(line)).replace(/ next\b/, '');
 }

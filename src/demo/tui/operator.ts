@@ -1,8 +1,8 @@
 /** Executes typed commands on a cluster, and runs the tour on it. The dashboard and the screen reader share this code. */
 import { hadNoEffect, getErrorMessage } from '../../lib/errors.ts';
-import type { Act } from '../../sim/script/action.ts';
+import type { Action } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
-import { Stage } from '../../sim/script/executor.ts';
+import { Executor } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { Tour } from './tour.ts';
 
@@ -10,23 +10,23 @@ import { Tour } from './tour.ts';
 const PENDING_MAX = 20;
 
 /** The action with its response, which may be empty, or the reason why the command has failed. */
-export type Outcome = { readonly act: Act; readonly answer: string } | { readonly failure: string };
+export type Outcome = { readonly act: Action; readonly answer: string } | { readonly failure: string };
 
 export class Operator {
-  readonly stage: Stage;
+  readonly stage: Executor;
   readonly tour: Tour;
   #pendingCount = 0;
 
   constructor(cluster: ShownCluster) {
-    this.stage = new Stage(cluster);
+    this.stage = new Executor(cluster);
     this.tour = new Tour(this.stage);
   }
 
   /** Executes a command, and never rejects. `onWait` is called first if the response has to wait for a commit. */
-  async run(command: string, onWait: (act: Act) => void): Promise<Outcome> {
+  async run(command: string, onWait: (act: Action) => void): Promise<Outcome> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.why };
-    const { act } = parsed;
+    const { action: act } = parsed;
     if (act.kind === 'tour') {
       this.tour.open();
       return { act, answer: '' };

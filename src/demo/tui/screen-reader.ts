@@ -1,9 +1,9 @@
 /** The demo for screen readers. Nothing is drawn: each event is printed once as a sentence, and commands are read line by line. */
 import type { Readable } from 'node:stream';
 import { LineSplitter } from '../../lib/line-splitter.ts';
-import { actText } from '../../sim/script/action.ts';
+import { formatAction } from '../../sim/script/action.ts';
 import { COMMANDS } from '../../sim/script/commands.ts';
-import type { Stage } from '../../sim/script/executor.ts';
+import type { Executor } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
 import { Operator } from './operator.ts';
@@ -51,7 +51,8 @@ export async function runScreenReader({ cluster, input, say, stopped }: ScreenRe
     });
     if ('failure' in outcome) saySentence(outcome.failure);
     else if (outcome.act.kind === 'share') say(`oxide-kv replay "${outcome.answer}"`);
-    else if (outcome.act.kind !== 'tour') saySentence(`${actText(outcome.act)}: ${outcome.answer || 'done'}`);
+    else if (outcome.act.kind !== 'tour')
+      saySentence(`${formatAction(outcome.act)}: ${outcome.answer || 'done'}`);
   };
 
   const kind = cluster.time === undefined ? 'real' : 'simulated';
@@ -112,7 +113,7 @@ function describePage(page: TourPage | undefined): string | undefined {
   return `${page.title}. ${page.text}${page.command === undefined ? hint : ` Type: ${page.command}`}`;
 }
 
-function describeStatus({ cluster, summary }: Stage): readonly string[] {
+function describeStatus({ cluster, summary }: Executor): readonly string[] {
   const view = cluster.view();
   const { leader, time } = view;
   const nodes = summarizeNodes(view).map(({ id, role, term, lastIndex, commitIndex, faults }) => {

@@ -2,7 +2,7 @@
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
-import type { HistorySummary, Stage } from '../../sim/script/executor.ts';
+import type { HistorySummary, Executor } from '../../sim/script/executor.ts';
 import type { ShownView, TimeView } from '../../sim/time-travel/view.ts';
 import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
@@ -84,7 +84,7 @@ export interface EventLine extends EventText {
 }
 
 /** Summarizes a cluster, and what the executor's clients have seen of it. */
-export function summarizeCluster(view: ShownView, stage: Stage): Summary {
+export function summarizeCluster(view: ShownView, stage: Executor): Summary {
   const { leader, term, runningCount, quorum, time, atMs } = view;
   return {
     ...stage.summary,

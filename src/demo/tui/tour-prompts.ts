@@ -1,12 +1,12 @@
 /** Provides the steps of the tour with queries on a view, and with prompts that lead the user back to a healthy cluster. */
 import type { NodeView } from '../../cluster/view.ts';
-import type { Stage } from '../../sim/script/executor.ts';
+import type { Executor } from '../../sim/script/executor.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
 import { findNode, findTerm } from './queries.ts';
 
 export interface TourInput {
   readonly view: ShownView;
-  readonly stage: Stage;
+  readonly stage: Executor;
 }
 
 /** An instruction to the user or, without a command, a note on what the tour waits for. */

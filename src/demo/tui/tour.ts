@@ -2,7 +2,7 @@
  * The guided tour. It only compares views of the cluster. It never acts on the cluster, and never learns which keys were pressed.
  */
 import { at } from '../../lib/assert.ts';
-import type { Stage } from '../../sim/script/executor.ts';
+import type { Executor } from '../../sim/script/executor.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
 import type { Prompt } from './tour-prompts.ts';
 import { type Progress, STEPS } from './tour-steps.ts';
@@ -17,7 +17,7 @@ export interface TourPage extends Prompt {
 
 /** Each step asks the user for an action, waits until the cluster shows its effect, and then explains what happened. */
 export class Tour {
-  readonly #stage: Stage;
+  readonly #stage: Executor;
   /** The index of the present step; undefined while the tour is closed. */
   #step: number | undefined;
   /** The last view before the user's action; undefined while the cluster is not ready for it. */
@@ -25,7 +25,7 @@ export class Tour {
   /** The pages of the explanation that are still to be read. They do not change when the cluster does. */
   #pages: readonly string[] = [];
 
-  constructor(stage: Stage) {
+  constructor(stage: Executor) {
     this.#stage = stage;
   }
 

@@ -4,8 +4,8 @@
  */
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage, OxideError } from '../../lib/errors.ts';
-import { type Act, actText } from '../../sim/script/action.ts';
-import { endOf } from '../../sim/script/script.ts';
+import { type Action, formatAction } from '../../sim/script/action.ts';
+import { describeOutcome } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { actIn, goalsOf } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
@@ -87,7 +87,7 @@ export class Player {
   #loading = new AbortController();
   #pauses: ReturnType<typeof watchForPause> | undefined;
   /** The steps of a tour page that are still to be played, and when the first of them began. */
-  #script: { readonly acts: readonly Act[]; readonly sinceMs: number } | undefined;
+  #script: { readonly acts: readonly Action[]; readonly sinceMs: number } | undefined;
   #idleMs = 0;
 
   /** Calls the listener after each change of {@link view}. Returns a function that stops that. */
@@ -307,15 +307,15 @@ export class Player {
     this.#showPresent(run);
   }
 
-  async #perform(run: Run, act: Act): Promise<void> {
+  async #perform(run: Run, act: Action): Promise<void> {
     const { answered } = await run.move(act);
     this.#pauses = undefined;
     if (act.kind !== 'request' && act.kind !== 'change') return;
     const report = (outcome: string): void => {
-      if (this.#run === run) this.#update({ response: `\`${actText(act)}\` → ${outcome}` });
+      if (this.#run === run) this.#update({ response: `\`${formatAction(act)}\` → ${outcome}` });
     };
     report(act.kind === 'request' ? 'sent, no response yet' : 'waiting');
-    void endOf(answered).then((end) =>
+    void describeOutcome(answered).then((end) =>
       report(end.startsWith('unknown') ? 'no response, so it may or may not take effect' : end),
     );
   }

@@ -4,10 +4,10 @@
  */
 import { OxideError } from '../../lib/errors.ts';
 import { breaker } from '../../sim/mutants/index.ts';
-import { type Act, isReadOnly, performAct } from '../../sim/script/action.ts';
+import { type Action, isReadOnly, performAction } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
-import { Stage } from '../../sim/script/executor.ts';
-import { nextLineAfter } from '../../sim/script/script.ts';
+import { Executor } from '../../sim/script/executor.ts';
+import { waitForNextLine } from '../../sim/script/script.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { Trace } from '../../sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../sim/time-travel/virtual-cluster.ts';
@@ -20,15 +20,15 @@ export const SETTLE_MS = 0.001;
 const REPLAY_SLICE_MS = 250;
 
 /** Parses a command that changes the run. @throws OxideError for any other text */
-export function parseMove(text: string): Act {
+export function parseMove(text: string): Action {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.why);
-  if (isReadOnly(parsed.act)) throw new OxideError('bad_request', 'Use the timeline to control time');
-  return parsed.act;
+  if (isReadOnly(parsed.action)) throw new OxideError('bad_request', 'Use the timeline to control time');
+  return parsed.action;
 }
 
 export class Run {
-  readonly stage: Stage;
+  readonly stage: Executor;
   /** The moves that took effect, oldest first. */
   moves: readonly TimedCommand[] = [];
   /** The time at which the prelude ended. The learner can look at earlier moments, but not act in them. */
@@ -37,7 +37,7 @@ export class Run {
 
   private constructor(cluster: VirtualCluster) {
     this.#cluster = cluster;
-    this.stage = new Stage(cluster);
+    this.stage = new Executor(cluster);
   }
 
   /**
@@ -77,9 +77,9 @@ export class Run {
    * Executes a move. Its response may arrive later.
    * @throws OxideError if the move is impossible
    */
-  async move(act: Act): Promise<{ readonly answered: ReturnType<Stage['perform']> }> {
-    const { answered } = await this.stage.begin(act);
-    await nextLineAfter(act, answered);
+  async move(act: Action): Promise<{ readonly answered: ReturnType<Executor['perform']> }> {
+    const { result: answered } = await this.stage.begin(act);
+    await waitForNextLine(act, answered);
     this.moves = [...this.moves, ...this.stage.time.commands().slice(-1)];
     return { answered };
   }
@@ -106,7 +106,7 @@ export class Run {
       await takePosition(position, this.stage, (act, stage) => {
         signal.throwIfAborted();
         onPrelude(stage.time.trace());
-        return performAct(act, stage);
+        return performAction(act, stage);
       });
       this.startMs = this.nowMs;
     } else {

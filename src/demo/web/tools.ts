@@ -1,7 +1,7 @@
 /** Turns the commands that a scene allows into buttons: for the selected server, the selected message and the whole cluster. */
 import { at } from '../../lib/assert.ts';
-import { actText } from '../../sim/script/action.ts';
-import { isUseOf } from '../../sim/script/commands.ts';
+import { formatAction } from '../../sim/script/action.ts';
+import { matchesCommand } from '../../sim/script/commands.ts';
 import type { Frame, ServerState } from '../../sim/time-travel/trace.ts';
 import { actIn } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
@@ -17,7 +17,7 @@ export interface Action {
 
 /** Whether a scene allows a command. A level offers only its tools, and the tour none until its page is done. */
 export function isAllowed({ kind, position }: Scene, isSolved: boolean, command: string): boolean {
-  if (isLevel(position)) return position.tools.some((tool) => isUseOf(tool, command));
+  if (isLevel(position)) return position.tools.some((tool) => matchesCommand(tool, command));
   return kind !== 'tour' || isSolved;
 }
 
@@ -25,7 +25,7 @@ export function isAllowed({ kind, position }: Scene, isSolved: boolean, command:
 function listKnownCommands({ position }: Scene): readonly string[] {
   if (!isLevel(position)) return [];
   const lines = [...position.solution, ...position.tries.flatMap(({ acts }) => acts)];
-  return [...new Set(lines.map((line) => actText(actIn(line))))].toSorted();
+  return [...new Set(lines.map((line) => formatAction(actIn(line))))].toSorted();
 }
 
 /** Returns the level's own writes and reads. Elsewhere every write has a new value, so that entries can be told apart. */
@@ -111,8 +111,8 @@ export function listClusterActions(scene: Scene, moveCount: number): readonly Ac
   // These commands select messages that may not have been sent yet, or several types at once.
   const broad = listKnownCommands(scene).filter((command) => {
     const act = actIn(command);
-    if (act.kind !== 'message' || act.act === 'release') return false;
-    return act.act === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
+    if (act.kind !== 'message' || act.action === 'release') return false;
+    return act.action === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
   });
   return [
     ...listRequests(scene, moveCount),
@@ -140,6 +140,8 @@ export function listLinkActions(from: number, to: number): readonly Action[] {
 /** Returns the command that separates some servers from the rest, in the level's own spelling if it has one. */
 export function createPartition(scene: Scene, ids: readonly number[], chosen: readonly number[]): string {
   const groups = [ids.filter((id) => chosen.includes(id)), ids.filter((id) => !chosen.includes(id))];
-  const commands = [groups, groups.toReversed()].map((each) => actText({ kind: 'partition', groups: each }));
+  const commands = [groups, groups.toReversed()].map((each) =>
+    formatAction({ kind: 'partition', groups: each }),
+  );
   return listKnownCommands(scene).find((known) => commands.includes(known)) ?? at(commands, 0);
 }

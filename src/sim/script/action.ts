@@ -7,13 +7,13 @@ import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type Groups, LEADER, type Selector, formatSelector } from '../engine/selectors.ts';
 import type { Condition } from './conditions.ts';
-import { type ClientRequest, requestText } from './client-request.ts';
+import { type ClientRequest, formatRequest } from './client-request.ts';
 import type { WatchFault } from '../../net/watch-faults.ts';
 import type { RequestFault, RequestFaults } from './request-faults.ts';
 import type { DemoLoad } from './workload.ts';
 
 /** A membership change, a leadership transfer or a snapshot. `node` is its target. */
-export type Change =
+export type ClusterChange =
   | { readonly kind: 'add' | 'addLearner' }
   | { readonly kind: 'promote' | 'remove' | 'replace' | 'transfer' | 'snapshot'; readonly node: number };
 
@@ -29,7 +29,7 @@ interface OnNode {
 }
 
 /** The fields of each kind of action. */
-interface ActFields {
+interface ActionFields {
   readonly crash: OnNode;
   readonly restart: OnNode;
   readonly freeze: OnNode;
@@ -52,10 +52,10 @@ interface ActFields {
   readonly link: { readonly from: number; readonly to: number; readonly faults: LinkFaults };
   /** `via` is the node that receives the request, or 0 for the current leader. */
   readonly request: { readonly request: ClientRequest; readonly via: number };
-  readonly change: { readonly change: Change };
+  readonly change: { readonly change: ClusterChange };
   /** `rate` is in writes per second. Without it, the workload of the lessons is used. */
   readonly workload: { readonly isOn: boolean; readonly rate?: number };
-  readonly time: { readonly act: TimeAct };
+  readonly time: { readonly action: TimeAct };
   /** Runs time at full speed for `ms`, or until the condition holds. */
   readonly runFor: { readonly ms: number; readonly until?: Condition };
   /** Ends a lease at once. `word` is the id of the lease, or one of its keys. */
@@ -63,7 +63,7 @@ interface ActFields {
   /** Heals all faults and deletes all keys. Members and revisions stay. */
   readonly reset: object;
   readonly expect: { readonly condition: Condition };
-  readonly message: { readonly act: MessageAct; readonly which: Selector };
+  readonly message: { readonly action: MessageAct; readonly which: Selector };
   readonly watchFault: { readonly fault: WatchFault };
   readonly requestFault: { readonly fault: RequestFault };
   /** Compacts the history of the keys; by default up to the current revision. */
@@ -78,18 +78,20 @@ interface ActFields {
   readonly share: object;
 }
 
-type ActKind = keyof ActFields;
+type ActionKind = keyof ActionFields;
 
 /** An action of the user. `K` narrows the union to certain kinds. */
-export type Act<K extends ActKind = ActKind> = { [P in K]: { readonly kind: P } & ActFields[P] }[K];
+export type Action<K extends ActionKind = ActionKind> = {
+  [P in K]: { readonly kind: P } & ActionFields[P];
+}[K];
 
 /** An action on a node as a whole. */
-export type NodeAct = Act<
+export type NodeAction = Action<
   'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'timeout' | 'isolate' | 'rejoin'
 >;
 
 /** The result of an action in a few words, which may be empty. It may contain client data, so sanitize it before showing it. */
-export interface StageAnswer {
+export interface ActionResult {
   readonly text: string;
 }
 
@@ -104,41 +106,44 @@ export interface TestServerContext {
 }
 
 /** What actions need from the executor that runs them (executor.ts). */
-export interface ActContext {
+export interface ActionContext {
   readonly cluster: ShownCluster;
   /** @throws OxideError if time is real */
   readonly time: TimeControl;
   readonly testServer: TestServerContext;
   readonly workload: Pick<DemoLoad, 'start' | 'setRate'>;
-  request(request: ClientRequest, via: number): Promise<StageAnswer>;
-  change(change: Change): Promise<StageAnswer>;
+  request(request: ClientRequest, via: number): Promise<ActionResult>;
+  change(change: ClusterChange): Promise<ActionResult>;
   holds(condition: Condition): boolean;
-  expect(condition: Condition): StageAnswer;
-  expire(word: string): Promise<StageAnswer>;
-  undo(): Promise<StageAnswer>;
+  expect(condition: Condition): ActionResult;
+  expire(word: string): Promise<ActionResult>;
+  undo(): Promise<ActionResult>;
   reset(): Promise<void>;
 }
 
-interface ActRow<K extends ActKind> {
+interface ActionDefinition<K extends ActionKind> {
   /** Formats the action as a command that can be typed. */
-  readonly text: (act: Act<K>) => string;
+  readonly text: (action: Action<K>) => string;
   /** Starts the action at once. Throws or rejects with the reason if the action is impossible. */
-  readonly perform: (act: Act<K>, stage: ActContext) => Promise<StageAnswer | void> | StageAnswer | void;
+  readonly perform: (
+    action: Action<K>,
+    executor: ActionContext,
+  ) => Promise<ActionResult | void> | ActionResult | void;
   /** Set for an action that does not change the run, so that there is nothing to undo. */
   readonly isReadOnly?: true;
 }
 
-const onThread: ActRow<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe'> = {
-  text: ({ kind, node }) => `${kind} ${nodeText(node)}`,
+const NODE_LIFECYCLE_ACTION: ActionDefinition<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe'> = {
+  text: ({ kind, node }) => `${kind} ${formatNode(node)}`,
   perform: ({ kind, node }, { cluster }) => cluster.node(node)[kind](),
 };
 
-const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
-  crash: onThread,
-  restart: onThread,
-  freeze: onThread,
-  thaw: onThread,
-  wipe: onThread,
+const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
+  crash: NODE_LIFECYCLE_ACTION,
+  restart: NODE_LIFECYCLE_ACTION,
+  freeze: NODE_LIFECYCLE_ACTION,
+  thaw: NODE_LIFECYCLE_ACTION,
+  wipe: NODE_LIFECYCLE_ACTION,
   cutPower: {
     text: () => 'power cut',
     perform(_, { cluster, time }) {
@@ -146,7 +151,7 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     },
   },
   timeout: {
-    text: ({ node }) => `timeout ${nodeText(node)}`,
+    text: ({ node }) => `timeout ${formatNode(node)}`,
     perform({ node }, { cluster, time }) {
       const { state } = cluster.node(node);
       if (state !== 'running')
@@ -157,19 +162,19 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     },
   },
   isolate: {
-    text: ({ node }) => `isolate ${nodeText(node)}`,
+    text: ({ node }) => `isolate ${formatNode(node)}`,
     perform: ({ node }, { cluster }) => cluster.isolate(node),
   },
   rejoin: {
-    text: ({ node }) => `rejoin ${nodeText(node)}`,
+    text: ({ node }) => `rejoin ${formatNode(node)}`,
     perform: ({ node }, { cluster }) => cluster.rejoin(node),
   },
   disk: {
-    text: ({ node, disk }) => `disk ${nodeText(node)} ${disk}`,
+    text: ({ node, disk }) => `disk ${formatNode(node)} ${disk}`,
     perform: ({ node, disk }, { cluster }) => cluster.node(node).setDisk(disk),
   },
   clock: {
-    text: ({ node, clock }) => `clock ${nodeText(node)} ${clock}`,
+    text: ({ node, clock }) => `clock ${formatNode(node)} ${clock}`,
     perform: ({ node, clock }, { cluster }) => cluster.node(node).setClock(clock),
   },
   restartAll: {
@@ -180,30 +185,30 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     },
   },
   partition: {
-    text: ({ groups }) => `partition ${groupsText(groups)}`,
+    text: ({ groups }) => `partition ${formatGroups(groups)}`,
     perform: ({ groups }, { cluster }) => cluster.partition(groups),
   },
   heal: { text: () => 'heal', perform: (_, { cluster }) => cluster.heal() },
   link: {
-    text: linkText,
+    text: formatLinkAction,
     perform: ({ from, to, faults }, { cluster }) => cluster.link(from, to, faults),
   },
   request: {
-    text: ({ request, via }) => `${requestText(request)}${via === 0 ? '' : ` via n${via}`}`,
-    perform: ({ request, via }, stage) => stage.request(request, via),
+    text: ({ request, via }) => `${formatRequest(request)}${via === 0 ? '' : ` via n${via}`}`,
+    perform: ({ request, via }, executor) => executor.request(request, via),
   },
   change: {
-    text: ({ change }) => changeText(change),
-    perform: ({ change }, stage) => stage.change(change),
+    text: ({ change }) => formatChange(change),
+    perform: ({ change }, executor) => executor.change(change),
   },
   workload: {
     text: ({ isOn, rate }) => `load ${isOn ? (rate ?? 'on') : 'off'}`,
-    perform: (act, { workload }) => applyLoad(act, workload),
+    perform: (action, { workload }) => applyLoad(action, workload),
   },
   time: {
-    text: ({ act }) => TIME_WORDS[act],
-    perform({ act }, { time }) {
-      time.steer(act);
+    text: ({ action }) => TIME_COMMANDS[action],
+    perform({ action }, { time }) {
+      time.steer(action);
       return time.arrived();
     },
     isReadOnly: true,
@@ -214,25 +219,27 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
       if (until === undefined) return `run ${time}`;
       return `run until ${until.text}${ms === RUN_MS_MAX ? '' : ` within ${time}`}`;
     },
-    async perform({ ms, until }, stage) {
-      await stage.time.runFor(ms, () => until !== undefined && stage.holds(until));
-      return until && stage.expect(until);
+    async perform({ ms, until }, executor) {
+      await executor.time.runFor(ms, () => until !== undefined && executor.holds(until));
+      return until && executor.expect(until);
     },
     isReadOnly: true,
   },
-  expire: { text: ({ word }) => `expire ${word}`, perform: ({ word }, stage) => stage.expire(word) },
-  reset: { text: () => 'reset', perform: (_, stage) => stage.reset() },
+  expire: { text: ({ word }) => `expire ${word}`, perform: ({ word }, executor) => executor.expire(word) },
+  reset: { text: () => 'reset', perform: (_, executor) => executor.reset() },
   expect: {
     text: ({ condition }) => `expect ${condition.text}`,
-    perform: ({ condition }, stage) => stage.expect(condition),
+    perform: ({ condition }, executor) => executor.expect(condition),
     isReadOnly: true,
   },
   message: {
-    text: ({ act, which }) => `${act} ${formatSelector(which)}`.trim(),
-    perform({ act, which }, { cluster }) {
+    text: ({ action, which }) => `${action} ${formatSelector(which)}`.trim(),
+    perform({ action, which }, { cluster }) {
       if (cluster.handle === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION);
-      cluster.handle(act, which);
-      return act === 'duplicate' ? { text: 'One copy arrives now, the other at its usual time' } : undefined;
+      cluster.handle(action, which);
+      return action === 'duplicate'
+        ? { text: 'One copy arrives now, the other at its usual time' }
+        : undefined;
     },
   },
   watchFault: {
@@ -254,7 +261,7 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
     perform: (_, { testServer }) => ({ text: testServer.listCommands() }),
     isReadOnly: true,
   },
-  undo: { text: () => 'undo', perform: (_, stage) => stage.undo(), isReadOnly: true },
+  undo: { text: () => 'undo', perform: (_, executor) => executor.undo(), isReadOnly: true },
   tour: {
     text: () => 'tour',
     perform() {
@@ -270,26 +277,26 @@ const ACTS: { readonly [K in ActKind]: ActRow<K> } = {
 };
 
 /** Starts, changes or stops the load. */
-export function applyLoad({ isOn, rate }: Act<'workload'>, workload: ActContext['workload']): void {
+export function applyLoad({ isOn, rate }: Action<'workload'>, workload: ActionContext['workload']): void {
   if (!isOn) workload.setRate(0);
   else if (rate === undefined) workload.start();
   else workload.setRate(rate);
 }
 
 /** Returns whether an action leaves the run unchanged. All other actions can be undone. */
-export function isReadOnly({ kind }: Act): boolean {
-  return ACTS[kind].isReadOnly === true;
+export function isReadOnly({ kind }: Action): boolean {
+  return ACTIONS[kind].isReadOnly === true;
 }
 
 /** Formats an action as a command that can be typed. */
-export function actText<K extends ActKind>(act: Act<K>): string {
-  return ACTS[act.kind].text(act);
+export function formatAction<K extends ActionKind>(action: Action<K>): string {
+  return ACTIONS[action.kind].text(action);
 }
 
 /** Returns the node that an action targets, or undefined if it concerns links, messages or the whole cluster. */
-export function nodeIn(act: Act): number | undefined {
-  if (act.kind === 'change') return 'node' in act.change ? act.change.node : undefined;
-  return 'node' in act ? act.node : undefined;
+export function getTargetNode(action: Action): number | undefined {
+  if (action.kind === 'change') return 'node' in action.change ? action.change.node : undefined;
+  return 'node' in action ? action.node : undefined;
 }
 
 /**
@@ -297,24 +304,27 @@ export function nodeIn(act: Act): number | undefined {
  *
  * @throws OxideError `unavailable` if the action needs a leader and there is none
  */
-export function atNode(act: Act, leader: number): Act {
-  const found = (): number => {
+export function resolveLeader(action: Action, leader: number): Action {
+  const requireLeader = (): number => {
     if (leader === 0) throw new OxideError('unavailable', 'no node leads now');
     return leader;
   };
-  if ('node' in act && act.node === LEADER) return { ...act, node: found() };
-  if (act.kind === 'change' && 'node' in act.change && act.change.node === LEADER)
-    return { ...act, change: { ...act.change, node: found() } };
-  return act;
+  if ('node' in action && action.node === LEADER) return { ...action, node: requireLeader() };
+  if (action.kind === 'change' && 'node' in action.change && action.change.node === LEADER)
+    return { ...action, change: { ...action.change, node: requireLeader() } };
+  return action;
 }
 
-function nodeText(node: number): string {
+function formatNode(node: number): string {
   return node === LEADER ? 'leader' : `n${node}`;
 }
 
 /** Executes an action. See `Stage.perform`. */
-export async function performAct<K extends ActKind>(act: Act<K>, stage: ActContext): Promise<StageAnswer> {
-  return (await ACTS[act.kind].perform(act, stage)) ?? { text: '' };
+export async function performAction<K extends ActionKind>(
+  action: Action<K>,
+  executor: ActionContext,
+): Promise<ActionResult> {
+  return (await ACTIONS[action.kind].perform(action, executor)) ?? { text: '' };
 }
 
 function formatDuration(ms: number): string {
@@ -327,7 +337,7 @@ function formatRequestFault(fault: RequestFault): string {
 }
 
 /** Formats a link action, such as `slow n1>n2 40ms`. */
-function linkText({ from, to, faults }: Act<'link'>): string {
+function formatLinkAction({ from, to, faults }: Action<'link'>): string {
   const { blocked = false, loss = 0, delayMs = 0 } = faults;
   const link = `n${from}>n${to}`;
   if (blocked) return `cut ${link}`;
@@ -336,17 +346,17 @@ function linkText({ from, to, faults }: Act<'link'>): string {
 }
 
 /** Formats groups as `n1 n2 | n3 n4 n5`. */
-function groupsText(groups: Groups): string {
+function formatGroups(groups: Groups): string {
   return groups.map((group) => group.map((id) => `n${id}`).join(' ')).join(' | ');
 }
 
-function changeText(change: Change): string {
-  if ('node' in change) return `${change.kind} ${nodeText(change.node)}`;
+function formatChange(change: ClusterChange): string {
+  if ('node' in change) return `${change.kind} ${formatNode(change.node)}`;
   return change.kind === 'add' ? 'add' : 'add learner';
 }
 
 /** The command that stands for each time control. */
-export const TIME_WORDS: Readonly<Record<TimeAct, string>> = {
+export const TIME_COMMANDS: Readonly<Record<TimeAct, string>> = {
   run: 'run',
   stop: 'stop',
   turn: 'step',

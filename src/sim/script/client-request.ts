@@ -8,7 +8,7 @@ export type ClientRequest =
   | { readonly kind: 'get'; readonly key: string };
 
 /** Formats a request as a command, such as `set x 1`. */
-export function requestText(request: ClientRequest): string {
+export function formatRequest(request: ClientRequest): string {
   switch (request.kind) {
     case 'set':
       return `set ${request.key} ${request.value}`;

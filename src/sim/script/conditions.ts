@@ -8,7 +8,7 @@ import type { Message, SafetyProperty } from '../time-travel/trace.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import type { HistoryVerdict } from '../linearizability/client-history.ts';
 import { parseNodeId } from '../engine/selectors.ts';
-import { type FollowedWrite, holdersOf } from './write-fate.ts';
+import { type FollowedWrite, listHolders } from './write-fate.ts';
 
 /** The state of a client's request. `unknown` means that it may or may not have taken effect. */
 export type ConditionResult = 'waiting' | 'ok' | 'refused' | 'unknown';
@@ -19,13 +19,13 @@ export interface Condition {
   /** The condition in plain words, such as `n1 is the leader`. */
   readonly says: string;
   /** Describes the actual state in a few words, or returns undefined if the condition holds. */
-  readonly mismatch: (situation: Situation) => string | undefined;
+  readonly mismatch: (context: ConditionContext) => string | undefined;
   /** Returns the facts that prove the condition, or else its own text. Returns undefined if the condition does not hold. */
-  readonly evidence: (situation: Situation) => string | undefined;
+  readonly evidence: (context: ConditionContext) => string | undefined;
 }
 
 /** The state that conditions are checked against. */
-export interface Situation {
+export interface ConditionContext {
   readonly view: ShownView;
   /** The result of the last request, or undefined before the first one. */
   readonly verdict?: ConditionResult | undefined;
@@ -38,7 +38,7 @@ export interface Situation {
 }
 
 /** Returns the mismatch, if there is one. `a`, `b` and `c` are the numbers in the typed condition, in order. */
-type Check = (situation: Situation, a: number, b: number, c: number) => string | undefined;
+type Check = (context: ConditionContext, a: number, b: number, c: number) => string | undefined;
 
 type RaftState = NonNullable<NodeView['status']>['raft'];
 
@@ -51,18 +51,18 @@ const PROPERTIES: readonly SafetyProperty[] = [
   'Linearizability',
 ];
 
-interface Form {
+interface ConditionDefinition {
   readonly form: string;
   readonly says: string;
   readonly check: Check;
   /** See {@link Condition.evidence}. By default the evidence is the text of the condition. */
-  readonly fact?: (situation: Situation) => string | undefined;
+  readonly fact?: (context: ConditionContext) => string | undefined;
 }
 
 /** The numbers in a form are examples. They must differ from each other, so that each can also be replaced in `says`. */
 const NUMBER = /[1-9]\d{0,14}/g;
 
-const FORMS: readonly Form[] = [
+const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     form: 'leader',
     says: 'a server is the leader',
@@ -88,12 +88,17 @@ const FORMS: readonly Form[] = [
     form: 'two leaders',
     says: 'two servers act as leaders',
     check({ view }) {
-      const leaders = leadersOf(view);
+      const leaders = listLeaders(view);
       if (leaders.length > 1) return undefined;
       return leaders.length === 0 ? 'no leader' : `only n${leaders.join(' ')}`;
     },
   },
-  proven('two candidates in one term', 'two nodes ask for votes in one term', 'no such term', findRivals),
+  defineFactCondition(
+    'two candidates in one term',
+    'two nodes ask for votes in one term',
+    'no such term',
+    findRivalCandidates,
+  ),
   {
     form: 'committed 9',
     says: 'the log is committed up to 9',
@@ -106,7 +111,7 @@ const FORMS: readonly Form[] = [
     form: 'copies 3',
     says: '3 servers have the last write',
     check({ view, write }, wanted) {
-      const count = write === undefined ? 0 : holdersOf(write, view.nodes).length;
+      const count = write === undefined ? 0 : listHolders(write, view.nodes).length;
       return count === wanted ? undefined : `copies ${count}`;
     },
   },
@@ -123,7 +128,7 @@ const FORMS: readonly Form[] = [
   {
     form: 'equal',
     says: 'all running servers have the same log',
-    check: ({ view }) => difference(view.nodes.filter(({ state }) => state === 'running')),
+    check: ({ view }) => describeLogDifference(view.nodes.filter(({ state }) => state === 'running')),
   },
   {
     form: 'history',
@@ -133,25 +138,44 @@ const FORMS: readonly Form[] = [
         .contradiction?.lines.map(({ text }) => text)
         .join(', then '),
   },
-  violated('violated', 'a safety property is violated', undefined),
-  ...PROPERTIES.map((property) => violated(`violated ${property}`, `${property} is violated`, property)),
-  proven('overwritten', 'an entry in a log was overwritten', 'no overwritten entry', findOverwritten),
-  onNode(
+  defineViolationCondition('violated', 'a safety property is violated', undefined),
+  ...PROPERTIES.map((property) =>
+    defineViolationCondition(`violated ${property}`, `${property} is violated`, property),
+  ),
+  defineFactCondition(
+    'overwritten',
+    'an entry in a log was overwritten',
+    'no overwritten entry',
+    findOverwritten,
+  ),
+  defineNodeCondition(
     'leader n1 in term 4',
     'n1 is the leader of term 4',
     (raft, term) => raft.role === 'leader' && raft.term === term,
   ),
-  onNode('candidate n1', 'n1 is a candidate', ({ role }) => role === 'candidate'),
-  onNode('follower n1', 'n1 is a follower', ({ role }) => role === 'follower'),
-  onNode('n1 in term 4', 'n1 has reached term 4', (raft, term) => raft.term >= term),
-  onNode(
+  defineNodeCondition('candidate n1', 'n1 is a candidate', ({ role }) => role === 'candidate'),
+  defineNodeCondition('follower n1', 'n1 is a follower', ({ role }) => role === 'follower'),
+  defineNodeCondition('n1 in term 4', 'n1 has reached term 4', (raft, term) => raft.term >= term),
+  defineNodeCondition(
     'n2 voted for n1',
     'n2 has voted for n1 in its current term',
     ({ vote }, candidate) => vote === candidate,
   ),
-  onNode('n1 committed 2', 'the commitIndex of n1 has reached 2', ({ commit }, index) => commit >= index),
-  onNode('n1 applied 2', 'the lastApplied of n1 has reached 2', ({ applied }, index) => applied >= index),
-  onNode('snapshot on n3', 'a snapshot has replaced the start of the log of n3', ({ first }) => first > 1),
+  defineNodeCondition(
+    'n1 committed 2',
+    'the commitIndex of n1 has reached 2',
+    ({ commit }, index) => commit >= index,
+  ),
+  defineNodeCondition(
+    'n1 applied 2',
+    'the lastApplied of n1 has reached 2',
+    ({ applied }, index) => applied >= index,
+  ),
+  defineNodeCondition(
+    'snapshot on n3',
+    'a snapshot has replaced the start of the log of n3',
+    ({ first }) => first > 1,
+  ),
   {
     form: 'n1 crashed',
     says: 'n1 is down',
@@ -185,13 +209,13 @@ const FORMS: readonly Form[] = [
       return count >= wanted ? undefined : `copies ${count}`;
     },
   },
-  onLeader(
+  defineLeaderCondition(
     '5 voters',
     'the leader has committed a configuration of 5 voters',
     ({ config, configIndex, commit }, count) =>
       config.voters.length === count && config.outgoing.length === 0 && configIndex <= commit,
   ),
-  onLeader(
+  defineLeaderCondition(
     'joint consensus',
     'the leader uses the configuration C-old,new',
     ({ config }) => config.outgoing.length > 0,
@@ -201,7 +225,7 @@ const FORMS: readonly Form[] = [
     says: 'a server has reached term 4',
     check: ({ view }, term) => (findHighestTerm(view) >= term ? undefined : `term ${findHighestTerm(view)}`),
   },
-  proven(
+  defineFactCondition(
     'split vote',
     'all running servers have voted, and nobody has a majority',
     'no split vote',
@@ -212,43 +236,56 @@ const FORMS: readonly Form[] = [
     says: 'the last write is committed',
     check: ({ write }) => (write?.fate === 'committed' ? undefined : 'no committed write'),
   },
-  onMessage(
+  defineMessageCondition(
     'n1 rejected AppendEntries',
     'n1 has rejected an AppendEntries',
     ({ rpc, kind, from }, id) => rpc === 'AppendEntries' && kind === 'rejected' && from === id,
   ),
-  onMessage(
+  defineMessageCondition(
     'n1 received InstallSnapshot',
     'n1 has received InstallSnapshot',
     ({ rpc, kind, to }, id) => rpc === 'InstallSnapshot' && kind === 'request' && to === id,
   ),
-  answered('ok', 'the last request was done'),
-  answered('refused', 'the last request has failed, without any effect'),
-  answered('unknown', 'the client does not know the outcome of its request'),
-  answered('waiting', 'the last request has no answer yet'),
+  defineResultCondition('ok', 'the last request was done'),
+  defineResultCondition('refused', 'the last request has failed, without any effect'),
+  defineResultCondition('unknown', 'the client does not know the outcome of its request'),
+  defineResultCondition('waiting', 'the last request has no answer yet'),
 ];
 
 /** Defines a condition that holds while `fact` returns a text. `otherwise` is the mismatch when it does not. */
-function proven(form: string, says: string, otherwise: string, fact: NonNullable<Form['fact']>): Form {
-  return { form, says, fact, check: (situation) => (fact(situation) === undefined ? otherwise : undefined) };
+function defineFactCondition(
+  form: string,
+  says: string,
+  otherwise: string,
+  fact: NonNullable<ConditionDefinition['fact']>,
+): ConditionDefinition {
+  return { form, says, fact, check: (context) => (fact(context) === undefined ? otherwise : undefined) };
 }
 
 /** Defines a condition that holds once the given property, or any property, has been violated. */
-function violated(form: string, says: string, property: SafetyProperty | undefined): Form {
-  const fact: Form['fact'] = ({ time, view }) => {
+function defineViolationCondition(
+  form: string,
+  says: string,
+  property: SafetyProperty | undefined,
+): ConditionDefinition {
+  const fact: ConditionDefinition['fact'] = ({ time, view }) => {
     const violation = time?.violation(property);
     const atMs = violation && time?.trace()[violation.frameIndex]?.atMs;
     return atMs !== undefined && atMs <= view.atMs ? violation?.text : undefined;
   };
-  const check: Check = (situation) => {
-    if ((situation.time?.trace().length ?? 0) === 0) return 'no trace: only lessons record one';
-    return fact(situation) === undefined ? 'no such violation' : undefined;
+  const check: Check = (context) => {
+    if ((context.time?.trace().length ?? 0) === 0) return 'no trace: only lessons record one';
+    return fact(context) === undefined ? 'no such violation' : undefined;
   };
   return { form, says, fact, check };
 }
 
 /** Defines a condition on the node whose id is the first number. It never holds while that node is down. */
-function onNode(form: string, says: string, holds: (raft: RaftState, number: number) => boolean): Form {
+function defineNodeCondition(
+  form: string,
+  says: string,
+  holds: (raft: RaftState, number: number) => boolean,
+): ConditionDefinition {
   const check: Check = ({ view }, id, number) => {
     const { state, status } = view.nodes.find((node) => node.id === id) ?? {};
     if (status === undefined || (state !== 'running' && state !== 'frozen')) return `n${id} down`;
@@ -259,18 +296,26 @@ function onNode(form: string, says: string, holds: (raft: RaftState, number: num
   return { form, says, check };
 }
 
-function onLeader(form: string, says: string, holds: (raft: RaftState, number: number) => boolean): Form {
-  const { check } = onNode(form, says, holds);
+function defineLeaderCondition(
+  form: string,
+  says: string,
+  holds: (raft: RaftState, number: number) => boolean,
+): ConditionDefinition {
+  const { check } = defineNodeCondition(form, says, holds);
   return {
     form,
     says,
-    check: (situation, number) =>
-      situation.view.leader === 0 ? 'no leader' : check(situation, situation.view.leader, number, 0),
+    check: (context, number) =>
+      context.view.leader === 0 ? 'no leader' : check(context, context.view.leader, number, 0),
   };
 }
 
 /** Defines a condition that holds once a matching message has arrived. */
-function onMessage(form: string, says: string, matches: (message: Message, id: number) => boolean): Form {
+function defineMessageCondition(
+  form: string,
+  says: string,
+  matches: (message: Message, id: number) => boolean,
+): ConditionDefinition {
   const check: Check = ({ time, view }, id) =>
     time
       ?.trace()
@@ -285,7 +330,7 @@ function findHighestTerm({ nodes }: ShownView): number {
 }
 
 /** Describes the latest election if all running nodes have voted in it and none of the several candidates has a majority. */
-function findSplitVote({ view }: Situation): string | undefined {
+function findSplitVote({ view }: ConditionContext): string | undefined {
   const term = findHighestTerm(view);
   const counts = new Map<number, number>();
   for (const { state, status } of view.nodes) {
@@ -305,7 +350,7 @@ function findTermAt({ nodes }: ShownView, id: number, index: number): number | u
 }
 
 /** Describes the first entry in the trace that another one has replaced. */
-function findOverwritten({ time, view }: Situation): string | undefined {
+function findOverwritten({ time, view }: ConditionContext): string | undefined {
   const trace = time?.trace() ?? [];
   for (const [i, { atMs, servers }] of trace.entries()) {
     if (atMs > view.atMs) break;
@@ -321,7 +366,7 @@ function findOverwritten({ time, view }: Situation): string | undefined {
 }
 
 /** Describes two running nodes that are candidates in the same term. */
-function findRivals({ view }: Situation): string | undefined {
+function findRivalCandidates({ view }: ConditionContext): string | undefined {
   const firstByTerm = new Map<number, number>();
   for (const { id, term } of listCandidates(view)) {
     const first = firstByTerm.get(term);
@@ -331,44 +376,46 @@ function findRivals({ view }: Situation): string | undefined {
   return undefined;
 }
 
-function answered(form: ConditionResult, says: string): Form {
+function defineResultCondition(form: ConditionResult, says: string): ConditionDefinition {
   return { form, says, check: ({ verdict }) => (verdict === form ? undefined : (verdict ?? 'no request')) };
 }
 
 /** The form of every condition, with its meaning. */
 export const CONDITIONS: readonly { readonly form: string; readonly says: string }[] = [
-  ...FORMS,
+  ...DEFINITIONS,
   { form: 'x = 1', says: 'the leader has this value; add "on n1" to check n1' },
 ];
 
 /** Parses a condition, and returns undefined if the text is not one. */
 export function parseCondition(text: string): Condition | undefined {
   const [, key, value, on = ''] = /^(\S+)\s+=\s+(.+?)(?:\s+on\s+(n?\d+))?$/.exec(text) ?? [];
-  if (key !== undefined && value !== undefined) return valueAt(key, value, parseNodeId(on) ?? 0);
+  if (key !== undefined && value !== undefined) return createValueCondition(key, value, parseNodeId(on) ?? 0);
   const words = text
     .split(/\s+/)
     .join(' ')
     .replace(/^leader (?=\d)/, 'leader n');
-  const found = FORMS.find(({ form }) => form.replaceAll(NUMBER, '1') === words.replaceAll(NUMBER, '1'));
+  const found = DEFINITIONS.find(
+    ({ form }) => form.replaceAll(NUMBER, '1') === words.replaceAll(NUMBER, '1'),
+  );
   if (found === undefined) return undefined;
   const examples: readonly string[] = found.form.match(NUMBER) ?? [];
   const numbers: readonly string[] = words.match(NUMBER) ?? [];
   const says = found.says.replaceAll(NUMBER, (example) => numbers[examples.indexOf(example)] ?? example);
   const [a = 0, b = 0, c = 0] = numbers.map(Number);
-  return conditionOf({ text: words, says }, (situation) => found.check(situation, a, b, c), found.fact);
+  return createCondition({ text: words, says }, (context) => found.check(context, a, b, c), found.fact);
 }
 
-function conditionOf(
+function createCondition(
   words: Pick<Condition, 'text' | 'says'>,
   mismatch: Condition['mismatch'],
-  fact?: Form['fact'],
+  fact?: ConditionDefinition['fact'],
 ): Condition {
-  const evidence = fact ?? ((situation) => (mismatch(situation) === undefined ? words.text : undefined));
+  const evidence = fact ?? ((context) => (mismatch(context) === undefined ? words.text : undefined));
   return { ...words, mismatch, evidence };
 }
 
 /** Lists the nodes that believe they are the leader, including frozen ones. */
-function leadersOf({ nodes }: ShownView): readonly number[] {
+function listLeaders({ nodes }: ShownView): readonly number[] {
   return nodes
     .filter(({ state, status }) => ['running', 'frozen'].includes(state) && status?.raft.role === 'leader')
     .map(({ id }) => id);
@@ -381,7 +428,7 @@ function listCandidates({ nodes }: ShownView): readonly { readonly id: number; r
 }
 
 /** @param node the node to check, or 0 for the leader */
-function valueAt(key: string, value: string, node: number): Condition {
+function createValueCondition(key: string, value: string, node: number): Condition {
   // A node's status includes only the latest keys, and truncates long values.
   const mismatch: Condition['mismatch'] = ({ view: { nodes, leader } }) => {
     const id = node === 0 ? leader : node;
@@ -393,7 +440,7 @@ function valueAt(key: string, value: string, node: number): Condition {
     return found === undefined ? `no ${key} on n${id}` : `${key} = ${found} on n${id}`;
   };
   const text = `${key} = ${value}${node === 0 ? '' : ` on n${node}`}`;
-  return conditionOf(
+  return createCondition(
     { text, says: `${node === 0 ? 'the leader' : `n${node}`} has ${key} = ${value}` },
     mismatch,
   );
@@ -403,7 +450,7 @@ function valueAt(key: string, value: string, node: number): Condition {
  * Describes how the logs differ, or returns undefined if they are equal and fully applied. Equal last entries imply equal logs
  * (Log Matching, Raft §5.3).
  */
-function difference(nodes: readonly NodeView[]): string | undefined {
+function describeLogDifference(nodes: readonly NodeView[]): string | undefined {
   const ends = nodes.map(({ id, status }) => {
     const { last = { index: 0, term: 0 }, applied = 0 } = status?.raft ?? {};
     return { id, end: `${last.index}@${last.term}, applied ${applied}`, isDone: applied === last.index };

@@ -8,27 +8,27 @@ import { assert, defined, unreachable } from '../../lib/assert.ts';
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
 import {
-  type ActContext,
-  type StageAnswer,
+  type ActionContext,
+  type ActionResult,
   type TestServerContext,
-  type Act,
-  type Change,
+  type Action,
+  type ClusterChange,
   NEEDS_SIMULATION,
-  actText,
+  formatAction,
   applyLoad,
-  atNode,
+  resolveLeader,
   isReadOnly,
-  performAct,
+  performAction,
 } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
 import { ClientHistory, type History, type Observed } from '../linearizability/client-history.ts';
 import { parseCommand } from './commands.ts';
-import type { Condition, ConditionResult, Situation } from './conditions.ts';
+import type { Condition, ConditionResult, ConditionContext } from './conditions.ts';
 import { expireLease } from './expire.ts';
 import { RevisionHistory } from './revision-history.ts';
 import { WriteTally } from '../linearizability/tally.ts';
 import { visitRecorder } from '../time-travel/visits.ts';
-import { type FollowedWrite, followWrite, seenIn } from './write-fate.ts';
+import { type FollowedWrite, followWrite, updateFollowedWrite } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
 
 /** How long a client waits for the response to a request. */
@@ -57,7 +57,7 @@ interface LastRequest {
 }
 
 /** Executes actions on one cluster. The caller is responsible for stopping the cluster. */
-export class Stage implements ActContext {
+export class Executor implements ActionContext {
   readonly cluster: ShownCluster;
   readonly clock: Clock;
   readonly workload: DemoLoad;
@@ -77,7 +77,7 @@ export class Stage implements ActContext {
   readonly #testServer: TestServerContext | undefined;
   #lastRequest: LastRequest | undefined;
   #requestCount = 0;
-  #answerCount = 0;
+  #responseCount = 0;
 
   constructor(cluster: ShownCluster, testServer?: TestServerContext) {
     this.#testServer = testServer;
@@ -89,10 +89,10 @@ export class Stage implements ActContext {
     this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
     this.#stopListening = [
       this.#fullHistory && cluster.onVisit?.(visitRecorder(this.#fullHistory)),
-      cluster.onView((view) => this.#see(view)),
+      cluster.onView((view) => this.#trackLastWrite(view)),
     ];
     this.workload = new DemoLoad({
-      getClient: () => (isTraced(cluster) ? this.#clientOf(0, { kind: 'set' }) : this.#loadClient),
+      getClient: () => (isTraced(cluster) ? this.#getClient(0, { kind: 'set' }) : this.#loadClient),
       clock: this.clock,
       history: this.history,
       onOk: () => this.#acknowledged.add(this.clock.nowMs()),
@@ -112,13 +112,13 @@ export class Stage implements ActContext {
   }
 
   /** The number of the user's requests that have ended. */
-  get answerCount(): number {
-    return this.#answerCount;
+  get responseCount(): number {
+    return this.#responseCount;
   }
 
   /** Whether a request of the user is pending. */
   get isWaiting(): boolean {
-    return this.#answerCount < this.#requestCount;
+    return this.#responseCount < this.#requestCount;
   }
 
   /** The result of the user's last request, or undefined before the first one. */
@@ -127,21 +127,21 @@ export class Stage implements ActContext {
   }
 
   /** Executes an action, which takes a bounded time on the cluster's clock. Rejects if the action fails. */
-  async perform(act: Act): Promise<StageAnswer> {
+  async perform(action: Action): Promise<ActionResult> {
     return await (
-      await this.begin(act)
-    ).answered;
+      await this.begin(action)
+    ).result;
   }
 
   /** Resolves when the action has begun. If the view shows the past, the run is first replayed up to that moment. */
-  async begin(wanted: Act): Promise<{ readonly answered: Promise<StageAnswer> }> {
-    const act = atNode(wanted, this.cluster.view().leader);
-    const replayed = isReadOnly(act) ? undefined : this.cluster.time?.begin(actText(act));
+  async begin(wanted: Action): Promise<{ readonly result: Promise<ActionResult> }> {
+    const action = resolveLeader(wanted, this.cluster.view().leader);
+    const replayed = isReadOnly(action) ? undefined : this.cluster.time?.begin(formatAction(action));
     if (replayed !== undefined) {
       await replayed;
       this.resume();
     }
-    return { answered: performAct(act, this) };
+    return { result: performAction(action, this) };
   }
 
   /** Ends the workload and all pending requests. It is safe to call this more than once. */
@@ -174,11 +174,11 @@ export class Stage implements ActContext {
     this.workload.rewind(atMs);
     const command = this.cluster.time?.commands().findLast(({ text }) => text.startsWith('load '));
     const load = parseCommand(command?.text ?? 'load off');
-    if (load.kind === 'ok' && load.act.kind === 'workload') applyLoad(load.act, this.workload);
+    if (load.kind === 'ok' && load.action.kind === 'workload') applyLoad(load.action, this.workload);
   }
 
   /** Rewinds the run to just before the last command. */
-  async undo(): Promise<StageAnswer> {
+  async undo(): Promise<ActionResult> {
     const undone = await this.time.undo();
     this.resume();
     return { text: `Undone: ${undone}` };
@@ -189,39 +189,39 @@ export class Stage implements ActContext {
     await (this.#testServer ?? this.cluster).reset();
   }
 
-  async expire(word: string): Promise<StageAnswer> {
-    const client = this.#clientOf(0, { kind: 'delete' });
+  async expire(word: string): Promise<ActionResult> {
+    const client = this.#getClient(0, { kind: 'delete' });
     assert(client instanceof StoreClient, 'The clients of a cluster can revoke leases');
     this.#fullHistory?.missedWrite();
     await expireLease(word, client);
     return { text: '' };
   }
 
-  async change(change: Change): Promise<StageAnswer> {
+  async change(change: ClusterChange): Promise<ActionResult> {
     return { text: await makeChange(change, this.cluster) };
   }
 
   /** @param via the node that receives the request, or 0 for the leader */
-  async request(request: ClientRequest, via: number): Promise<StageAnswer> {
+  async request(request: ClientRequest, via: number): Promise<ActionResult> {
     const write = request.kind === 'get' ? undefined : followWrite(request, this.cluster.view());
     const own: LastRequest = { atMs: this.clock.nowMs(), verdict: 'waiting', write };
     this.#lastRequest = own;
     this.#requestCount += 1;
     try {
-      const text = await ask(request, this.#clientOf(via, request), this.history);
+      const text = await sendRequest(request, this.#getClient(via, request), this.history);
       own.verdict = 'ok';
       if (request.kind === 'set') this.#acknowledged.add(this.clock.nowMs());
       return { text };
     } catch (error) {
-      own.verdict = verdictOf(error);
+      own.verdict = classifyRequestError(error);
       throw error;
     } finally {
-      this.#answerCount += 1;
+      this.#responseCount += 1;
     }
   }
 
   /** @throws ExpectationFailure with the actual state, if the condition does not hold */
-  expect(condition: Condition): StageAnswer {
+  expect(condition: Condition): ActionResult {
     const found = this.mismatch(condition);
     const { text } = condition;
     if (found !== undefined) throw new ExpectationFailure(`Expected ${text}, found ${found}`);
@@ -234,19 +234,19 @@ export class Stage implements ActContext {
 
   /** Describes the actual state in a few words, or returns undefined if the condition holds. */
   mismatch(condition: Condition): string | undefined {
-    return condition.mismatch(this.#situation());
+    return condition.mismatch(this.#buildConditionContext());
   }
 
   /** Returns the evidence for each condition, or undefined if any of them does not hold. */
   evidence(conditions: readonly Condition[]): readonly string[] | undefined {
-    const situation = this.#situation();
-    const facts = conditions.flatMap((condition) => condition.evidence(situation) ?? []);
+    const context = this.#buildConditionContext();
+    const facts = conditions.flatMap((condition) => condition.evidence(context) ?? []);
     return facts.length === conditions.length ? facts : undefined;
   }
 
-  #situation(): Situation {
+  #buildConditionContext(): ConditionContext {
     const view = this.cluster.view();
-    this.#see(view);
+    this.#trackLastWrite(view);
     return {
       view,
       verdict: this.#lastRequest?.verdict,
@@ -257,10 +257,10 @@ export class Stage implements ActContext {
   }
 
   /** Updates the state of the last write from a new view. Views of the past are ignored. */
-  #see(view: ShownView): void {
+  #trackLastWrite(view: ShownView): void {
     if (view.time?.isPast === true) return;
     const last = this.#lastRequest;
-    if (last?.write !== undefined) last.write = seenIn(last.write, view);
+    if (last?.write !== undefined) last.write = updateFollowedWrite(last.write, view);
   }
 
   /**
@@ -268,7 +268,7 @@ export class Stage implements ActContext {
    * a response. Retrying a write needs a session, but the logs in the paper have no session entries. A traced run therefore opens
    * no session for a `set`, and retries it only if it certainly had no effect.
    */
-  #clientOf(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
+  #getClient(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
     const atMostOnce = node !== 0 || (kind === 'set' && isTraced(this.cluster));
     const key = `${node} ${atMostOnce}`;
     const client =
@@ -292,12 +292,12 @@ function scaleTimeout(timeoutMs: number, { baseDelayMs = 0 }: ShownCluster): num
 }
 
 /** Returns `refused` if a failed request certainly had no effect, and `unknown` otherwise. */
-export function verdictOf(error: unknown): 'refused' | 'unknown' {
+export function classifyRequestError(error: unknown): 'refused' | 'unknown' {
   return hadNoEffect(error) ? 'refused' : 'unknown';
 }
 
 /** Sends a request and records it in the history. Returns the reply in a few words. */
-async function ask(request: ClientRequest, client: LogClient, history: History): Promise<string> {
+async function sendRequest(request: ClientRequest, client: LogClient, history: History): Promise<string> {
   const { kind, key } = request;
   const record = <T>(send: () => Promise<T>, addReply: (reply: T) => Observed): Promise<T> =>
     history.record('screen', request, send, addReply);
@@ -336,7 +336,7 @@ async function ask(request: ClientRequest, client: LogClient, history: History):
   }
 }
 
-async function makeChange(change: Change, cluster: ShownCluster): Promise<string> {
+async function makeChange(change: ClusterChange, cluster: ShownCluster): Promise<string> {
   const options = { timeoutMs: scaleTimeout(CHANGE_TIMEOUT_MS, cluster) };
   switch (change.kind) {
     case 'add':

@@ -27,7 +27,7 @@ export class RequestFaults {
   readonly noSpaceAlarms: Set<bigint> = new Set();
   readonly #clock: Clock;
   /** The pending faults, oldest first, each with the number of requests that it will still affect. */
-  readonly #waiting: Map<RequestFault, number> = new Map();
+  readonly #pending: Map<RequestFault, number> = new Map();
   /** For each delayed request, the function that fails it. */
   readonly #delayed: Set<() => void> = new Set();
   #pendingWriteCount = 0;
@@ -43,15 +43,15 @@ export class RequestFaults {
 
   /** @throws OxideError `bad_request` if the faults would affect too many requests */
   add(fault: RequestFault): void {
-    const count = [...this.#waiting.values()].reduce((sum, left) => sum + left, this.#delayed.size);
+    const count = [...this.#pending.values()].reduce((sum, left) => sum + left, this.#delayed.size);
     if (count + fault.count > REQUESTS_MAX)
       throwBadRequest(`Faults can wait for at most ${REQUESTS_MAX} requests: choose fewer, or send "reset"`);
-    this.#waiting.set({ ...fault }, fault.count);
+    this.#pending.set({ ...fault }, fault.count);
   }
 
   /** Removes all faults. Delayed requests fail, so that they cannot write into the next test. */
   clear(): void {
-    this.#waiting.clear();
+    this.#pending.clear();
     this.noSpaceAlarms.clear();
     for (const fail of this.#delayed) fail();
   }
@@ -67,7 +67,7 @@ export class RequestFaults {
         this.#pendingWriteCount -= writeCount;
         onReply(reply);
       };
-      const fault = this.#waiting.size === 0 || options.isInternal === true ? undefined : this.#find(request);
+      const fault = this.#pending.size === 0 || options.isInternal === true ? undefined : this.#find(request);
       if (fault === undefined) return service.submit(request, options, done);
       if (fault.effect === 'loseResponse')
         return service.submit(request, options, (reply) => {
@@ -89,7 +89,7 @@ export class RequestFaults {
     const ranges = listRanges(call);
     // Only writes to keys lose their response, because etcd's Go client silently retries lease calls.
     const writesKeys = request.kind === 'write' && ranges.length > 0;
-    return [...this.#waiting.keys()].find(({ effect, prefix }) => {
+    return [...this.#pending.keys()].find(({ effect, prefix }) => {
       if (effect === 'loseResponse' && !writesKeys) return false;
       const keys = createPrefixRange(textToLatin1(prefix));
       return prefix === '' || ranges.some((range) => overlaps(range, keys));
@@ -98,9 +98,9 @@ export class RequestFaults {
 
   /** Counts a request against a fault. Returns false if the fault is used up. */
   #take(fault: RequestFault): boolean {
-    const left = this.#waiting.get(fault) ?? 0;
-    if (left > 1) this.#waiting.set(fault, left - 1);
-    else this.#waiting.delete(fault);
+    const left = this.#pending.get(fault) ?? 0;
+    if (left > 1) this.#pending.set(fault, left - 1);
+    else this.#pending.delete(fault);
     return left > 0;
   }
 

@@ -37,14 +37,14 @@ interface KeyState {
   /** The value of the key at the revision `oldest`. It is undefined if the key may be absent, and after a compare-and-set. */
   value: string | undefined;
   /** How many deletions and compare-and-sets were sent, and how many have certainly ended. Their replies carry no revision. */
-  blindSent: number;
-  blindEnded: number;
+  unversionedSent: number;
+  unversionedEnded: number;
   /** Whether a reply since the last acknowledged put can only be explained by another program's write. */
   isUnsure: boolean;
 }
 
 /** What was known when a request was sent. */
-interface Before extends Readonly<KeyState> {
+interface StateAtSend extends Readonly<KeyState> {
   readonly newest: Proof | undefined;
 }
 
@@ -58,7 +58,7 @@ export class RevisionHistory implements History {
   readonly #puts = new Map<number, Proof>();
   /** The highest revision in any reply. */
   #newest: Proof | undefined;
-  #answerCount = 0;
+  #responseCount = 0;
   #contradiction: Explanation | undefined;
 
   constructor(clock: Clock) {
@@ -68,46 +68,46 @@ export class RevisionHistory implements History {
   get verdict(): HistoryVerdict {
     const unsure: string[] = [];
     for (const [key, { isUnsure }] of this.#keys) if (isUnsure) unsure.push(key);
-    return { answerCount: this.#answerCount, contradiction: this.#contradiction, unsure };
+    return { answerCount: this.#responseCount, contradiction: this.#contradiction, unsure };
   }
 
   async record<T>(
     source: Source,
     step: Step,
-    ask: () => Promise<T>,
-    answered: (answer: T) => Observed = () => step,
+    send: () => Promise<T>,
+    observe: (response: T) => Observed = () => step,
   ): Promise<T> {
     const state = this.#useKey(shortened(step).key);
-    const before: Before = { ...state, newest: this.#newest };
+    const before: StateAtSend = { ...state, newest: this.#newest };
     const start = this.#stamps.stamp(this.#clock.nowMs());
-    const blindCount = step.kind === 'delete' || step.kind === 'cas' ? 1 : 0;
-    state.blindSent += blindCount;
-    let answer: T;
+    const unversionedCount = step.kind === 'delete' || step.kind === 'cas' ? 1 : 0;
+    state.unversionedSent += unversionedCount;
+    let response: T;
     try {
-      answer = await ask();
+      response = await send();
     } catch (error) {
       if (hadNoEffect(error)) {
-        this.#answerCount += 1;
-        state.blindEnded += blindCount;
+        this.#responseCount += 1;
+        state.unversionedEnded += unversionedCount;
       }
       throw error;
     }
-    this.#answerCount += 1;
-    state.blindEnded += blindCount;
-    const action = shortened(answered(answer));
+    this.#responseCount += 1;
+    state.unversionedEnded += unversionedCount;
+    const action = shortened(observe(response));
     const end = this.#stamps.stamp(this.#clock.nowMs());
     const operation = { process: PROCESSES[source], action, start, end, outcome: 'ok' } as const;
     this.#check(action, { operation, text: describe(action) }, before, state);
-    return answer;
+    return response;
   }
 
-  #check(reply: Observed, line: ExplanationLine, before: Before, state: KeyState): void {
+  #check(reply: Observed, line: ExplanationLine, before: StateAtSend, state: KeyState): void {
     const { revision = 0, modRevision = 0 } = reply;
     const { newest } = before;
     switch (reply.kind) {
       case 'set':
         if (newest !== undefined && revision <= newest.revision)
-          this.#refute(
+          this.#reportViolation(
             newest,
             line,
             'The store gave #2 a revision that it had used before, so it lost a write',
@@ -118,7 +118,11 @@ export class RevisionHistory implements History {
         break;
       case 'get':
         if (newest !== undefined && revision < newest.revision)
-          this.#refute(newest, line, '#2 was read from an older state of the store than #1 had seen');
+          this.#reportViolation(
+            newest,
+            line,
+            '#2 was read from an older state of the store than #1 had seen',
+          );
         this.#checkValue(reply, line, before, state);
         if (reply.value !== undefined) learn(state, { revision: modRevision, line }, reply.value);
         else learn(state, { revision: revision + 1, line }, undefined);
@@ -146,22 +150,26 @@ export class RevisionHistory implements History {
   #checkValue(
     read: Observed & { kind: 'get' },
     line: ExplanationLine,
-    before: Before,
+    before: StateAtSend,
     state: KeyState,
   ): void {
     const { revision = 0, modRevision = 0, value } = read;
     const { oldest } = before;
     if (oldest === undefined) return;
     if (value !== undefined) {
-      if (modRevision < oldest.revision) this.#refute(oldest, line, '#2 saw a value from before #1');
+      if (modRevision < oldest.revision) this.#reportViolation(oldest, line, '#2 saw a value from before #1');
       else if (
         modRevision === oldest.revision &&
         before.value !== undefined &&
         !isSameText(before.value, value)
       )
-        this.#refute(oldest, line, '#1 and #2 show different values at the same revision');
+        this.#reportViolation(oldest, line, '#1 and #2 show different values at the same revision');
     } else if (before.value !== undefined && this.#areAllPuts(oldest.revision, revision))
-      this.#refute(oldest, line, 'Nothing deleted the key between #1 and #2, so the store lost a write');
+      this.#reportViolation(
+        oldest,
+        line,
+        'Nothing deleted the key between #1 and #2, so the store lost a write',
+      );
     else if (isValueKnown(before, state, 0)) state.isUnsure = true;
   }
 
@@ -172,14 +180,14 @@ export class RevisionHistory implements History {
   }
 
   #addPut(put: Proof): void {
-    const twin = this.#puts.get(put.revision);
-    if (twin !== undefined)
-      this.#refute(twin, put.line, '#1 and #2 have the same revision, so one of them is lost');
+    const duplicate = this.#puts.get(put.revision);
+    if (duplicate !== undefined)
+      this.#reportViolation(duplicate, put.line, '#1 and #2 have the same revision, so one of them is lost');
     this.#puts.set(put.revision, put);
     dropOldest(this.#puts, PUTS_MAX);
   }
 
-  #refute(earlier: Proof, line: ExplanationLine, reason: string): void {
+  #reportViolation(earlier: Proof, line: ExplanationLine, reason: string): void {
     this.#contradiction ??= { lines: [earlier.line, line], reason };
   }
 
@@ -187,8 +195,8 @@ export class RevisionHistory implements History {
     const state = this.#keys.get(key) ?? {
       oldest: undefined,
       value: undefined,
-      blindSent: 0,
-      blindEnded: 0,
+      unversionedSent: 0,
+      unversionedEnded: 0,
       isUnsure: false,
     };
     this.#keys.delete(key);
@@ -209,8 +217,8 @@ function learn(state: KeyState, proof: Proof, value: string | undefined): void {
  *
  * @param ownCount 1 if the request itself is a deletion or a compare-and-set, otherwise 0
  */
-function isValueKnown(before: Before, state: KeyState, ownCount: number): boolean {
-  return before.value !== undefined && state.blindSent === before.blindEnded + ownCount;
+function isValueKnown(before: StateAtSend, state: KeyState, ownCount: number): boolean {
+  return before.value !== undefined && state.unversionedSent === before.unversionedEnded + ownCount;
 }
 
 /** Compares texts by their UTF-8 bytes, as the store holds them, because UTF-8 cannot represent lone surrogates. */

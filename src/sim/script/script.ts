@@ -6,16 +6,16 @@ import type { ShownCluster } from '../time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { getErrorMessage, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
-import { type StageAnswer, type Act, actText } from './action.ts';
-import { type StageCommand, parseCommand } from './commands.ts';
-import { Stage, verdictOf } from './executor.ts';
+import { type ActionResult, type Action, formatAction } from './action.ts';
+import { type CommandDefinition, parseCommand } from './commands.ts';
+import { Executor, classifyRequestError } from './executor.ts';
 
 export interface ScriptLine {
   /** Line numbers start at 1. */
   readonly number: number;
   readonly text: string;
   /** This is undefined for a comment or an empty line. */
-  readonly act: Act | undefined;
+  readonly action: Action | undefined;
 }
 
 /** Thrown for a line that cannot be parsed or executed, or for an expectation that does not hold. */
@@ -28,17 +28,17 @@ export class ScriptFailure extends Error {
 }
 
 /** Parses a script. @throws ScriptFailure for the first invalid line */
-export function readScript(source: string, commands?: readonly StageCommand[]): readonly ScriptLine[] {
+export function parseScript(source: string, commands?: readonly CommandDefinition[]): readonly ScriptLine[] {
   return source
     .trimEnd()
     .split(/\r?\n/)
     .flatMap((text, i): ScriptLine[] => {
       const number = i + 1;
       if (/^\s+\S/.test(text)) return [];
-      if (text.trim() === '' || text.startsWith('#')) return [{ number, text, act: undefined }];
+      if (text.trim() === '' || text.startsWith('#')) return [{ number, text, action: undefined }];
       const parsed = parseCommand(text, commands);
       if (parsed.kind === 'error') throw new ScriptFailure(number, parsed.why);
-      return [{ number, text, act: parsed.act }];
+      return [{ number, text, action: parsed.action }];
     });
 }
 
@@ -51,9 +51,9 @@ export function readScript(source: string, commands?: readonly StageCommand[]): 
 export async function runScript(
   script: readonly ScriptLine[],
   cluster: ShownCluster,
-  report: (news: ScriptLine | ClusterEvent) => void,
+  report: (item: ScriptLine | ClusterEvent) => void,
 ): Promise<void> {
-  const stage = new Stage(cluster);
+  const executor = new Executor(cluster);
   let isOn = false;
   // `onEvent` first delivers all earlier events synchronously, and these are skipped.
   const stopListening = cluster.onEvent((event) => isOn && report(event));
@@ -61,24 +61,24 @@ export async function runScript(
   try {
     for (const line of script) {
       report(line);
-      if (line.act !== undefined) await perform(line.act, line.number, stage, report);
+      if (line.action !== undefined) await perform(line.action, line.number, executor, report);
     }
   } finally {
     stopListening();
-    await stage.close();
+    await executor.close();
   }
 }
 
 async function perform(
-  act: Act,
+  action: Action,
   line: number,
-  stage: Stage,
+  executor: Executor,
   report: (event: ClusterEvent) => void,
 ): Promise<void> {
   try {
-    const { answered } = await stage.begin(act);
-    if (hasAnswer(act)) void reportAnswer(act, answered, stage, report);
-    await nextLineAfter(act, answered);
+    const { result } = await executor.begin(action);
+    if (hasResponse(action)) void reportResponse(action, result, executor, report);
+    await waitForNextLine(action, result);
   } catch (error) {
     const isExpected = error instanceof OxideError || error instanceof ExpectationFailure;
     throw isExpected ? new ScriptFailure(line, getErrorMessage(error)) : error;
@@ -86,42 +86,42 @@ async function perform(
 }
 
 /** Resolves when the next line can run, without waiting for actions that take virtual time. Rejects if the script has to stop. */
-export async function nextLineAfter(act: Act, answered: Promise<unknown>): Promise<void> {
+export async function waitForNextLine(action: Action, result: Promise<unknown>): Promise<void> {
   // The next line depends on the result of these actions.
-  const isMomentary = act.kind === 'runFor' || act.kind === 'expect' || act.kind === 'undo';
+  const isMomentary = action.kind === 'runFor' || action.kind === 'expect' || action.kind === 'undo';
   try {
-    await (isMomentary ? answered : Promise.race([answered, immediate()]));
+    await (isMomentary ? result : Promise.race([result, waitForImmediate()]));
   } catch (error) {
-    if (!hasAnswer(act)) throw error;
+    if (!hasResponse(action)) throw error;
   }
 }
 
-function hasAnswer({ kind }: Act): boolean {
+function hasResponse({ kind }: Action): boolean {
   return kind === 'request' || kind === 'change' || kind === 'expire';
 }
 
 /** Reports the response to a request as an event. */
-async function reportAnswer(
-  act: Act,
-  answered: Promise<StageAnswer>,
-  { clock }: Stage,
+async function reportResponse(
+  action: Action,
+  result: Promise<ActionResult>,
+  { clock }: Executor,
   report: (event: ClusterEvent) => void,
 ): Promise<void> {
-  const text = `${actText(act)}: ${await endOf(answered)}`;
+  const text = `${formatAction(action)}: ${await describeOutcome(result)}`;
   report({ atMs: clock.nowMs(), node: 0, level: 0, kind: 'answer', text, detail: { kind: 'notice' } });
 }
 
 /** Describes the outcome of a request. Never rejects. */
-export async function endOf(answered: Promise<StageAnswer>): Promise<string> {
+export async function describeOutcome(result: Promise<ActionResult>): Promise<string> {
   try {
-    const { text } = await answered;
+    const { text } = await result;
     return text === '' ? 'ok' : `ok, ${text}`;
   } catch (error) {
-    return `${verdictOf(error)}: ${getErrorMessage(error)}`;
+    return `${classifyRequestError(error)}: ${getErrorMessage(error)}`;
   }
 }
 
 /** Resolves after the microtask queue has drained, by which time an action that fails at once has failed. */
-function immediate(): Promise<void> {
+function waitForImmediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -7,9 +7,9 @@ import { ignoreExpectedError } from '../../lib/errors.ts';
 import type { NodeService } from '../../net/protocol.ts';
 import { type WatchFault, WatchFaults } from '../../net/watch-faults.ts';
 import type { VirtualCluster } from '../time-travel/virtual-cluster.ts';
-import type { Act, StageAnswer, TestServerContext } from './action.ts';
+import type { Action, ActionResult, TestServerContext } from './action.ts';
 import { TEST_SERVER_COMMANDS } from './commands.ts';
-import { Stage } from './executor.ts';
+import { Executor } from './executor.ts';
 import { RequestFaults } from './request-faults.ts';
 
 /** How long `reset` waits for requests that a fault has held up. */
@@ -26,7 +26,7 @@ type ResetStep = (typeof RESET_STEPS)[number];
  * The step of `reset` that undoes each kind of action. A new kind does not compile until it is listed here. Revisions and the
  * clock only advance, so `reset` undoes neither a compaction nor the time that has passed.
  */
-const UNDONE_BY: Readonly<Record<Act['kind'], ResetStep | 'nothing to undo'>> = {
+const UNDONE_BY: Readonly<Record<Action['kind'], ResetStep | 'nothing to undo'>> = {
   requestFault: 'requests',
   watchFault: 'watches',
   workload: 'executor',
@@ -73,7 +73,7 @@ export class TestExecutor implements TestServerContext {
   readonly #cluster: VirtualCluster;
   readonly #initial: InitialState;
   readonly #client: StoreClient;
-  #stage: Stage;
+  #executor: Executor;
   /** The highest revision seen before any command. It survives a `wipe` of all nodes. */
   #revision = 0;
   #rebuildCount = 0;
@@ -81,7 +81,7 @@ export class TestExecutor implements TestServerContext {
   readonly #resetSteps: Readonly<Record<ResetStep, () => Promise<void> | void>> = {
     requests: () => this.requestFaults.clear(),
     watches: () => this.injectWatchFault('release'),
-    executor: () => this.#stage.close(),
+    executor: () => this.#executor.close(),
     messages: () => this.#cluster.handle('release', { links: [], kinds: [], which: 'all' }),
     cluster: () => this.#restoreCluster(),
     time: () => this.#cluster.time.steer(this.#initial.isStopped ? 'stop' : 'run'),
@@ -91,7 +91,7 @@ export class TestExecutor implements TestServerContext {
     this.#cluster = cluster;
     this.#initial = initial;
     this.#client = cluster.client();
-    this.#stage = new Stage(cluster, this);
+    this.#executor = new Executor(cluster, this);
     this.requestFaults = new RequestFaults(cluster.time);
   }
 
@@ -100,14 +100,14 @@ export class TestExecutor implements TestServerContext {
     return this.#watchFaults.wrap(service, this.requestFaults.wrap(service));
   }
 
-  perform(act: Act): Promise<StageAnswer> {
+  perform(action: Action): Promise<ActionResult> {
     this.#revision = Math.max(this.#revision, this.#findHighest('revision'));
-    return this.#stage.perform(act);
+    return this.#executor.perform(action);
   }
 
   async close(): Promise<void> {
     this.requestFaults.clear();
-    await Promise.all([this.#stage.close(), this.#client.close()]);
+    await Promise.all([this.#executor.close(), this.#client.close()]);
   }
 
   injectWatchFault(fault: WatchFault): void {
@@ -129,7 +129,7 @@ export class TestExecutor implements TestServerContext {
     try {
       for (const step of RESET_STEPS) if (needed.includes(step)) await this.#resetSteps[step]();
     } finally {
-      this.#stage = new Stage(this.#cluster, this);
+      this.#executor = new Executor(this.#cluster, this);
     }
   }
 

@@ -7,7 +7,7 @@ import { formatAddress } from '../../net/address.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
-import { readScript, ScriptFailure, type ScriptLine } from './script.ts';
+import { parseScript, ScriptFailure, type ScriptLine } from './script.ts';
 import { TEST_SERVER_COMMANDS } from './commands.ts';
 import { TestExecutor } from './test-executor.ts';
 
@@ -78,7 +78,7 @@ export class TestStore {
   run(script: string): Promise<ScriptOutcome> {
     let lines: readonly ScriptLine[];
     try {
-      lines = readScript(script, TEST_SERVER_COMMANDS);
+      lines = parseScript(script, TEST_SERVER_COMMANDS);
     } catch (error) {
       if (!(error instanceof ScriptFailure)) throw error;
       return Promise.resolve({ kind: 'unreadable', text: error.message });
@@ -108,7 +108,7 @@ export class TestStore {
         advertisedUrls,
         noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
         progressMs,
-        run: (script, done) => void this.#answer(script, done),
+        run: (script, done) => void this.#respond(script, done),
         every: (ms, run) => this.cluster.time.every(ms, run, false),
       },
     });
@@ -119,22 +119,22 @@ export class TestStore {
     }
   }
 
-  async #answer(script: string, done: (outcome: ScriptOutcome) => void): Promise<void> {
+  async #respond(script: string, done: (outcome: ScriptOutcome) => void): Promise<void> {
     done(await this.run(script));
   }
 
   async #perform(lines: readonly ScriptLine[]): Promise<ScriptOutcome> {
-    const answers: string[] = [];
-    for (const { number, act } of lines) {
-      if (act === undefined) continue;
+    const responses: string[] = [];
+    for (const { number, action } of lines) {
+      if (action === undefined) continue;
       try {
-        const { text } = await this.#executor.perform(act);
-        answers.push(text === '' ? 'ok' : text);
+        const { text } = await this.#executor.perform(action);
+        responses.push(text === '' ? 'ok' : text);
       } catch (error) {
-        answers.push(`line ${number}: ${getErrorMessage(error)}`);
-        return { kind: 'failed', text: answers.join('\n') };
+        responses.push(`line ${number}: ${getErrorMessage(error)}`);
+        return { kind: 'failed', text: responses.join('\n') };
       }
     }
-    return { kind: 'ok', text: answers.length === 0 ? 'ok' : answers.join('\n') };
+    return { kind: 'ok', text: responses.length === 0 ? 'ok' : responses.join('\n') };
   }
 }

@@ -31,13 +31,16 @@ export function followWrite(request: ClientRequest, { nodes }: Pick<ShownView, '
 }
 
 /** Updates the write from one more view. The fates `committed` and `dropped` are final. */
-export function seenIn(write: FollowedWrite, { nodes }: Pick<ShownView, 'nodes'>): FollowedWrite {
+export function updateFollowedWrite(
+  write: FollowedWrite,
+  { nodes }: Pick<ShownView, 'nodes'>,
+): FollowedWrite {
   if (write.fate === 'committed' || write.fate === 'dropped') return write;
   const entries = [...write.entries];
   for (const { id, status } of nodes) {
     for (const cell of status?.local.log ?? []) {
       const isKnown = entries.some((entry) => isSame(entry, cell));
-      const isNew = cell.index > (write.ends.get(id) ?? 0) && isOf(write.request, cell.summary);
+      const isNew = cell.index > (write.ends.get(id) ?? 0) && matchesSummary(write.request, cell.summary);
       if (isNew && !isKnown) entries.push({ index: cell.index, term: cell.term });
     }
   }
@@ -50,7 +53,7 @@ function findFate(entries: readonly EntryId[], nodes: readonly NodeView[]): Fate
     ({ status }) => status?.local.log.filter(({ index }) => index <= status.raft.commit) ?? [],
   );
   if (entries.some((entry) => committed.some((cell) => isSame(cell, entry)))) return 'committed';
-  if (holdersOf({ entries }, nodes).length > 0) return 'logged';
+  if (listHolders({ entries }, nodes).length > 0) return 'logged';
   // Terms never decrease along a log, so a committed entry at another index can rule an entry out, too.
   const isRuledOut = ({ index, term }: EntryId): boolean =>
     committed.some(
@@ -60,13 +63,13 @@ function findFate(entries: readonly EntryId[], nodes: readonly NodeView[]): Fate
 }
 
 /** Lists the nodes that have an entry of the write in their logs. */
-export function holdersOf(
+export function listHolders(
   { entries }: Pick<FollowedWrite, 'entries'>,
   nodes: readonly NodeView[],
 ): readonly number[] {
-  const hasIt = ({ status }: NodeView): boolean =>
+  const hasEntry = ({ status }: NodeView): boolean =>
     status?.local.log.some((cell) => entries.some((entry) => isSame(entry, cell))) === true;
-  return nodes.filter(hasIt).map(({ id }) => id);
+  return nodes.filter(hasEntry).map(({ id }) => id);
 }
 
 function isSame(a: EntryId, b: EntryId): boolean {
@@ -74,9 +77,9 @@ function isSame(a: EntryId, b: EntryId): boolean {
 }
 
 /** Whether an entry with this summary may be the request. In long summaries, `…` replaces a part. */
-function isOf(request: ClientRequest, summary: string): boolean {
+function matchesSummary(request: ClientRequest, summary: string): boolean {
   const parts = summary.split('…');
-  const whole = summaryOf(request);
+  const whole = summarizeRequest(request);
   if (parts.length === 1 || !whole.startsWith(at(parts, 0))) return whole === summary;
   let from = 0;
   for (const part of parts) {
@@ -88,7 +91,7 @@ function isOf(request: ClientRequest, summary: string): boolean {
 }
 
 /** Returns the summary that nodes report for the entry of a request. */
-function summaryOf(request: ClientRequest): string {
+function summarizeRequest(request: ClientRequest): string {
   switch (request.kind) {
     case 'set':
       return `${request.key}=${request.value}`;

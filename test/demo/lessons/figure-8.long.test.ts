@@ -5,8 +5,8 @@ import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import type { Stage } from '../../../src/sim/script/executor.ts';
-import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import type { Executor } from '../../../src/sim/script/executor.ts';
+import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { newStage } from './new-stage.ts';
 
 const LEVEL = defined(
@@ -17,7 +17,7 @@ const B = 'crash n1; run until leader n5; set x 9 via n5; run 20ms';
 const C = 'crash n5; restart n1; run until n1 committed 2';
 const D = 'crash n1; restart n5';
 
-let stage: Stage;
+let stage: Executor;
 
 beforeAll(async () => {
   stage = await newStage();
@@ -74,7 +74,7 @@ test('n5 overwrites index 2 once its messages are released', async () => {
 test('the level explains why n1 loses term 3', async () => {
   await takePosition(LEVEL, stage);
   for (const line of `${B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; '))
-    await nextLineAfter(actIn(line), stage.perform(actIn(line)));
+    await waitForNextLine(actIn(line), stage.perform(actIn(line)));
   expect(findNearMiss(LEVEL, stage)).toContain('n3 and n4 have already voted for n5');
   const servers = stage.time.trace().at(-1)?.servers ?? [];
   expect(servers.slice(2, 4)).toMatchObject([3, 4].map((id) => ({ id, currentTerm: 3, votedFor: 5 })));

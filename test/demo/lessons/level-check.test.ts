@@ -4,7 +4,7 @@ import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
 import { readLevel } from '../../../src/demo/lessons/level.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 const TEXT = `# A new leader
@@ -26,10 +26,10 @@ timeout n2
 run 50ms
 `;
 
-let stage: Stage;
+let stage: Executor;
 
 beforeAll(async () => {
-  stage = new Stage(await VirtualCluster.start({ nodes: 3, seed: 1 }));
+  stage = new Executor(await VirtualCluster.start({ nodes: 3, seed: 1 }));
 });
 
 afterAll(async () => {

@@ -6,11 +6,11 @@ import { expect, onTestFinished, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findObjection } from '../../../src/demo/lessons/objection.ts';
-import type { Stage } from '../../../src/sim/script/executor.ts';
+import type { Executor } from '../../../src/sim/script/executor.ts';
 import { OBJECTIONS } from './objections.ts';
 import { newStage } from './new-stage.ts';
 
-async function openStage(): Promise<Stage> {
+async function openStage(): Promise<Executor> {
   const stage = await newStage();
   onTestFinished(async () => {
     await stage.close();

@@ -9,10 +9,10 @@ import { findObjection } from '../../../src/demo/lessons/objection.ts';
 import { goalsOf } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { OBJECTIONS } from './objections.ts';
-import type { Stage } from '../../../src/sim/script/executor.ts';
+import type { Executor } from '../../../src/sim/script/executor.ts';
 import { newStage } from './new-stage.ts';
 
-let stage: Stage;
+let stage: Executor;
 
 beforeAll(async () => {
   stage = await newStage();

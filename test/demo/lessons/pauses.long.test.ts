@@ -6,14 +6,14 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findObjection } from '../../../src/demo/lessons/objection.ts';
 import { watchForPause } from '../../../src/demo/lessons/pauses.ts';
 import { at } from '../../../src/lib/assert.ts';
-import type { Stage } from '../../../src/sim/script/executor.ts';
-import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import type { Executor } from '../../../src/sim/script/executor.ts';
+import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { newStage } from './new-stage.ts';
 import { OBJECTIONS } from './objections.ts';
 
 const BROKEN = LEVELS.filter(({ broken }) => broken !== undefined);
 
-let stage: Stage;
+let stage: Executor;
 
 beforeAll(async () => {
   stage = await newStage();
@@ -26,7 +26,7 @@ afterAll(async () => {
 
 async function move(line: string): Promise<void> {
   const act = actIn(line);
-  await nextLineAfter(act, stage.perform(act));
+  await waitForNextLine(act, stage.perform(act));
 }
 
 function isSolved(level: Level): boolean {

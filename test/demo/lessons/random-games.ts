@@ -5,8 +5,8 @@ import { Random } from '../../../src/lib/random.ts';
 import { parseCondition } from '../../../src/sim/script/conditions.ts';
 import { actIn, takePosition } from '../../../src/demo/lessons/lesson.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { nextLineAfter } from '../../../src/sim/script/script.ts';
-import type { Stage } from '../../../src/sim/script/executor.ts';
+import { waitForNextLine } from '../../../src/sim/script/script.ts';
+import type { Executor } from '../../../src/sim/script/executor.ts';
 import { newStage } from './new-stage.ts';
 
 const ACTS = 12;
@@ -24,7 +24,7 @@ interface Game {
 }
 
 /** Plays one game. The same seed gives the same game. */
-async function playGame(seed: number, stage: Stage): Promise<Game> {
+async function playGame(seed: number, stage: Executor): Promise<Game> {
   const random = new Random(`game/${seed}`);
   const level = at(LEVELS, LEVELS.length - 1);
   await takePosition({ ...level, seed, eager: [], before: ['run until leader'] }, stage);
@@ -33,7 +33,7 @@ async function playGame(seed: number, stage: Stage): Promise<Game> {
   for (const line of lines) {
     const act = actIn(line);
     // A command that is impossible in the current state, such as thawing a running node, is skipped.
-    await nextLineAfter(act, stage.perform(act)).catch(() => undefined);
+    await waitForNextLine(act, stage.perform(act)).catch(() => undefined);
     await stage.time.runFor(random.pick(PAUSES_MS), () => false);
     const blame = NEVER.flatMap((condition) => stage.evidence([condition]) ?? []).join('; ');
     if (blame !== '') return { lines, blame, answerCount: 0 };

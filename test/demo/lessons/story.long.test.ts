@@ -5,7 +5,7 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { type Story, tellStory } from '../../../src/demo/lessons/story.ts';
 import { layOut, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import type { Stage } from '../../../src/sim/script/executor.ts';
+import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { ServerState, Trace } from '../../../src/sim/time-travel/trace.ts';
 import { newStage } from './new-stage.ts';
 
@@ -136,7 +136,7 @@ const FAULTS: Readonly<Record<string, RegExp>> = {
 };
 
 describe('the solution of a level', () => {
-  let stage: Stage;
+  let stage: Executor;
   beforeAll(async () => {
     stage = await newStage();
   });

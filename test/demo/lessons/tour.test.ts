@@ -3,11 +3,11 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { actIn, goalsOf, takePosition } from '../../../src/demo/lessons/lesson.ts';
 import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import type { Stage } from '../../../src/sim/script/executor.ts';
-import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import type { Executor } from '../../../src/sim/script/executor.ts';
+import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { newStage } from './new-stage.ts';
 
-let stage: Stage;
+let stage: Executor;
 
 beforeAll(async () => {
   stage = await newStage();
@@ -126,7 +126,7 @@ test.each(TOUR)('the texts of the page "$title" agree with the state of the serv
   expectFacts(start, startIndex);
   const goals = goalsOf(page);
   expect(goals.every((goal) => stage.holds(goal))).toBe(page.solution.length === 0);
-  for (const act of page.solution.map(actIn)) await nextLineAfter(act, stage.perform(act));
+  for (const act of page.solution.map(actIn)) await waitForNextLine(act, stage.perform(act));
   expect(goals.flatMap((goal) => stage.mismatch(goal) ?? [])).toEqual([]);
   expectFacts(end, startIndex);
   expect(page.question?.choices.get(page.question.right)).toBe(answer);
@@ -147,7 +147,7 @@ test('the cluster of the opening commits writes, also after its leader has crash
   await takePosition(OPENING, stage);
   for (const line of ['expect leader n1', 'crash n1', 'run until committed 20']) {
     const act = actIn(line);
-    await nextLineAfter(act, stage.perform(act));
+    await waitForNextLine(act, stage.perform(act));
   }
   const entries = stage.time.trace().flatMap(({ servers }) => servers.flatMap(({ log }) => log));
   expect(entries.filter(({ command }) => !/^(?:no-op|[xyz]=\d+)$/.test(command))).toEqual([]);

@@ -6,7 +6,7 @@ import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
 import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/snapshot.ts';
 import { makePrintable, measure } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
 import { drawScreen, LARGE, openSession, SMALL } from './support.ts';
 
 const SIZES = [SMALL, { width: 101, height: 30 }, LARGE];
@@ -286,7 +286,7 @@ describe('the logs', () => {
 test('a run whose beginning the executor has not seen, such as a replay, is only partly checked', async () => {
   const { cluster, session, type } = await openSession(3);
   await type(':set a 1\r');
-  const late = new Stage(cluster);
+  const late = new Executor(cluster);
   const { verdict } = late.summary;
   await late.close();
   expect([session.getSnapshot().summary.verdict, verdict]).toEqual(['linearizable', 'unchecked']);

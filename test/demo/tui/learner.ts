@@ -4,20 +4,20 @@ import { wrapPage } from '../../../src/demo/tui/components/tour.tsx';
 import { Tour, type TourPage } from '../../../src/demo/tui/tour.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 const TURNS_MAX = 600;
 
 /** A user at a simulated cluster. The tour sees a view every 100 ms, as it does on a real cluster. */
 export class Learner {
-  readonly stage: Stage;
+  readonly stage: Executor;
   /** The explanations that were read, by step. */
   readonly read: string[] = [];
   readonly typed: string[] = [];
   readonly tour: Tour;
 
-  constructor(stage: Stage) {
+  constructor(stage: Executor) {
     this.stage = stage;
     this.tour = new Tour(stage);
   }
@@ -42,9 +42,9 @@ export class Learner {
     this.typed.push(command);
     const ended: unknown[] = [];
     const end = (result: unknown): number => ended.push(result);
-    void (await this.stage.begin(parsed.act)).answered.then(end, end);
+    void (await this.stage.begin(parsed.action)).result.then(end, end);
     do await this.wait();
-    while (ended.length === 0 && parsed.act.kind === 'change');
+    while (ended.length === 0 && parsed.action.kind === 'change');
   }
 
   async wait(ms = 100): Promise<void> {
@@ -79,7 +79,7 @@ export class Learner {
 /** Starts a cluster that stops with the test, types the commands, and then starts the tour. */
 export async function sitDown(nodes: number, seed: number, ...commands: readonly string[]): Promise<Learner> {
   const cluster = await VirtualCluster.start({ nodes, seed });
-  const learner = new Learner(new Stage(cluster));
+  const learner = new Learner(new Executor(cluster));
   onTestFinished(async () => {
     await learner.stage.close();
     await cluster.stop();

@@ -2,14 +2,14 @@
 import { test } from 'vitest';
 import { startSlowCluster } from '../../../src/demo/tui/slow-cluster.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
 
 test.concurrent.for(['channel', 'tcp'] as const)(
   'shows each phase of an election after a reset, a new member and a crash, over %s',
   { timeout: 180_000 },
   async (transport, { expect, onTestFinished }) => {
     const cluster = await startSlowCluster({ nodes: 3, transport });
-    const stage = new Stage(cluster);
+    const stage = new Executor(cluster);
     onTestFinished(async () => {
       await stage.close();
       await cluster.stop();
@@ -17,7 +17,7 @@ test.concurrent.for(['channel', 'tcp'] as const)(
     const type = async (command: string): Promise<string> => {
       const parsed = parseCommand(command);
       if (parsed.kind === 'error') throw new Error(parsed.why);
-      return (await stage.perform(parsed.act)).text;
+      return (await stage.perform(parsed.action)).text;
     };
     for (const command of ['set x 1', 'slow n1>n2 40ms', 'heal', 'reset', 'add', 'transfer n4'])
       await type(command);

@@ -13,7 +13,7 @@ import {
   listServerActions,
 } from '../../../src/demo/web/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { actText } from '../../../src/sim/script/action.ts';
+import { formatAction } from '../../../src/sim/script/action.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 afterEach(closePlayers);
@@ -60,7 +60,7 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
       if (isToRun) await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
       isToRun = false;
       if (player.view.isSolved) break;
-      const wanted = actText(actIn(line));
+      const wanted = formatAction(actIn(line));
       const offered = listOffered(player.view);
       expect(offered.map(dropNext)).toContain(dropNext(wanted));
       await player.move(offered.includes(wanted) ? wanted : dropNext(wanted));

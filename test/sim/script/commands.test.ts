@@ -1,12 +1,12 @@
 /** Tests the command language of key bindings, prompts and scripts. */
 import { describe, expect, test } from 'vitest';
-import { type Act, actText } from '../../../src/sim/script/action.ts';
+import { type Action, formatAction } from '../../../src/sim/script/action.ts';
 import { COMMANDS, parseCommand } from '../../../src/sim/script/commands.ts';
 
-function actOf(text: string): Act {
+function actOf(text: string): Action {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new Error(parsed.why);
-  return parsed.act;
+  return parsed.action;
 }
 
 describe('parseCommand()', () => {
@@ -14,8 +14,8 @@ describe('parseCommand()', () => {
     'parses "%s" both as the help and as events write it',
     (form) => {
       const act = actOf(form);
-      expect(actText(act)).toBe(form);
-      expect(JSON.stringify(actOf(actText(act)))).toBe(JSON.stringify(act));
+      expect(formatAction(act)).toBe(form);
+      expect(JSON.stringify(actOf(formatAction(act)))).toBe(JSON.stringify(act));
     },
   );
 

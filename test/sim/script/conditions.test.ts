@@ -4,8 +4,8 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
-import type { StageAnswer } from '../../../src/sim/script/action.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
+import type { ActionResult } from '../../../src/sim/script/action.ts';
 
 function found(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): string | undefined {
   const condition = parseCondition(text);
@@ -39,17 +39,17 @@ describe('parseCondition()', () => {
 
 describe('a condition', () => {
   let cluster: VirtualCluster;
-  let stage: Stage;
+  let stage: Executor;
 
-  async function act(text: string): Promise<StageAnswer> {
+  async function act(text: string): Promise<ActionResult> {
     const parsed = parseCommand(text);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    return await stage.perform(parsed.act);
+    return await stage.perform(parsed.action);
   }
 
   beforeAll(async () => {
     cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
-    stage = new Stage(cluster);
+    stage = new Executor(cluster);
   });
 
   afterAll(async () => {

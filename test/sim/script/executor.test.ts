@@ -2,20 +2,20 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { sharedCluster, startCluster, until } from '../../cluster/support.ts';
 
 const healthy = sharedCluster({ clientPorts: true });
 
-function openStage(cluster: ShownCluster): { stage: Stage; run: (line: string) => Promise<string> } {
-  const stage = new Stage(cluster);
+function openStage(cluster: ShownCluster): { stage: Executor; run: (line: string) => Promise<string> } {
+  const stage = new Executor(cluster);
   onTestFinished(() => stage.close());
   const run = async (line: string): Promise<string> => {
     const parsed = parseCommand(line);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    return (await stage.perform(parsed.act)).text;
+    return (await stage.perform(parsed.action)).text;
   };
   return { stage, run };
 }

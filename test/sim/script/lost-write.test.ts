@@ -3,8 +3,8 @@ import { afterEach, expect, test } from 'vitest';
 import { breaker } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
-import type { StageAnswer } from '../../../src/sim/script/action.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
+import type { ActionResult } from '../../../src/sim/script/action.ts';
 
 const undo: (() => Promise<unknown>)[] = [];
 
@@ -12,14 +12,14 @@ afterEach(async () => {
   for (const each of undo.splice(0)) await each();
 });
 
-async function start(broken?: string): Promise<Stage> {
+async function start(broken?: string): Promise<Executor> {
   const cluster = await VirtualCluster.start({
     breaker,
     nodes: 5,
     seed: 3,
     ...(broken === undefined ? {} : { broken }),
   });
-  const stage = new Stage(cluster);
+  const stage = new Executor(cluster);
   undo.push(
     () => stage.close(),
     () => cluster.stop(),
@@ -29,21 +29,21 @@ async function start(broken?: string): Promise<Stage> {
   return stage;
 }
 
-function type(stage: Stage, text: string): Promise<StageAnswer> {
+function type(stage: Executor, text: string): Promise<ActionResult> {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new Error(parsed.why);
-  return stage.perform(parsed.act);
+  return stage.perform(parsed.action);
 }
 
 /** Waits for a leader other than `old`, and returns it. */
-async function leaderAfter({ cluster }: Stage, old: number): Promise<number> {
+async function leaderAfter({ cluster }: Executor, old: number): Promise<number> {
   const isNews = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== old;
   while (!isNews()) await new Promise((resolve) => setImmediate(resolve));
   return cluster.view().leader;
 }
 
 /** Writes to a leader that reaches only one follower, and then reads from the leader that the other nodes elect. */
-async function writeToFew(stage: Stage): Promise<void> {
+async function writeToFew(stage: Executor): Promise<void> {
   const leader = await leaderAfter(stage, 0);
   const others = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `n${id}`);
   await type(stage, `partition n${leader} ${others[0]} | ${others.slice(1).join(' ')}`);

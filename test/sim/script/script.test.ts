@@ -2,14 +2,14 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { readScript, runScript } from '../../../src/sim/script/script.ts';
+import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 
 /** Runs a script on three nodes, of which n1 is elected first, and returns the lines of its output. */
 async function play(source: string): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   const told: string[] = [];
   try {
-    await runScript(readScript(source), cluster, (what) =>
+    await runScript(parseScript(source), cluster, (what) =>
       told.push('number' in what ? what.text : `  ${what.text}`),
     );
   } finally {
@@ -35,7 +35,7 @@ describe('a script', () => {
   test('produces output that is a valid script too', async () => {
     const told = await play('run until leader\n\n# a comment\nset color red\nrun until ok');
     expect(told.at(-1)).toBe('  set color red: ok, at index 3');
-    expect(readScript(told.join('\n')).map(({ text }) => text)).toEqual([
+    expect(parseScript(told.join('\n')).map(({ text }) => text)).toEqual([
       'run until leader',
       '',
       '# a comment',

@@ -3,8 +3,13 @@ import { afterEach, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClientRequest } from '../../../src/sim/script/client-request.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
-import { type FollowedWrite, followWrite, holdersOf, seenIn } from '../../../src/sim/script/write-fate.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
+import {
+  type FollowedWrite,
+  followWrite,
+  listHolders,
+  updateFollowedWrite,
+} from '../../../src/sim/script/write-fate.ts';
 
 const undo: (() => Promise<unknown>)[] = [];
 
@@ -15,18 +20,18 @@ afterEach(async () => {
 /** Writes to an isolated leader, and returns the state of that write after each command. */
 async function fates(request: ClientRequest, ...commands: readonly string[]): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });
-  const stage = new Stage(cluster);
+  const stage = new Executor(cluster);
   undo.push(
     () => stage.close(),
     () => cluster.stop(),
   );
   let write: FollowedWrite | undefined;
   const told: string[] = [];
-  cluster.onView((view) => void (write = write && seenIn(write, view)));
+  cluster.onView((view) => void (write = write && updateFollowedWrite(write, view)));
   const type = async (text: string): Promise<void> => {
     const parsed = parseCommand(text);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    await stage.perform(parsed.act);
+    await stage.perform(parsed.action);
   };
   await type('run until leader');
   const { leader } = cluster.view();
@@ -36,7 +41,7 @@ async function fates(request: ClientRequest, ...commands: readonly string[]): Pr
   for (const command of commands) {
     await type(command.replace('LEADER', `n${leader}`));
     const fate = write?.fate;
-    const holders = write !== undefined && fate === 'logged' ? holdersOf(write, cluster.view().nodes) : [];
+    const holders = write !== undefined && fate === 'logged' ? listHolders(write, cluster.view().nodes) : [];
     told.push([fate, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
   }
   await Promise.all([stage.close(), answer]);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { breaker } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 const STORY = [
@@ -28,12 +28,12 @@ const STORY = [
 async function hashOf(options: Partial<VirtualClusterOptions>): Promise<string> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, breaker, ...options });
   onTestFinished(() => cluster.stop());
-  const stage = new Stage(cluster);
+  const stage = new Executor(cluster);
   onTestFinished(() => stage.close());
   for (const line of STORY) {
     const parsed = parseCommand(line);
     if (parsed.kind !== 'ok') throw new Error(`${line}: ${parsed.why}`);
-    const isDone = stage.perform(parsed.act);
+    const isDone = stage.perform(parsed.action);
     // All other commands complete while later lines let time run.
     if (/^(run|undo)/.test(line)) await isDone;
     else isDone.catch(() => undefined);

@@ -1,6 +1,6 @@
 /** Election timers in a simulated cluster: the order of the eager nodes, the command `timeout`, and runs without extensions. */
 import { expect, onTestFinished, test } from 'vitest';
-import { readScript, runScript } from '../../../src/sim/script/script.ts';
+import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 import type { Extension } from '../../../src/sim/time-travel/api.ts';
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -12,7 +12,7 @@ async function start(options: VirtualClusterOptions): Promise<VirtualCluster> {
 }
 
 async function play(cluster: VirtualCluster, source: string): Promise<void> {
-  await runScript(readScript(source.replaceAll('; ', '\n')), cluster, () => undefined);
+  await runScript(parseScript(source.replaceAll('; ', '\n')), cluster, () => undefined);
 }
 
 function listRoles(cluster: VirtualCluster): readonly string[] {

@@ -1,7 +1,7 @@
 /** A run on a simulated cluster does not depend on the runs before it. */
 import { expect, onTestFinished, test } from 'vitest';
 import { actIn } from '../../../src/demo/lessons/lesson.ts';
-import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { newStage } from '../../demo/lessons/new-stage.ts';
 
 test.each(['add', 'replace n3'])(
@@ -17,7 +17,7 @@ test.each(['add', 'replace n3'])(
       stage.resume();
       const lines = ['run until leader n1', 'run 100ms', change, 'run until joint consensus'];
       for (const act of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(actIn))
-        await nextLineAfter(act, stage.perform(act));
+        await waitForNextLine(act, stage.perform(act));
       return stage.time
         .trace()
         .map(({ atMs, servers }) => [atMs, servers.map(({ id, log }) => [id, log.length])]);

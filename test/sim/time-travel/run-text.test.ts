@@ -11,14 +11,14 @@ import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import type { VirtualAct } from '../../../src/sim/time-travel/api.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { breaker } from '../../../src/sim/mutants/index.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
 import { decodeUtf8, utf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 /** Executes commands as a user would type them. */
-async function perform(cluster: VirtualCluster, commands: readonly string[]): Promise<Stage> {
-  const stage = new Stage(cluster);
+async function perform(cluster: VirtualCluster, commands: readonly string[]): Promise<Executor> {
+  const stage = new Executor(cluster);
   onTestFinished(async () => {
     await stage.close();
     await cluster.stop();
@@ -26,16 +26,18 @@ async function perform(cluster: VirtualCluster, commands: readonly string[]): Pr
   for (const command of commands) {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    const done = stage.perform(parsed.act);
+    const done = stage.perform(parsed.action);
     // Only the commands that let time run are awaited.
-    if (parsed.act.kind === 'runFor') await done;
+    if (parsed.action.kind === 'runFor') await done;
     else done.catch(() => undefined);
   }
   return stage;
 }
 
 /** Replays a run on a new cluster, with an executor that observes it. */
-async function replay(run: SharedRun): Promise<{ readonly cluster: VirtualCluster; readonly stage: Stage }> {
+async function replay(
+  run: SharedRun,
+): Promise<{ readonly cluster: VirtualCluster; readonly stage: Executor }> {
   const cluster = await VirtualCluster.start({ ...run, breaker, isToPlay: true });
   const stage = await perform(cluster, []);
   await cluster.play(run);

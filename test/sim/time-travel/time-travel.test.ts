@@ -6,10 +6,10 @@ import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/tim
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
-import type { StageAnswer } from '../../../src/sim/script/action.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
+import type { ActionResult } from '../../../src/sim/script/action.ts';
 
-const stages: Stage[] = [];
+const stages: Executor[] = [];
 
 afterEach(async () => {
   for (const stage of stages.splice(0)) {
@@ -20,13 +20,13 @@ afterEach(async () => {
 
 /** A user who types commands. */
 class Teacher {
-  readonly stage: Stage;
+  readonly stage: Executor;
   readonly cluster: VirtualCluster;
   readonly events: ClusterEvent[] = [];
 
   private constructor(cluster: VirtualCluster) {
     this.cluster = cluster;
-    this.stage = new Stage(cluster);
+    this.stage = new Executor(cluster);
     stages.push(this.stage);
     cluster.onEvent((event) => this.events.push(event));
   }
@@ -38,10 +38,10 @@ class Teacher {
     return teacher;
   }
 
-  say(command: string): Promise<StageAnswer> {
+  say(command: string): Promise<ActionResult> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    return this.stage.perform(parsed.act);
+    return this.stage.perform(parsed.action);
   }
 
   async sayAll(...commands: readonly string[]): Promise<void> {

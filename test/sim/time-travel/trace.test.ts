@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
-import type { Stage } from '../../../src/sim/script/executor.ts';
+import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { play, playRandomly, withStage } from './traced-stage.ts';
@@ -10,7 +10,7 @@ import { play, playRandomly, withStage } from './traced-stage.ts';
 const PAPER = { eager: [1, 2], extensions: [] };
 const ELECTED = 'run until leader n1; run 20ms';
 
-function readPresent({ time }: Stage): Frame {
+function readPresent({ time }: Executor): Frame {
   return defined(time.trace().at(-1), 'frame');
 }
 

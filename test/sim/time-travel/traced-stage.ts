@@ -3,18 +3,18 @@ import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { breaker } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
-import { nextLineAfter } from '../../../src/sim/script/script.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
+import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import type { Beginning } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 /** Runs `use` on a new cluster, and stops the cluster afterwards. */
 export async function withStage<T>(
   beginning: Partial<Beginning>,
-  use: (stage: Stage, cluster: VirtualCluster) => Promise<T>,
+  use: (stage: Executor, cluster: VirtualCluster) => Promise<T>,
 ): Promise<T> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, isTraced: true, breaker, ...beginning });
-  const stage = new Stage(cluster);
+  const stage = new Executor(cluster);
   try {
     return await use(stage, cluster);
   } finally {
@@ -24,11 +24,11 @@ export async function withStage<T>(
 }
 
 /** Executes commands that are separated by semicolons. */
-export async function play(stage: Stage, script: string): Promise<void> {
+export async function play(stage: Executor, script: string): Promise<void> {
   for (const line of script.split(';')) {
     const parsed = parseCommand(line);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    await nextLineAfter(parsed.act, stage.perform(parsed.act));
+    await waitForNextLine(parsed.action, stage.perform(parsed.action));
   }
 }
 
@@ -40,7 +40,7 @@ const ACTS =
 
 /** Plays random requests and faults on five servers. Actions that are impossible at that moment are skipped. */
 export async function playRandomly(
-  stage: Stage,
+  stage: Executor,
   seed: number,
   actCount: number,
   afterAct?: () => void,

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { actIn } from '../../../src/demo/lessons/lesson.ts';
-import { Stage } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/sim/script/executor.ts';
 import { until } from '../../cluster/support.ts';
 
 const NODES = [1, 2, 3, 4, 5];
@@ -18,13 +18,13 @@ afterEach(async () => {
 class Student {
   readonly events: ClusterEvent[] = [];
   readonly cluster: VirtualCluster;
-  readonly #stage: Stage;
+  readonly #stage: Executor;
   readonly #done: Set<string> = new Set();
 
   private constructor(cluster: VirtualCluster) {
     this.cluster = cluster;
     cluster.onEvent((event) => this.events.push(event));
-    this.#stage = new Stage(cluster);
+    this.#stage = new Executor(cluster);
   }
 
   static async sitDown(seed = 7): Promise<Student> {
@@ -38,9 +38,9 @@ class Student {
   /** Begins each command. A command that needs time completes later, while time runs. */
   async type(...commands: readonly string[]): Promise<void> {
     for (const command of commands) {
-      const { answered } = await this.#stage.begin(actIn(command));
+      const { result } = await this.#stage.begin(actIn(command));
       this.#done.delete(command);
-      answered.then(
+      result.then(
         () => this.#done.add(command),
         () => undefined,
       );
