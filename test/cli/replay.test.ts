@@ -1,6 +1,6 @@
 /** Tests that `replay` without a terminal repeats a run, or explains why it cannot. */
 import { beforeAll, expect, test } from 'vitest';
-import { runOfText, textOfRun } from '../../src/sim/time-travel/run-text.ts';
+import { decodeRun, encodeRun } from '../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { type Ended, runHere } from './fake-context.ts';
 
@@ -35,12 +35,12 @@ test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
 );
 
 test('exits with 1 if the run differs, and names the version that recorded it', async () => {
-  const other = await runOfText(text);
+  const other = await decodeRun(text);
   const position = { ...other.position, hash: '0123456789abcdef' };
-  const sameVersion = await replay(await textOfRun({ ...other, position }), '--json');
+  const sameVersion = await replay(await encodeRun({ ...other, position }), '--json');
   expect(sameVersion.code).toBe(1);
   expect(sameVersion.out).toContain('The run has diverged before 0.400 s');
-  const older = await replay(await textOfRun({ ...other, version: '0.0.7', position }), '--plain');
+  const older = await replay(await encodeRun({ ...other, version: '0.0.7', position }), '--plain');
   expect(older.code).toBe(1);
   expect(older.err).toMatch(
     /^oxide-kv: This run was made by oxide-kv 0\.0\.7, .*"npx oxide-kv@0\.0\.7 replay"/,

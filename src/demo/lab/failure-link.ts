@@ -6,7 +6,7 @@ import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
 import * as is from '../../lib/validate.ts';
-import { packed, unpacked } from '../../sim/time-travel/run-text.ts';
+import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
 import type { Failure, StoryStep } from './protocol.ts';
 
 /** A failure as a link contains it. `stepCount` includes the steps that were left out at the end of `steps`. */
@@ -114,7 +114,7 @@ export async function createFailureAddress(failure: Failure): Promise<string> {
   for (let count = STEPS_MAX; count > 0; count = Math.floor(count / 2)) {
     const shortened = { ...failure, steps: failure.steps.slice(0, count), stepCount: failure.steps.length };
     const bytes = utf8(JSON.stringify(FAILURE(JSON.parse(JSON.stringify(shortened)), 'the run')));
-    if (bytes.length <= BYTES_MAX) return PREFIX + (await packed(bytes));
+    if (bytes.length <= BYTES_MAX) return PREFIX + (await packBytes(bytes));
   }
   return throwBadRequest('The state of the nodes is too large for the page');
 }
@@ -127,7 +127,8 @@ export function isFailureAddress(address: string): boolean {
 export async function parseFailureAddress(address: string): Promise<LinkedFailure> {
   const remedy = 'Run "oxide-kv lab" again, and open the link in its report';
   const body = address.slice(PREFIX.length);
-  const bytes = body.length > BYTES_MAX ? undefined : await unpacked(body, BYTES_MAX).catch(() => undefined);
+  const bytes =
+    body.length > BYTES_MAX ? undefined : await unpackBytes(body, BYTES_MAX).catch(() => undefined);
   if (bytes === undefined) throwBadRequest(`The run in this link is incomplete or too long. ${remedy}`);
   try {
     return FAILURE(is.parseJson(decodeUtf8(bytes)), 'the run');

@@ -2,7 +2,7 @@
  * The data types of lessons. A lesson is one page of the tour, or one level. Each lesson starts its own deterministic run, so its
  * text may name specific nodes, and tests can check what the text says.
  */
-import type { Beginning } from '../../sim/time-travel/api.ts';
+import type { RunSetup } from '../../sim/time-travel/api.ts';
 import { defined } from '../../lib/assert.ts';
 import { type Action, resolveLeader, performAction } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
@@ -20,7 +20,7 @@ export interface Question {
 }
 
 /** A page of the tour or a level. It describes an initial state of a cluster, and the goals to reach from that state. */
-export interface Position extends Beginning {
+export interface Position extends RunSetup {
   /** The name of the lesson in links, such as `tour-7` or `figure-8`. */
   readonly name: string;
   readonly title: string;

@@ -2,7 +2,7 @@
 import { type Level, CHARACTERS_MAX, readLevel } from './level.ts';
 import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
-import { packed, unpacked } from '../../sim/time-travel/run-text.ts';
+import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
 
 const MARK = 'level=';
 /** A UTF-16 unit takes at most three bytes in UTF-8. */
@@ -12,7 +12,7 @@ const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
 /** Returns the URL fragment, without the `#`, that contains the text of a valid level. */
 export async function levelAddress(source: string): Promise<string> {
-  return MARK + (await packed(utf8(source)));
+  return MARK + (await packBytes(utf8(source)));
 }
 
 /** Whether a URL fragment contains a level, rather than the name of a built-in lesson. */
@@ -27,7 +27,7 @@ export function isLevelAddress(address: string): boolean {
 export async function levelIn(address: string): Promise<Level> {
   const text = address.slice(MARK.length);
   const isPacked = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);
-  const source = isPacked ? await unpacked(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
+  const source = isPacked ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
   if (source === undefined) throwBadRequest('The level in this link is incomplete or too long');
   try {
     return readLevel(source);

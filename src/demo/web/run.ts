@@ -51,9 +51,15 @@ export class Run {
     onPrelude: (trace: Trace) => void,
   ): Promise<Run> {
     const beginning = { engine: 'memory', ...scene.position } as const;
-    // Both a prelude and a recording start the servers themselves, so `isToPlay` saves starting them twice.
+    // Both a prelude and a recording start the servers themselves, so `isForReplay` saves starting them twice.
     const run = new Run(
-      await VirtualCluster.start({ ...beginning, breaker, isToPlay: true, isTraced: true, isManual: true }),
+      await VirtualCluster.start({
+        ...beginning,
+        breaker,
+        isForReplay: true,
+        isTraced: true,
+        isManual: true,
+      }),
     );
     const stop = (): void => void run.#cluster.stop();
     signal.addEventListener('abort', stop);

@@ -1,7 +1,7 @@
 /** Resolves the fragment of the page's address to what it shows. The fragment may come from anywhere. */
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
-import { runOfText, type SharedRun } from '../../sim/time-travel/run-text.ts';
+import { decodeRun, type SharedRun } from '../../sim/time-travel/run-text.ts';
 import { FREE, PLACES, WRITTEN } from '../lessons/address.ts';
 import type { Position } from '../lessons/lesson.ts';
 import { isLevelAddress, levelIn } from '../lessons/level-link.ts';
@@ -57,7 +57,7 @@ export async function parseAddress(fragment: string): Promise<{ scene: Scene; sh
   const [address = '', runText] = isBareRun ? [FREE, fragment] : fragment.split(RUN_SEPARATOR, 2);
   const scene = await findScene(address);
   if (runText === undefined) return { scene };
-  const run = await runOfText(runText);
+  const run = await decodeRun(runText);
   const moves = run.acts.flatMap(({ act, position }) =>
     act.kind === 'command' ? [{ atMs: position.atMs, text: act.text }] : [],
   );

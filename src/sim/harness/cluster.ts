@@ -43,7 +43,7 @@ export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promi
       seed,
       clientPorts: false,
       quiesceAfterMs: 1,
-      answersAtOnce: true,
+      autoAdvances: true,
     });
     return Object.assign(cluster, {
       // The data are kept in memory.

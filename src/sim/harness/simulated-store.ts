@@ -3,13 +3,13 @@ import { at } from '../../lib/assert.ts';
 import { VERSION } from '../../lib/version.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
-import { textOfRun } from '../time-travel/run-text.ts';
+import { encodeRun } from '../time-travel/run-text.ts';
 import { StoreNode } from './store-node.ts';
 import { VirtualClients } from '../time-travel/virtual-clients.ts';
 import { VirtualRun } from '../time-travel/virtual-run.ts';
-import type { VirtualAct } from '../time-travel/api.ts';
+import type { VirtualAction } from '../time-travel/api.ts';
 import { VirtualTime } from '../time-travel/virtual-time.ts';
-import { runSeed } from '../time-travel/run-settings.ts';
+import { deriveRunSeed } from '../time-travel/run-settings.ts';
 
 /** Idle nodes quiesce at once, because heartbeats would take most of the time of a run, and no program can observe them. */
 const QUIESCE_AFTER_MS = 1;
@@ -42,7 +42,7 @@ export class SimulatedStore {
     this.clusters = clusters;
     const ids = Array.from({ length: nodeCount }, (_, i) => index * nodeCount + i + 1);
     this.nodes = ids.map((id) => new StoreNode(id, this));
-    const host = new InProcessHost({ seed: runSeed(seed) });
+    const host = new InProcessHost({ seed: deriveRunSeed(seed) });
     const run: VirtualRun = new VirtualRun({
       settings: {
         seed,
@@ -59,28 +59,28 @@ export class SimulatedStore {
       observer: {
         started: (id) => void this.#starting.add(id),
         observed: (id) => {
-          if (this.#starting.delete(id)) this.clients.nodeIsUp(id);
+          if (this.#starting.delete(id)) this.clients.handleNodeUp(id);
           this.clients.setLeader(run.scheduler.leader);
           this.clients.afterTurn(id);
         },
         wentDown: (id) => {
-          this.clients.nodeIsDown(id);
+          this.clients.handleNodeDown(id);
           this.clients.setLeader(run.scheduler.leader);
         },
         submitted: () => undefined,
         replied: () => undefined,
         lost: () => undefined,
       },
-      answered: (id, answer) => this.clients.answered(id, answer),
-      logAct: () => undefined,
-      beforeAct: () => undefined,
+      onResponse: (id, answer) => this.clients.deliverResponse(id, answer),
+      logAction: () => undefined,
+      beforeAction: () => undefined,
     });
     this.#run = run;
     this.time = index === 0 ? new VirtualTime({ run, onChange: () => undefined }) : at(clusters, 0).time;
     this.clients = new VirtualClients(this, this.time, (id, wake) =>
       host.node(id).node?.createDetachedWatches(wake),
     );
-    for (const node of ids) run.act({ kind: 'start', node, bootMs: 0 });
+    for (const node of ids) run.perform({ kind: 'start', node, bootMs: 0 });
     this.#catchUp();
   }
 
@@ -125,9 +125,9 @@ export class SimulatedStore {
     return this.scheduler.node(node).isUp;
   }
 
-  act(act: VirtualAct): void {
+  act(act: VirtualAction): void {
     this.#catchUp();
-    this.#run.act(act);
+    this.#run.perform(act);
     this.#catchUp();
   }
 
@@ -138,14 +138,14 @@ export class SimulatedStore {
   /** Serializes the run so far for `oxide-kv replay`. */
   get text(): Promise<string> {
     const { position } = this.#run;
-    return textOfRun({
+    return encodeRun({
       version: VERSION,
       seed: this.seed,
       nodes: this.nodes.length,
       eager: [],
       engine: 'memory',
       quiesceAfterMs: QUIESCE_AFTER_MS,
-      acts: this.#run.actsBefore(position),
+      acts: this.#run.listActionsBefore(position),
       position,
     });
   }

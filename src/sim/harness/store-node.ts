@@ -1,5 +1,5 @@
 /** A node of the simulated store, as tests and the fault injector see it. */
-import type { VirtualAct } from '../time-travel/api.ts';
+import type { VirtualAction } from '../time-travel/api.ts';
 import type { SimulatedNode } from './api.ts';
 import type { Target } from './target.ts';
 
@@ -9,7 +9,7 @@ const BOOT_MS = 50;
 interface Store {
   readonly leader: number;
   isUp(node: number): boolean;
-  act(act: VirtualAct): void;
+  act(act: VirtualAction): void;
 }
 
 export class StoreNode implements SimulatedNode, Target {

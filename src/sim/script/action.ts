@@ -2,7 +2,7 @@
  * The actions that a user can perform on a cluster. One table holds the command text and the code of each action, and is shared
  * by key bindings, the prompt and scripts.
  */
-import type { MessageAct, TimeAct, ShownCluster, TimeControl } from '../time-travel/api.ts';
+import type { MessageAction, TimeAction, ShownCluster, TimeControl } from '../time-travel/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type Groups, LEADER, type Selector, formatSelector } from '../engine/selectors.ts';
@@ -55,7 +55,7 @@ interface ActionFields {
   readonly change: { readonly change: ClusterChange };
   /** `rate` is in writes per second. Without it, the workload of the lessons is used. */
   readonly workload: { readonly isOn: boolean; readonly rate?: number };
-  readonly time: { readonly action: TimeAct };
+  readonly time: { readonly action: TimeAction };
   /** Runs time at full speed for `ms`, or until the condition holds. */
   readonly runFor: { readonly ms: number; readonly until?: Condition };
   /** Ends a lease at once. `word` is the id of the lease, or one of its keys. */
@@ -63,7 +63,7 @@ interface ActionFields {
   /** Heals all faults and deletes all keys. Members and revisions stay. */
   readonly reset: object;
   readonly expect: { readonly condition: Condition };
-  readonly message: { readonly action: MessageAct; readonly which: Selector };
+  readonly message: { readonly action: MessageAction; readonly which: Selector };
   readonly watchFault: { readonly fault: WatchFault };
   readonly requestFault: { readonly fault: RequestFault };
   /** Compacts the history of the keys; by default up to the current revision. */
@@ -147,7 +147,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   cutPower: {
     text: () => 'power cut',
     perform(_, { cluster, time }) {
-      for (const { id } of cluster.nodes) time.act({ kind: 'cutPower', node: id });
+      for (const { id } of cluster.nodes) time.perform({ kind: 'cutPower', node: id });
     },
   },
   timeout: {
@@ -158,7 +158,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
         throw new OxideError('bad_request', `n${node} is ${state}, so its election timer is not running`);
       if (cluster.view().nodes.find(({ id }) => id === node)?.status?.raft.role === 'leader')
         throw new OxideError('bad_request', `n${node} is a leader, and a leader has no election timer`);
-      time.act({ kind: 'timeout', node });
+      time.perform({ kind: 'timeout', node });
     },
   },
   isolate: {
@@ -209,7 +209,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
     text: ({ action }) => TIME_COMMANDS[action],
     perform({ action }, { time }) {
       time.steer(action);
-      return time.arrived();
+      return time.waitForStep();
     },
     isReadOnly: true,
   },
@@ -356,7 +356,7 @@ function formatChange(change: ClusterChange): string {
 }
 
 /** The command that stands for each time control. */
-export const TIME_COMMANDS: Readonly<Record<TimeAct, string>> = {
+export const TIME_COMMANDS: Readonly<Record<TimeAction, string>> = {
   run: 'run',
   stop: 'stop',
   turn: 'step',

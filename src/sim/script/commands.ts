@@ -3,7 +3,7 @@
  * action.
  */
 import type { LinkFaults } from '../../cluster/view.ts';
-import type { MessageAct, TimeAct } from '../time-travel/api.ts';
+import type { MessageAction, TimeAction } from '../time-travel/api.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
 import { LEADER, parseGroups, parseNodeId, parseSelector } from '../engine/selectors.ts';
@@ -293,11 +293,11 @@ function markSimulatedOnly(command: CommandDefinition): CommandDefinition {
   return { ...command, isSimulatedOnly: true };
 }
 
-function defineTimeCommand(action: TimeAct, does: string): CommandDefinition {
+function defineTimeCommand(action: TimeAction, does: string): CommandDefinition {
   return markSimulatedOnly(defineCommand(TIME_COMMANDS[action], does, { kind: 'time', action }));
 }
 
-function defineMessageCommand(action: MessageAct, example: string, does: string): CommandDefinition {
+function defineMessageCommand(action: MessageAction, example: string, does: string): CommandDefinition {
   const parse = (rest: string): Action | undefined => {
     const which = action === 'release' && rest !== '' ? undefined : parseSelector(rest);
     return which && { kind: 'message', action, which };

@@ -27,7 +27,7 @@ import type { Condition, ConditionResult, ConditionContext } from './conditions.
 import { expireLease } from './expire.ts';
 import { RevisionHistory } from './revision-history.ts';
 import { WriteTally } from '../linearizability/tally.ts';
-import { visitRecorder } from '../time-travel/visits.ts';
+import { createRequestListener } from '../time-travel/visits.ts';
 import { type FollowedWrite, followWrite, updateFollowedWrite } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
 
@@ -85,10 +85,10 @@ export class Executor implements ActionContext {
     this.clock = cluster.time ?? SYSTEM_CLOCK;
     this.#hasJoinedLate = (cluster.time?.commands().length ?? 0) > 0;
     this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
-    this.#fullHistory = cluster.onVisit && new ClientHistory(this.clock);
+    this.#fullHistory = cluster.onClientRequest && new ClientHistory(this.clock);
     this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
     this.#stopListening = [
-      this.#fullHistory && cluster.onVisit?.(visitRecorder(this.#fullHistory)),
+      this.#fullHistory && cluster.onClientRequest?.(createRequestListener(this.#fullHistory)),
       cluster.onView((view) => this.#trackLastWrite(view)),
     ];
     this.workload = new DemoLoad({

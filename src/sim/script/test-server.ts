@@ -54,7 +54,7 @@ export class TestStore {
       nodes,
       seed,
       quiesceAfterMs: 1,
-      answersAtOnce: true,
+      autoAdvances: true,
       isInstant: true,
     });
     const store = new TestStore(cluster, options);

@@ -10,7 +10,7 @@ import type { ClusterHandle } from '../../cluster/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 
 /** An external input to a run, which is an action of the user or of a program. */
-export type VirtualAct =
+export type VirtualAction =
   /**
    * `add` creates a node with an empty disk, which is not started and not a member yet. `remove` requires the node to be down.
    */
@@ -25,7 +25,7 @@ export type VirtualAct =
   | { readonly kind: 'isolate' | 'rejoin'; readonly node: number }
   | { readonly kind: 'heal' }
   | { readonly kind: 'link'; readonly from: number; readonly to: number; readonly faults: LinkFaults }
-  | { readonly kind: 'message'; readonly act: MessageAct; readonly which: Selector }
+  | { readonly kind: 'message'; readonly act: MessageAction; readonly which: Selector }
   | { readonly kind: 'disk'; readonly node: number; readonly disk: Hardware['disk'] }
   | { readonly kind: 'clock'; readonly node: number; readonly clock: Hardware['clock'] }
   /** Records the text of the user's next command. It has no effect on the cluster. */
@@ -44,13 +44,13 @@ export type VirtualAct =
  * Controls of virtual time. `turn` and `event` advance to the next turn that changes something, and to the next important event;
  * `turnBack` and `eventBack` show the past.
  */
-export type TimeAct = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
+export type TimeAction = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
 
 /**
  * Actions on single messages. `hold` keeps matching messages, including later ones, until `release`. `duplicate` delivers one
  * copy now and the other at its usual time.
  */
-export type MessageAct = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
+export type MessageAction = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
 
 /** The extensions that the store adds to the leader election of the paper. See `RaftConfig`. */
 export const EXTENSIONS = ['pre-vote', 'check-quorum', 'stickiness'] as const;
@@ -58,7 +58,7 @@ export const EXTENSIONS = ['pre-vote', 'check-quorum', 'stickiness'] as const;
 export type Extension = (typeof EXTENSIONS)[number];
 
 /** The setup of a new run. Its nodes are numbered from n1, and have empty disks. */
-export interface Beginning {
+export interface RunSetup {
   /** The number of nodes. */
   readonly nodes: number;
   readonly seed: number;
@@ -88,10 +88,10 @@ export interface TimeControl extends Clock {
    *
    * @throws OxideError if there is no such node
    */
-  act(act: VirtualAct): void;
-  steer(act: TimeAct): void;
+  perform(perform: VirtualAction): void;
+  steer(perform: TimeAction): void;
   /** Resolves when a step that `steer` has begun is complete or interrupted. */
-  arrived(): Promise<void>;
+  waitForStep(): Promise<void>;
   /**
    * Runs for `ms` at full speed, or until `isDone`. Requests of other programs wait until the end, as if those programs had stalled.
    *
@@ -108,7 +108,7 @@ export interface TimeControl extends Clock {
   /**
    * Ends this run and starts another. Resolves when the new nodes are running. Rejects if this run started with existing data.
    */
-  restart(beginning: Beginning): Promise<void>;
+  restart(setup: RunSetup): Promise<void>;
   /**
    * Encodes the run up to the moment shown as a text that can be replayed. Rejects if the run is too long, or started with
    * existing data.
@@ -129,7 +129,7 @@ export interface TimeControl extends Clock {
  * Called with each request from an external client. The returned function receives the reply, or `lost` if the node crashed
  * first.
  */
-export type VisitListener = (request: Request) => (answer: Reply | 'lost') => void;
+export type ClientRequestListener = (request: Request) => (response: Reply | 'lost') => void;
 
 /** The part of a cluster that screens use. `time` is set only for a cluster in virtual time. */
 export interface ShownCluster extends Omit<
@@ -152,7 +152,7 @@ export interface ShownCluster extends Omit<
    * Reports every request that arrives at the client ports, until the returned function is called. It exists only in virtual
    * time.
    */
-  onVisit?(listener: VisitListener): () => void;
+  onClientRequest?(listener: ClientRequestListener): () => void;
   /** Applies an action to single messages between nodes. It exists only in virtual time. */
-  handle?(act: MessageAct, which: Selector): void;
+  handle?(act: MessageAction, which: Selector): void;
 }

@@ -15,7 +15,7 @@ export interface ClusterData {
   /** Counts the runs on this data, from 1. */
   readonly run: number;
   /** Returns the real directory that mirrors a node's disk, or undefined if the disk exists only in memory. */
-  diskOf(id: number): DiskMirror | undefined;
+  getDiskMirror(id: number): DiskMirror | undefined;
   /** Locks the directory of a node. */
   lockNode(id: number): Promise<void>;
   /** Removes the data of a node that is down. */
@@ -34,7 +34,7 @@ export function createMemoryData({ nodes, engine, name }: DataOptions): ClusterD
   return {
     identity,
     run: identity.countRun(),
-    diskOf: () => undefined,
+    getDiskMirror: () => undefined,
     lockNode: async () => undefined,
     forget: (id) => identity.markRemoved(id),
     restore: () => undefined,

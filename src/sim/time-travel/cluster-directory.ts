@@ -17,18 +17,18 @@ export class ClusterDirectory implements ClusterData {
   readonly #lock: DirectoryLock;
   readonly #nodeLocks: Map<number, DirectoryLock> = new Map();
   /** The path of a copy of the data from the beginning of the run. It is undefined if the directory was empty. */
-  readonly #beginning: string | undefined;
-  readonly #firstIds: readonly number[];
+  readonly #initialCopy: string | undefined;
+  readonly #initialIds: readonly number[];
 
   private constructor(lock: DirectoryLock, identity: ClusterIdentity) {
     this.identity = identity;
     this.run = identity.countRun();
     this.#lock = lock;
-    this.#firstIds = identity.ids;
-    const kept = this.#firstIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
+    this.#initialIds = identity.ids;
+    const kept = this.#initialIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
     if (kept.length === 0) return;
-    this.#beginning = makeTemporaryDirectory();
-    for (const id of kept) copyData(identity.getNodeDirectory(id), join(this.#beginning, String(id)));
+    this.#initialCopy = makeTemporaryDirectory();
+    for (const id of kept) copyData(identity.getNodeDirectory(id), join(this.#initialCopy, String(id)));
   }
 
   /**
@@ -48,7 +48,8 @@ export class ClusterDirectory implements ClusterData {
       data = new ClusterDirectory(lock, identity);
       for (const id of data.identity.ids) await data.lockNode(id);
       // The copy is locked, too, or another process would remove it as a leftover. No node has the id 0.
-      if (data.#beginning !== undefined) data.#nodeLocks.set(0, await DirectoryLock.take(data.#beginning));
+      if (data.#initialCopy !== undefined)
+        data.#nodeLocks.set(0, await DirectoryLock.take(data.#initialCopy));
       return data;
     } catch (error) {
       if (data === undefined) lock.release();
@@ -57,7 +58,7 @@ export class ClusterDirectory implements ClusterData {
     }
   }
 
-  diskOf(id: number): DiskDirectory {
+  getDiskMirror(id: number): DiskDirectory {
     return new DiskDirectory(this.identity.getNodeDirectory(id));
   }
 
@@ -74,10 +75,10 @@ export class ClusterDirectory implements ClusterData {
 
   restore(): void {
     for (const id of this.identity.ids) emptyDirectory(this.identity.getNodeDirectory(id));
-    for (const id of this.#firstIds) {
+    for (const id of this.#initialIds) {
       const directory = this.identity.getNodeDirectory(id);
       emptyDirectory(directory);
-      const copy = this.#beginning === undefined ? undefined : join(this.#beginning, String(id));
+      const copy = this.#initialCopy === undefined ? undefined : join(this.#initialCopy, String(id));
       if (copy !== undefined && existsSync(copy)) copyData(copy, directory);
     }
   }
@@ -91,7 +92,7 @@ export class ClusterDirectory implements ClusterData {
   close(): void {
     for (const lock of this.#nodeLocks.values()) lock.release();
     this.#lock.release();
-    if (this.#beginning !== undefined) removeTemporaryDirectory(this.#beginning);
+    if (this.#initialCopy !== undefined) removeTemporaryDirectory(this.#initialCopy);
   }
 }
 

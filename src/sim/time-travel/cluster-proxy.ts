@@ -29,7 +29,7 @@ import {
 import { CLIENT_SESSION_IDS_END, generateSessionId } from '../../net/session.ts';
 import { ProxySession } from '../../node/proxy-session.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
-import type { VisitListener } from './api.ts';
+import type { ClientRequestListener } from './api.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
@@ -52,7 +52,7 @@ interface ProxyOptions {
   readonly isWiped: () => boolean;
   /** Begins a backup at a node. It returns undefined if the node is down. */
   readonly openBackup: (node: number) => Backup | undefined;
-  readonly onVisit: VisitListener;
+  readonly onClientRequest: ClientRequestListener;
 }
 
 interface PendingRequest {
@@ -117,7 +117,7 @@ export class ClusterProxy implements NodeService {
 
   #accept(outer: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
     const request = this.#unmaskSession(outer);
-    const recordReply = this.#options.onVisit(request);
+    const recordReply = this.#options.onClientRequest(request);
     const onReply = (reply: Reply): void => {
       recordReply(reply);
       done(this.#maskIds(reply));
@@ -182,7 +182,9 @@ export class ClusterProxy implements NodeService {
   /** Returns the leader of the highest term, or else the node with the newest data. Returns 0 if no node works. */
   #selectNode(): number {
     const { clock, listWorking } = this.#options;
-    const [best] = listWorking().toSorted((a, b) => ledTerm(b) - ledTerm(a) || b.revision - a.revision);
+    const [best] = listWorking().toSorted(
+      (a, b) => getLeaderTerm(b) - getLeaderTerm(a) || b.revision - a.revision,
+    );
     const leader = best !== undefined && best.leader === best.id ? best.id : 0;
     if (leader !== this.#leader) this.#graceUntilMs = clock.nowMs() + ELECTION_GRACE_MS;
     this.#leader = leader;
@@ -223,15 +225,15 @@ export class ClusterProxy implements NodeService {
       if (this.#isInGrace && (this.#leader === 0 || this.#last.revision < this.#revision)) return;
       if (node === 0) return this.#finish(pending, ALL_DOWN);
     } else if (this.#leader === 0) return;
-    const onAnswer = (answer: ClientResponse): void => {
-      const reply = answer === 'lost' ? LOST : answer;
+    const onResponse = (response: ClientResponse): void => {
+      const reply = response === 'lost' ? LOST : response;
       pending.attempt = undefined;
       if (reply.kind !== 'error' || !RETRYABLE.has(reply.code) || !isRepeatable(request))
         return this.#finish(pending, reply);
       if (isLocal(request) && !this.#isInGrace) return this.#finish(pending, reply);
       pending.mayHaveHappened ||= reply.code === 'unknown';
     };
-    const abandon = this.#options.clients.submit(node, request, { forward: true }, onAnswer);
+    const abandon = this.#options.clients.submit(node, request, { forward: true }, onResponse);
     pending.attempt = { node, abandon };
   }
 
@@ -293,7 +295,7 @@ export class ClusterProxy implements NodeService {
 }
 
 /** Returns the term in which a node believes it is the leader, or 0 if it does not. */
-function ledTerm({ id, leader, term }: NodeFacts): number {
+function getLeaderTerm({ id, leader, term }: NodeFacts): number {
   return leader === id ? term : 0;
 }
 

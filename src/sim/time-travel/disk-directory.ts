@@ -45,18 +45,18 @@ export class DiskDirectory implements DiskMirror {
 
   load(): DiskImage {
     const entries: Entries = new Map();
-    if (existsSync(this.#path)) entries.set(DATA_DIRECTORY, directoryOf(loadEntries(this.#path)));
-    return { root: directoryOf(entries), pendingNames: [] };
+    if (existsSync(this.#path)) entries.set(DATA_DIRECTORY, createDirectory(loadEntries(this.#path)));
+    return { root: createDirectory(entries), pendingNames: [] };
   }
 
   adopt(root: Directory): void {
-    this.#files = new Map(this.#filesBelow(root));
+    this.#files = new Map(this.#walkDataFiles(root));
   }
 
   fileSynced(file: DiskFile, changes: readonly DataChange[]): void {
     if (changes.length === 0) return;
     this.#attempt(() => {
-      for (const descriptor of this.#descriptorsOf(file))
+      for (const descriptor of this.#openDescriptors(file))
         for (const change of changes) write(descriptor, change);
     });
   }
@@ -65,7 +65,7 @@ export class DiskDirectory implements DiskMirror {
     this.#attempt(() => {
       this.#close();
       if (!root.durable.has(DATA_DIRECTORY)) emptyDirectory(this.#path);
-      const files = new Map(this.#filesBelow(root));
+      const files = new Map(this.#walkDataFiles(root));
       for (const [path, file] of files) {
         if (this.#files.get(path) === file) continue;
         mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
@@ -81,7 +81,7 @@ export class DiskDirectory implements DiskMirror {
   }
 
   /** Opens a descriptor for each name of a file. A file may have two names after a power cut. */
-  #descriptorsOf(file: DiskFile): readonly number[] {
+  #openDescriptors(file: DiskFile): readonly number[] {
     if (this.#open?.file === file) return this.#open.descriptors;
     this.#close();
     const paths = [...this.#files].flatMap(([path, each]) => (each === file ? [path] : []));
@@ -94,9 +94,9 @@ export class DiskDirectory implements DiskMirror {
     this.#open = undefined;
   }
 
-  *#filesBelow(root: Directory): Iterable<readonly [string, DiskFile]> {
+  *#walkDataFiles(root: Directory): Iterable<readonly [string, DiskFile]> {
     const data = root.durable.get(DATA_DIRECTORY);
-    if (data?.kind === 'directory') yield* filesIn(this.#path, data);
+    if (data?.kind === 'directory') yield* walkFiles(this.#path, data);
   }
 
   #attempt(run: () => void): void {
@@ -117,10 +117,10 @@ function write(descriptor: number, change: DataChange): void {
     done += writeSync(descriptor, change.bytes, done, change.bytes.length - done, change.offset + done);
 }
 
-function* filesIn(path: string, { durable }: Directory): Iterable<readonly [string, DiskFile]> {
+function* walkFiles(path: string, { durable }: Directory): Iterable<readonly [string, DiskFile]> {
   for (const [name, entry] of durable) {
     if (entry.kind === 'file') yield [join(path, name), entry];
-    else yield* filesIn(join(path, name), entry);
+    else yield* walkFiles(join(path, name), entry);
   }
 }
 
@@ -128,13 +128,13 @@ function loadEntries(path: string): Entries {
   const entries: Entries = new Map();
   for (const entry of readdirSync(path, { withFileTypes: true })) {
     const { name } = entry;
-    if (entry.isDirectory()) entries.set(name, directoryOf(loadEntries(join(path, name))));
+    if (entry.isDirectory()) entries.set(name, createDirectory(loadEntries(join(path, name))));
     else if (entry.isFile() && !name.startsWith(LOCK_PREFIX))
       entries.set(name, createFile(new Uint8Array(readFileSync(join(path, name)))));
   }
   return entries;
 }
 
-function directoryOf(entries: Entries): Directory {
+function createDirectory(entries: Entries): Directory {
   return { kind: 'directory', cached: new Map(entries), durable: entries };
 }

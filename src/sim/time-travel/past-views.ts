@@ -41,7 +41,7 @@ export class PastViews {
     const last = this.#views.at(-1);
     const isAgain = last !== undefined && last.view.atMs === view.atMs;
     if (isAgain) this.#views.pop();
-    const nodes = view.nodes.map((node, i) => keepSame(last?.view.nodes[i], node));
+    const nodes = view.nodes.map((node, i) => shareUnchangedParts(last?.view.nodes[i], node));
     this.#views.push({
       view: { ...view, nodes },
       position,
@@ -97,20 +97,20 @@ export class PastViews {
 }
 
 /** Reuses the large parts of the last view that did not change. */
-function keepSame(last: NodeView | undefined, node: NodeView): NodeView {
+function shareUnchangedParts(last: NodeView | undefined, node: NodeView): NodeView {
   const [before, status] = [last?.status, node.status];
   if (before === undefined || status === undefined) return node;
   const { raft, local } = status;
-  const peers = same(before.raft.peers, raft.peers);
-  const members = same(before.members, status.members);
-  const engine = same(before.engine, status.engine);
-  const log = same(before.local.log, local.log);
-  const terms = same(before.local.terms, local.terms);
-  const recentKeys = same(before.local.recentKeys, local.recentKeys);
+  const peers = reuseIfEqual(before.raft.peers, raft.peers);
+  const members = reuseIfEqual(before.members, status.members);
+  const engine = reuseIfEqual(before.engine, status.engine);
+  const log = reuseIfEqual(before.local.log, local.log);
+  const terms = reuseIfEqual(before.local.terms, local.terms);
+  const recentKeys = reuseIfEqual(before.local.recentKeys, local.recentKeys);
   const parts = { raft: { ...raft, peers }, members, engine, local: { ...local, log, terms, recentKeys } };
   return { ...node, status: { ...status, ...parts } };
 }
 
-function same<T>(before: T, value: T): T {
+function reuseIfEqual<T>(before: T, value: T): T {
   return JSON.stringify(before) === JSON.stringify(value) ? before : value;
 }

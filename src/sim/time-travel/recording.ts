@@ -24,13 +24,13 @@ import { line, truncatedText } from '../../net/watch-codec.ts';
 import { NODES_MAX } from '../../net/faults.ts';
 import { parseSelector, formatSelector } from '../engine/selectors.ts';
 import type { LinkFaults } from '../../cluster/view.ts';
-import type { VirtualAct } from './api.ts';
+import type { VirtualAction } from './api.ts';
 
 /** This is enough for one hour of the demo's load. */
-const ACTS_MAX = 100_000;
+const ACTIONS_MAX = 100_000;
 /** The maximum total size of the recorded requests. */
 const BYTES_MAX = 32 * 1024 * 1024;
-const ACTS_PER_FRAME = 1000;
+const ACTIONS_PER_FRAME = 1000;
 
 /** A position in a run, between two steps. */
 export interface Position {
@@ -49,16 +49,16 @@ export interface RecordedCommand {
   readonly text: string;
 }
 
-export interface RecordedAct {
+export interface RecordedAction {
   readonly position: Position;
-  readonly act: VirtualAct;
+  readonly act: VirtualAction;
 }
 
 const BOOT_MS_MAX = 60_000;
 const STEPS_MAX = 1_000_000_000;
 const HASH_CHARS = 16;
 /** The start of a run. */
-export const BEGINNING: Position = { step: 0, atMs: 0, actCount: 0, hash: '' };
+export const START_POSITION: Position = { step: 0, atMs: 0, actCount: 0, hash: '' };
 
 const node = natural(1, NODES_MAX);
 const nodes = array(node, NODES_MAX);
@@ -67,7 +67,7 @@ const faults: Schema<LinkFaults> = struct({
   loss: optional(float(0)),
   delayMs: optional(float(0)),
 });
-const anyAct: Schema<VirtualAct> = variants({
+const anyAction: Schema<VirtualAction> = variants({
   add: [1, { node }],
   remove: [2, { node }],
   start: [3, { node, bootMs: natural(0, BOOT_MS_MAX) }],
@@ -104,18 +104,22 @@ const step = struct({
   passedMs: optional(natural()),
   atMs: optional(float()),
   hash: text(HASH_CHARS),
-  act: anyAct,
+  act: anyAction,
 });
 type Step = typeof step extends Schema<infer T> ? T : never;
 
 /**
  * The schema of a list of actions. `actCount` counts from the first action in the list, which need not be the first of the run.
  */
-export const acts: Schema<readonly RecordedAct[]> = via(array(step, ACTS_MAX), stepsOf, actsOf);
+export const acts: Schema<readonly RecordedAction[]> = via(
+  array(step, ACTIONS_MAX),
+  encodeSteps,
+  decodeSteps,
+);
 
-function stepsOf(recorded: readonly RecordedAct[]): readonly Step[] {
+function encodeSteps(recorded: readonly RecordedAction[]): readonly Step[] {
   return recorded.map(({ position, act: done }, i) => {
-    const before = recorded[i - 1]?.position ?? BEGINNING;
+    const before = recorded[i - 1]?.position ?? START_POSITION;
     const passedMs = Math.round(position.atMs - before.atMs);
     const isWhole = passedMs >= 0 && before.atMs + passedMs === position.atMs;
     const time = isWhole ? { passedMs } : { atMs: position.atMs };
@@ -123,20 +127,20 @@ function stepsOf(recorded: readonly RecordedAct[]): readonly Step[] {
   });
 }
 
-function actsOf(steps: readonly Step[]): readonly RecordedAct[] {
-  let before = BEGINNING;
+function decodeSteps(steps: readonly Step[]): readonly RecordedAction[] {
+  let before = START_POSITION;
   return steps.map(({ steps: passed, passedMs = 0, atMs = before.atMs + passedMs, hash, act: done }, i) => {
     before = { step: before.step + passed, atMs, actCount: i, hash };
     return { position: before, act: done };
   });
 }
 
-const ACTS: Codec<readonly RecordedAct[]> = createCodec('acts', acts);
+const ACTIONS: Codec<readonly RecordedAction[]> = createCodec('acts', acts);
 
 export class Recording {
-  /** Older actions are encoded in frames of {@link ACTS_PER_FRAME}, because they would take ten times the memory as objects. */
+  /** Older actions are encoded in frames of {@link ACTIONS_PER_FRAME}, because they would take ten times the memory as objects. */
   readonly #frames: Uint8Array[] = [];
-  #newest: RecordedAct[] = [];
+  #newest: RecordedAction[] = [];
   readonly #commands: RecordedCommand[] = [];
   #count = 0;
   #bytes = 0;
@@ -151,17 +155,17 @@ export class Recording {
   }
 
   /** Records an action. Once the recording is full, nothing more is recorded, because actions after a gap cannot be replayed. */
-  add(recorded: RecordedAct): void {
-    const bytes = bytesOf(recorded.act);
+  add(recorded: RecordedAction): void {
+    const bytes = countRequestBytes(recorded.act);
     const { act, position } = recorded;
     const isWhole = this.#keptCount === this.#count;
     this.#count += 1;
-    if (!isWhole || this.#keptCount >= ACTS_MAX || this.#bytes + bytes > BYTES_MAX) return;
+    if (!isWhole || this.#keptCount >= ACTIONS_MAX || this.#bytes + bytes > BYTES_MAX) return;
     this.#newest.push(recorded);
     this.#bytes += bytes;
     if (act.kind === 'command') this.#commands.push({ position, text: act.text });
-    if (this.#newest.length < ACTS_PER_FRAME) return;
-    this.#frames.push(ACTS.encode(this.#newest));
+    if (this.#newest.length < ACTIONS_PER_FRAME) return;
+    this.#frames.push(ACTIONS.encode(this.#newest));
     this.#newest = [];
   }
 
@@ -170,28 +174,28 @@ export class Recording {
    *
    * @throws OxideError if not all of them were recorded
    */
-  before(position: Position): readonly RecordedAct[] {
+  listActionsBefore(position: Position): readonly RecordedAction[] {
     if (position.actCount > this.#keptCount)
       throw new OxideError(
         'too_large',
         `the recording is full: it ends after ${this.#keptCount} actions, before that moment`,
       );
-    return [...this.#frames.flatMap(unpacked), ...this.#newest].slice(0, position.actCount);
+    return [...this.#frames.flatMap(decodeFrame), ...this.#newest].slice(0, position.actCount);
   }
 
   get #keptCount(): number {
-    return this.#frames.length * ACTS_PER_FRAME + this.#newest.length;
+    return this.#frames.length * ACTIONS_PER_FRAME + this.#newest.length;
   }
 }
 
-function unpacked(frame: Uint8Array, frameIndex: number): readonly RecordedAct[] {
-  return ACTS.decode(frame).map(({ position, act }) => ({
-    position: { ...position, actCount: frameIndex * ACTS_PER_FRAME + position.actCount },
+function decodeFrame(frame: Uint8Array, frameIndex: number): readonly RecordedAction[] {
+  return ACTIONS.decode(frame).map(({ position, act }) => ({
+    position: { ...position, actCount: frameIndex * ACTIONS_PER_FRAME + position.actCount },
     act,
   }));
 }
 
-function bytesOf(act: VirtualAct): number {
+function countRequestBytes(act: VirtualAction): number {
   if (act.kind !== 'request') return 0;
   const fields: readonly unknown[] = Object.values(act.request);
   return fields.reduce((sum: number, field) => sum + (field instanceof Uint8Array ? field.length : 0), 0);

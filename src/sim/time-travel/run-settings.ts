@@ -7,16 +7,16 @@ import type { Scheduler } from '../engine/scheduler.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { SLOW_SYNC_MS } from '../../cluster/hardware.ts';
 import type { Hardware, LinkView } from '../../cluster/view.ts';
-import { type Beginning, EXTENSIONS } from './api.ts';
+import { type RunSetup, EXTENSIONS } from './api.ts';
 
 type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' | 'observer' | 'trace'>;
 
-export interface RunSettings extends Pick<Beginning, 'seed' | 'eager' | 'isTraced'> {
-  /** See `Beginning`. */
+export interface RunSettings extends Pick<RunSetup, 'seed' | 'eager' | 'isTraced'> {
+  /** See `RunSetup`. */
   readonly broken: string | undefined;
   readonly singleEntries?: true | undefined;
   readonly omitsNoop?: true | undefined;
-  readonly extensions?: Beginning['extensions'];
+  readonly extensions?: RunSetup['extensions'];
   readonly nodes: readonly number[];
   /** The initial voters. */
   readonly founders: readonly number[];
@@ -45,16 +45,16 @@ const QUALITY: LinkQuality = {
   reorder: 0,
   framesMax: 100_000,
 };
-const PACE: NodeTiming = {
+const TIMING: NodeTiming = {
   turnMs: 0.1,
   turnJitterMs: 0.1,
   clientMs: 1,
   timersFirst: false,
   dropsOldFrames: true,
 };
-const INSTANT_PACE: NodeTiming = { ...PACE, turnMs: 0, turnJitterMs: 0, clientMs: 0, isInstant: true };
+const INSTANT_TIMING: NodeTiming = { ...TIMING, turnMs: 0, turnJitterMs: 0, clientMs: 0, isInstant: true };
 
-export function linkQuality(
+export function createLinkQuality(
   { loss, delayMs }: Pick<LinkView, 'loss' | 'delayMs'>,
   isInstant = false,
 ): LinkQuality {
@@ -81,7 +81,7 @@ const KEPT_WRITES = 5000;
  */
 const TEST_SERVER_HISTORY = { historyRevisions: Number.MAX_SAFE_INTEGER, historyBytesMax: 64 * 2 ** 20 };
 /** An upper bound on how often a node starts in one run. */
-const LIVES_MAX = 1_000_000;
+const BOOTS_MAX = 1_000_000;
 /**
  * The distance between the election timeouts of eager nodes, and the width of the range of each, as fractions of the shortest
  * timeout. The gap between two ranges is longer than a heartbeat interval, so the order holds even if a node misses the last heartbeat.
@@ -98,12 +98,12 @@ function orderTimeouts(eager: readonly number[], id: number): Partial<RaftConfig
 }
 
 /** Derives the seed of all randomness in a run, including that of its disks. */
-export function runSeed(seed: number): string {
+export function deriveRunSeed(seed: number): string {
   return `demo/${seed}`;
 }
 
 /** Builds the options of the scheduler. The same settings always give the same run. */
-export function schedulerOptions(choice: RunSettings): SchedulerOptions {
+export function buildSchedulerOptions(choice: RunSettings): SchedulerOptions {
   const {
     seed,
     nodes,
@@ -122,7 +122,7 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
     nodes,
     plan: {
       voters: founders,
-      seed: runSeed(seed),
+      seed: deriveRunSeed(seed),
       raft: {
         electionMs: ELECTION_MS,
         // 100 ms is etcd's default. While a node is down the others never quiesce, so heartbeats are the whole cost of an idle
@@ -147,9 +147,9 @@ export function schedulerOptions(choice: RunSettings): SchedulerOptions {
       broken,
     },
     tuneNode: (id) => orderTimeouts(eager, id),
-    pace: isInstant ? INSTANT_PACE : PACE,
-    quality: linkQuality({ loss: 0, delayMs: 0 }, isInstant),
-    earlierBoots: (run - 1) * LIVES_MAX,
+    pace: isInstant ? INSTANT_TIMING : TIMING,
+    quality: createLinkQuality({ loss: 0, delayMs: 0 }, isInstant),
+    earlierBoots: (run - 1) * BOOTS_MAX,
   };
 }
 

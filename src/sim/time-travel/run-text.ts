@@ -20,16 +20,16 @@ import {
 } from '../../lib/codec/schema.ts';
 import { line } from '../../net/watch-codec.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
-import { type Beginning, EXTENSIONS } from './api.ts';
-import { type Position, type RecordedAct, acts } from './recording.ts';
+import { type RunSetup, EXTENSIONS } from './api.ts';
+import { type Position, type RecordedAction, acts } from './recording.ts';
 
-export interface SharedRun extends Beginning {
+export interface SharedRun extends RunSetup {
   /** The version of the program that recorded the run. Another version may behave differently. */
   readonly version: string;
   readonly engine: EngineKind;
   /** See `ClusterOptions`. */
   readonly quiesceAfterMs?: number;
-  readonly acts: readonly RecordedAct[];
+  readonly acts: readonly RecordedAction[];
   /** The end of the run. */
   readonly position: Position;
 }
@@ -38,12 +38,12 @@ const FORMAT = '1';
 const TEXT_CHARS_MAX = 8 * 1024 * 1024;
 const FRAME_BYTES_MAX = 64 * 1024 * 1024;
 /** Hashes detect a replay that diverges. A hash takes as much space as two actions, so not every action has one. */
-const ACTS_PER_HASH = 50;
+const ACTIONS_PER_HASH = 50;
 /** A longer run would take hours to replay. */
 const DAY_MS = 86_400_000;
 const STEPS_MAX = 1_000_000_000;
 const VERSION = /^\d+\.\d+\.\d+[\w.+-]{0,40}$/;
-const FOUNDERS_MAX = 9;
+const INITIAL_MEMBERS_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
 
 const RUN: Codec<SharedRun> = createCodec(
@@ -51,8 +51,8 @@ const RUN: Codec<SharedRun> = createCodec(
   struct({
     version: line,
     seed: natural(0, SEED_MAX),
-    nodes: natural(1, FOUNDERS_MAX),
-    eager: array(natural(1, FOUNDERS_MAX), FOUNDERS_MAX),
+    nodes: natural(1, INITIAL_MEMBERS_MAX),
+    eager: array(natural(1, INITIAL_MEMBERS_MAX), INITIAL_MEMBERS_MAX),
     engine: enumeration('memory', 'lsm'),
     quiesceAfterMs: optional(natural()),
     acts,
@@ -69,14 +69,14 @@ const RUN: Codec<SharedRun> = createCodec(
  *
  * @throws OxideError if the text would be too long
  */
-export async function textOfRun(run: SharedRun): Promise<string> {
+export async function encodeRun(run: SharedRun): Promise<string> {
   const thinned = run.acts.map(({ position, act }, i) => {
-    const hash = i % ACTS_PER_HASH === ACTS_PER_HASH - 1 ? position.hash : '';
+    const hash = i % ACTIONS_PER_HASH === ACTIONS_PER_HASH - 1 ? position.hash : '';
     return { position: { ...position, hash }, act };
   });
   const bytes = RUN.encode({ ...run, acts: thinned });
-  const body = await packed(bytes);
-  const text = `okv${FORMAT}.${body}.${checksumOf(body)}`;
+  const body = await packBytes(bytes);
+  const text = `okv${FORMAT}.${body}.${computeChecksum(body)}`;
   if (text.length <= TEXT_CHARS_MAX) return text;
   throw new OxideError('too_large', `its text would have more than ${TEXT_CHARS_MAX} characters`);
 }
@@ -86,30 +86,31 @@ export async function textOfRun(run: SharedRun): Promise<string> {
  *
  * @throws OxideError if the text is not a valid run
  */
-export async function runOfText(text: string): Promise<SharedRun> {
-  if (text.length > TEXT_CHARS_MAX) throw refusal(`it has more than ${TEXT_CHARS_MAX} characters`);
+export async function decodeRun(text: string): Promise<SharedRun> {
+  if (text.length > TEXT_CHARS_MAX) throw createDecodeError(`it has more than ${TEXT_CHARS_MAX} characters`);
   const [, format, body = '', checksum] =
     /okv(\d{1,4})\.([\w-]+)\.([0-9a-f]{8})/.exec(text.replaceAll(/[\s│|]+/g, '')) ?? [];
-  if (format === undefined) throw refusal('it does not look like "okv1.….…", or a part of it is missing');
+  if (format === undefined)
+    throw createDecodeError('it does not look like "okv1.….…", or a part of it is missing');
   if (format !== FORMAT)
-    throw refusal(`it has format ${format}, and this version of oxide-kv knows format ${FORMAT}`);
-  if (checksumOf(body) !== checksum) throw refusal('it is damaged: its checksum is wrong');
-  const run = RUN.decodeIfValid(await inflated(body));
-  if (run === undefined || !isPossible(run)) throw refusal('its contents are invalid');
+    throw createDecodeError(`it has format ${format}, and this version of oxide-kv knows format ${FORMAT}`);
+  if (computeChecksum(body) !== checksum) throw createDecodeError('it is damaged: its checksum is wrong');
+  const run = RUN.decodeIfValid(await inflateRunBody(body));
+  if (run === undefined || !isValidRun(run)) throw createDecodeError('its contents are invalid');
   return run;
 }
 
-async function inflated(body: string): Promise<Uint8Array> {
+async function inflateRunBody(body: string): Promise<Uint8Array> {
   try {
-    return await unpacked(body);
+    return await unpackBytes(body);
   } catch (error) {
     throw new OxideError('bad_request', 'Cannot read this run: it cannot be unpacked', { cause: error });
   }
 }
 
 /** Deflates bytes and encodes them in base64url, so that they fit in a URL. */
-export async function packed(bytes: Uint8Array): Promise<string> {
-  const deflated = await passed(bytes, new CompressionStream('deflate-raw'));
+export async function packBytes(bytes: Uint8Array): Promise<string> {
+  const deflated = await pipeBytes(bytes, new CompressionStream('deflate-raw'));
   // The `Buffer` of the browser build has no base64url encoding, but its base64 decoder accepts that alphabet.
   return Buffer.from(deflated)
     .toString('base64')
@@ -118,15 +119,15 @@ export async function packed(bytes: Uint8Array): Promise<string> {
     .replace(/=+$/, '');
 }
 
-/** Reverses {@link packed}. Rejects if the text is invalid, or if it inflates to more than `bytesMax`. */
-export async function unpacked(text: string, bytesMax: number = FRAME_BYTES_MAX): Promise<Uint8Array> {
-  return await passed(Buffer.from(text, 'base64'), new DecompressionStream('deflate-raw'), bytesMax);
+/** Reverses {@link packBytes}. Rejects if the text is invalid, or if it inflates to more than `bytesMax`. */
+export async function unpackBytes(text: string, bytesMax: number = FRAME_BYTES_MAX): Promise<Uint8Array> {
+  return await pipeBytes(Buffer.from(text, 'base64'), new DecompressionStream('deflate-raw'), bytesMax);
 }
 
 /**
  * Pipes `bytes` through a web stream, which works in both Node.js and browsers. Rejects if the output is larger than `bytesMax`.
  */
-async function passed(
+async function pipeBytes(
   bytes: Uint8Array,
   stream: CompressionStream | DecompressionStream,
   bytesMax: number = FRAME_BYTES_MAX,
@@ -145,16 +146,16 @@ async function passed(
   return new Uint8Array(Buffer.concat(parts));
 }
 
-function refusal(why: string): OxideError {
+function createDecodeError(why: string): OxideError {
   return new OxideError('bad_request', `Cannot read this run: ${why}`);
 }
 
-function checksumOf(body: string): string {
+function computeChecksum(body: string): string {
   return crc32(utf8(body)).toString(16).padStart(8, '0');
 }
 
 /** Whether the positions are in order and within the limits. */
-function isPossible({ version, acts: done, position }: SharedRun): boolean {
+function isValidRun({ version, acts: done, position }: SharedRun): boolean {
   const positions = [...done.map((each) => each.position), position];
   const isInOrder = positions.every(({ step, atMs }, i) => {
     const before = positions[i - 1];

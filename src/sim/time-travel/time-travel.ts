@@ -8,11 +8,11 @@ import { OxideError } from '../../lib/errors.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
 import type { MutantRegistry, NodeHost } from '../engine/host.ts';
-import type { Beginning, TimeAct, TimeControl, TimedCommand, VirtualAct } from './api.ts';
+import type { RunSetup, TimeAction, TimeControl, TimedCommand, VirtualAction } from './api.ts';
 import type { PastViews } from './past-views.ts';
-import { BEGINNING, type Position } from './recording.ts';
+import { START_POSITION, type Position } from './recording.ts';
 import { type RunSettings, pickChoices } from './run-settings.ts';
-import { type SharedRun, textOfRun } from './run-text.ts';
+import { type SharedRun, encodeRun } from './run-text.ts';
 import type { SafetyProperty, Trace, Violation } from './trace.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualNodes } from './virtual-nodes.ts';
@@ -21,19 +21,19 @@ import type { VirtualTime } from './virtual-time.ts';
 
 const NO_TRACE: Trace = [];
 
-interface Parts {
+interface TimeTravelOptions {
   readonly run: VirtualRun;
   readonly past: PastViews;
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
   readonly nodes: VirtualNodes;
   readonly identity: ClusterIdentity;
-  readonly breaker: MutantRegistry | undefined;
+  readonly mutantRegistry: MutantRegistry | undefined;
   /** Replaces all nodes with new ones, in their state at the start of the run. */
   readonly startOver: (why: string) => NodeHost;
   /** Called with an event when the run has reached its new position. */
-  readonly arrived: (kind: 'fork' | 'undo' | 'begin', text: string) => void;
-  readonly changed: () => void;
+  readonly onArrived: (kind: 'fork' | 'undo' | 'begin', text: string) => void;
+  readonly onChange: () => void;
 }
 
 interface Rewind {
@@ -47,13 +47,13 @@ interface Rewind {
 
 /** The methods without a comment are described in {@link TimeControl}. */
 export class TimeTravel implements TimeControl {
-  readonly #parts: Parts;
+  readonly #options: TimeTravelOptions;
   #isRewinding = false;
   #isPlaying = false;
   #rewinding: Promise<unknown> = Promise.resolve();
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(options: TimeTravelOptions) {
+    this.#options = options;
   }
 
   /** Whether a shared run is being replayed, whose events are new to this user. */
@@ -63,50 +63,50 @@ export class TimeTravel implements TimeControl {
 
   /** Whether the present events repeat ones that the user has already seen. */
   get isAlreadyShown(): boolean {
-    return this.#parts.run.isReplaying && !this.isPlaying;
+    return this.#options.run.isReplaying && !this.isPlaying;
   }
 
   nowMs(): number {
-    return this.#parts.clock.nowMs();
+    return this.#options.clock.nowMs();
   }
 
   soon(call: () => void): void {
-    this.#parts.clock.soon(call);
+    this.#options.clock.soon(call);
   }
 
   every(ms: number, call: () => void, holds?: boolean): () => void {
-    return this.#parts.clock.every(ms, call, holds);
+    return this.#options.clock.every(ms, call, holds);
   }
 
-  arrived(): Promise<void> {
-    return this.#parts.clock.arrived();
+  waitForStep(): Promise<void> {
+    return this.#options.clock.waitForStep();
   }
 
-  act(act: VirtualAct): void {
-    if ('node' in act) this.#parts.nodes.get(act.node);
-    this.#parts.run.act(act);
+  perform(act: VirtualAction): void {
+    if ('node' in act) this.#options.nodes.get(act.node);
+    this.#options.run.perform(act);
   }
 
   runFor(ms: number, isDone: () => boolean): Promise<boolean> {
-    this.#parts.past.leave();
-    return this.#parts.clock.runFor(ms, isDone);
+    this.#options.past.leave();
+    return this.#options.clock.runFor(ms, isDone);
   }
 
   trace(): Trace {
-    return this.#parts.run.recorder?.trace ?? NO_TRACE;
+    return this.#options.run.recorder?.trace ?? NO_TRACE;
   }
 
   violation(property?: SafetyProperty): Violation | undefined {
-    return this.#parts.run.recorder?.findViolation(property);
+    return this.#options.run.recorder?.findViolation(property);
   }
 
   commands(): readonly TimedCommand[] {
-    return this.#parts.run.commands.map(({ position, text }) => ({ atMs: position.atMs, text }));
+    return this.#options.run.commands.map(({ position, text }) => ({ atMs: position.atMs, text }));
   }
 
   /** Steps through the past views first, and advances the run only when the present is shown. */
-  steer(act: TimeAct): void {
-    const { past, clock, changed } = this.#parts;
+  steer(act: TimeAction): void {
+    const { past, clock, onChange } = this.#options;
     if (this.#isRewinding || this.#isPlaying) return;
     switch (act) {
       case 'turnBack':
@@ -114,12 +114,12 @@ export class TimeTravel implements TimeControl {
         this.#checkRecorded();
         clock.steer('stop');
         past.back(act === 'turnBack' ? 'turn' : 'event');
-        return changed();
+        return onChange();
       case 'turn':
       case 'event':
         if (past.shown === undefined) return clock.steer(act);
         past.forward(act);
-        return changed();
+        return onChange();
       case 'run':
       case 'stop':
         past.leave();
@@ -133,15 +133,16 @@ export class TimeTravel implements TimeControl {
   }
 
   begin(text: string): Promise<void> | undefined {
-    const { run, past } = this.#parts;
+    const { run, past } = this.#options;
     const { position } = past;
-    if (position !== undefined) return this.#goBack(position).then(() => run.act({ kind: 'command', text }));
-    run.act({ kind: 'command', text });
+    if (position !== undefined)
+      return this.#goBack(position).then(() => run.perform({ kind: 'command', text }));
+    run.perform({ kind: 'command', text });
     return undefined;
   }
 
   async undo(): Promise<string> {
-    const { run, past } = this.#parts;
+    const { run, past } = this.#options;
     this.#checkRecorded();
     const { actCount } = past.position ?? run.position;
     const command = run.commands.findLast(({ position }) => position.actCount < actCount);
@@ -150,93 +151,93 @@ export class TimeTravel implements TimeControl {
     return command.text;
   }
 
-  async restart(beginning: Beginning): Promise<void> {
-    const { run, identity, nodes, breaker } = this.#parts;
+  async restart(setup: RunSetup): Promise<void> {
+    const { run, identity, nodes, mutantRegistry } = this.#options;
     if (!identity.isNew)
       throw new OxideError(
         'bad_request',
         'a new run needs an empty store, and this one started with existing data',
       );
-    breaker?.(beginning.broken);
-    const ids = Array.from({ length: beginning.nodes }, (_, i) => i + 1);
+    mutantRegistry?.(setup.broken);
+    const ids = Array.from({ length: setup.nodes }, (_, i) => i + 1);
     identity.markUsed(ids.length);
     const settings = {
       ...run.settings,
-      ...pickChoices(beginning),
-      isTraced: beginning.isTraced,
+      ...pickChoices(setup),
+      isTraced: setup.isTraced,
       nodes: ids,
       founders: ids,
     };
-    await this.#keep(this.#rewind({ to: BEGINNING, why: 'Another run begins', settings }));
+    await this.#trackRewind(this.#rewind({ to: START_POSITION, why: 'Another run begins', settings }));
     // The id of a node that this run adds must not depend on earlier runs.
     identity.releaseRemovedIds();
     await nodes.startAll();
   }
 
   async share(): Promise<string> {
-    const { run, past, identity } = this.#parts;
+    const { run, past, identity } = this.#options;
     this.#checkRecorded();
     if (!identity.isNew)
       throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
     const { seed, eager, ...choices } = pickChoices(run.settings);
     const { nodes, quiesceAfterMs } = run.settings;
     const position = past.position ?? run.position;
-    return await textOfRun({
+    return await encodeRun({
       version: VERSION,
       seed,
       nodes: nodes.length,
       eager,
       engine: identity.engine,
       ...omitUndefined({ ...choices, quiesceAfterMs }),
-      acts: run.actsBefore(position),
+      acts: run.listActionsBefore(position),
       position,
     });
   }
 
   /** Replays a shared run to its end. The present run must be empty. */
   async play({ acts, position }: SharedRun, host: NodeHost): Promise<void> {
-    const { run, clock, identity, changed } = this.#parts;
+    const { run, clock, identity, onChange } = this.#options;
     for (const { act } of acts) if (act.kind === 'add') identity.markUsed(act.node);
     this.#isPlaying = true;
     try {
-      await this.#keep(run.replay(host, position, acts));
+      await this.#trackRewind(run.replay(host, position, acts));
     } finally {
       this.#isPlaying = false;
       clock.adopt();
-      changed();
+      onChange();
     }
   }
 
   /** Stops a replay. */
   async close(): Promise<void> {
-    this.#parts.run.close();
+    this.#options.run.close();
     await this.#rewinding;
   }
 
   #checkRecorded(): void {
-    if (this.#parts.run.settings.isInstant === true)
+    if (this.#options.run.settings.isInstant === true)
       throw new OxideError('bad_request', 'this store does not record its run: use "reset" to start over');
   }
 
   #goBack(to: Position, undone?: string): Promise<void> {
     const why = `The run branches off at ${(to.atMs / 1000).toFixed(3)} s`;
-    return this.#keep(this.#rewind({ to, why, undone }));
+    return this.#trackRewind(this.#rewind({ to, why, undone }));
   }
 
-  #keep(rewinding: Promise<void>): Promise<void> {
+  #trackRewind(rewinding: Promise<void>): Promise<void> {
     this.#rewinding = rewinding.catch(() => undefined);
     return rewinding;
   }
 
   /** During the replay, the view shows the target position, or the end of the run that is being replaced. */
   async #rewind({ to, why, undone, settings }: Rewind): Promise<void> {
-    const { run, past, clock, clients, nodes, startOver, arrived, changed } = this.#parts;
+    const { run, past, clock, clients, nodes, startOver, onArrived, onChange } = this.#options;
     if (this.#isRewinding) throw new OxideError('paused', 'the run is being replayed: wait a moment');
-    run.actsBefore(to);
+    run.listActionsBefore(to);
     this.#isRewinding = true;
     clock.steer('stop');
     past.lookAt(settings === undefined ? to : run.position);
-    changed();
+    onChange();
     try {
       await clients.endRequests(why);
       if (settings !== undefined) run.settings = settings;
@@ -247,8 +248,8 @@ export class TimeTravel implements TimeControl {
       else past.clear();
       this.#isRewinding = false;
       await nodes.match();
-      if (undone !== undefined) arrived('undo', `undoes: ${undone}`);
-      else arrived(settings === undefined ? 'fork' : 'begin', why);
+      if (undone !== undefined) onArrived('undo', `undoes: ${undone}`);
+      else onArrived(settings === undefined ? 'fork' : 'begin', why);
     }
   }
 }

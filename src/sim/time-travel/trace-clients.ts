@@ -38,20 +38,20 @@ export class TraceClients {
    */
   end(
     id: number,
-    answer: ClientResponse,
+    reply: ClientResponse,
     findEntry: (server: number, index: number) => LogEntry | undefined,
   ): Occurrence | undefined {
     const open = this.#open.get(id);
     if (open === undefined) return undefined;
     this.#open.delete(id);
     const { server, attempt } = open;
-    const result = attempt.end(answer);
+    const result = attempt.end(reply);
     const response = { kind: 'response', id, server, entry: undefined } as const;
-    if (answer === 'lost' || (answer.kind === 'error' && answer.code === 'unknown'))
+    if (reply === 'lost' || (reply.kind === 'error' && reply.code === 'unknown'))
       return { ...response, outcome: 'unknown', text: 'outcome unknown' };
-    if (answer.kind === 'error')
-      return { ...response, outcome: 'rejected', text: answer.code.replaceAll('_', ' ') };
-    const entry = answer.kind === 'done' ? findEntry(server, answer.index) : undefined;
+    if (reply.kind === 'error')
+      return { ...response, outcome: 'rejected', text: reply.code.replaceAll('_', ' ') };
+    const entry = reply.kind === 'done' ? findEntry(server, reply.index) : undefined;
     return { ...response, outcome: 'ok', text: describeResponse(shortened(result)), entry };
   }
 

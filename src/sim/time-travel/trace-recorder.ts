@@ -2,7 +2,7 @@
 import type { LinkView } from '../../cluster/view.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
-import type { VirtualAct } from './api.ts';
+import type { VirtualAction } from './api.ts';
 import { SafetyChecker, findEntry } from './safety.ts';
 import { TraceClients } from './trace-clients.ts';
 import { TraceServers } from './trace-servers.ts';
@@ -51,19 +51,19 @@ export class TraceRecorder {
   }
 
   /** Records the effects of an action that has just been executed. */
-  recordAct(act: VirtualAct): void {
+  recordAction(action: VirtualAction): void {
     const links = this.#listFaultyLinks().map(({ from, to, blocked, loss }) => {
       return { from, to, fault: blocked ? 'cut' : loss > 0 ? 'lossy' : 'slow' } as const;
     });
     if (JSON.stringify(links) !== JSON.stringify(this.#links)) this.#links = links;
     let occurrence: Occurrence | undefined;
-    if (act.kind === 'command') occurrence = { kind: 'command', text: act.text };
-    if (act.kind === 'request') occurrence = this.#clients.begin(act.id, act.node, act.request);
+    if (action.kind === 'command') occurrence = { kind: 'command', text: action.text };
+    if (action.kind === 'request') occurrence = this.#clients.begin(action.id, action.node, action.request);
     this.#record('act', occurrence);
   }
 
   /** Records the response to a request, when it reaches its client. */
-  recordAnswer(id: number, answer: ClientResponse): void {
+  recordResponse(id: number, answer: ClientResponse): void {
     const response = this.#clients.end(id, answer, (serverId, index) => {
       const server = this.#frames.at(-1)?.servers.find((each) => each.id === serverId);
       return server && findEntry(server, index);
@@ -118,8 +118,8 @@ export class TraceRecorder {
       // An arrival gets no frame of its own, since the receiver's turn follows at once. A loss does.
       const isArrival =
         cause !== 'act' && nodes.some((node) => node.frames.length > 0 && node.pausedUntilMs <= nowMs);
-      const news = pending.filter((each) => !last.pending.includes(each));
-      if (news.every(({ status }) => isArrival && status !== 'lost')) return;
+      const changed = pending.filter((each) => !last.pending.includes(each));
+      if (changed.every(({ status }) => isArrival && status !== 'lost')) return;
     }
     this.#frames.push(frame);
     this.#published = undefined;

@@ -58,7 +58,7 @@ export class TraceServers {
         faults: listFaults(node),
         ...this.#readRaft(node, before, received),
       } as const;
-      const state = share(before?.state, read);
+      const state = reuseUnchanged(before?.state, read);
       this.#readings.set(id, { state, sources, seen: observation });
       return state;
     });
@@ -132,7 +132,7 @@ function updateLog(
 }
 
 /** Reuses the earlier state, or at least its log, if the new one is equal to it. */
-function share(before: ServerState | undefined, state: ServerState): ServerState {
+function reuseUnchanged(before: ServerState | undefined, state: ServerState): ServerState {
   if (before === undefined) return state;
   const isSameLog =
     before.log === state.log ||

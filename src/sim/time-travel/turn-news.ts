@@ -13,7 +13,7 @@ const LOAD_MS = 100;
 export type TurnKind = 'event' | 'request' | 'turn';
 
 /** Classifies the turns of nodes. Most change nothing, such as those with heartbeats only. */
-export class TurnNews {
+export class TurnClassifier {
   readonly #seen: Map<number, Observation> = new Map();
   /** The highest term and commit index of any node. */
   #term = 0;

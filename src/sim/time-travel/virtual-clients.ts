@@ -20,11 +20,11 @@ import type { ClientResponse } from '../engine/scheduler.ts';
 import type { ClientOptions } from '../../client/api.ts';
 import { NativeHandler } from '../../server/native/handler.ts';
 import type { VirtualRun } from './virtual-run.ts';
-import { type VirtualTime, betweenSlices } from './virtual-time.ts';
+import { type VirtualTime, yieldToEventLoop } from './virtual-time.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** See `Node.createDetachedWatches`. Returns undefined if the node is down. */
-type WatchesAt = (node: number, wake: () => void) => Watches | undefined;
+type OpenWatches = (node: number, wake: () => void) => Watches | undefined;
 
 /** The program that a client belongs to. */
 export interface Program {
@@ -37,13 +37,13 @@ export interface Program {
 }
 
 /** Nodes time out every request sooner than this. */
-const ANSWER_MS_MAX = 15_000;
+const RESPONSE_MS_MAX = 15_000;
 
 /** A program without faults. */
 const ALWAYS_CONNECTED: Program = { isConnected: true, deliver: (run) => run() };
 
 export class VirtualClients {
-  readonly #run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'act'>;
+  readonly #run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'perform'>;
   readonly #time: VirtualTime;
   readonly #open: Map<StoreClient, PortTransport> = new Map();
   readonly #programs: Map<PortTransport, Program> = new Map();
@@ -52,86 +52,86 @@ export class VirtualClients {
   /** Unanswered requests with their callbacks and the times at which they were sent. */
   readonly #waiting: Map<
     number,
-    { readonly onAnswer: (answer: ClientResponse) => void; readonly sentMs: number }
+    { readonly onResponse: (response: ClientResponse) => void; readonly sentMs: number }
   > = new Map();
   /** The watches of each running node. */
   readonly #watches: Map<number, Watches> = new Map();
-  readonly #watchesAt: WatchesAt;
+  readonly #openWatches: OpenWatches;
   readonly #onRequest: (isAnswered: boolean) => void;
   #leader = 0;
 
   /** @param onRequest called when a request that the user may want to follow is sent, and when it succeeds */
   constructor(
-    run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'act'>,
+    run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'perform'>,
     time: VirtualTime,
-    watchesAt: WatchesAt,
+    openWatches: OpenWatches,
     onRequest: (isAnswered: boolean) => void = () => undefined,
   ) {
     this.#run = run;
     this.#time = time;
-    this.#watchesAt = watchesAt;
+    this.#openWatches = openWatches;
     this.#onRequest = onRequest;
   }
 
   /** Opens a client, which the caller may close. If `isBound` is true, the client is closed when another run begins. */
   open(options: ClientOptions, isBound = false): StoreClient {
-    const link = new PortTransport(options.node);
-    const client: StoreClient = new StoreClient(link, {
+    const transport = new PortTransport(options.node);
+    const client: StoreClient = new StoreClient(transport, {
       ...options,
       onClose: () => {
         this.#open.delete(client);
         this.#bound.delete(client);
-        this.#programs.delete(link);
+        this.#programs.delete(transport);
       },
       clock: this.#time,
     });
-    this.#open.set(client, link);
+    this.#open.set(client, transport);
     if (isBound) this.#bound.add(client);
-    this.connect(link, ALWAYS_CONNECTED);
+    this.connect(transport, ALWAYS_CONNECTED);
     return client;
   }
 
   /** Connects the transport of a client to the nodes, until {@link disconnect} is called. */
-  connect(link: PortTransport, program: Program): void {
-    this.#programs.set(link, program);
-    for (const { id } of this.#run.scheduler.up) link.attach(id, this.#newPort(id, program));
-    link.setLeader(this.#leader);
+  connect(transport: PortTransport, program: Program): void {
+    this.#programs.set(transport, program);
+    for (const { id } of this.#run.scheduler.up) transport.attach(id, this.#createPort(id, program));
+    transport.setLeader(this.#leader);
   }
 
-  disconnect(link: PortTransport): void {
-    this.#programs.delete(link);
+  disconnect(transport: PortTransport): void {
+    this.#programs.delete(transport);
   }
 
-  nodeIsUp(id: number): void {
-    const watches = this.#watchesAt(id, () => this.#time.soon(() => this.afterTurn(id)));
+  handleNodeUp(id: number): void {
+    const watches = this.#openWatches(id, () => this.#time.soon(() => this.afterTurn(id)));
     if (watches !== undefined) this.#watches.set(id, watches);
-    this.#inform((link, program) => link.attach(id, this.#newPort(id, program)));
+    this.#updateTransports((transport, program) => transport.attach(id, this.#createPort(id, program)));
   }
 
   /** @param isRemoved whether the node is gone for good */
-  nodeIsDown(id: number, isRemoved = false): void {
+  handleNodeDown(id: number, isRemoved = false): void {
     this.#watches.get(id)?.close(createErrorReply('unavailable', `Node ${id} is down`));
     this.#watches.delete(id);
-    this.#inform((link) => (isRemoved ? link.remove(id) : link.detach(id)));
+    this.#updateTransports((transport) => (isRemoved ? transport.remove(id) : transport.detach(id)));
   }
 
   /** Tells all clients who the leader is. The id 0 means that there is none. */
   setLeader(leader: number): void {
     if (leader === this.#leader) return;
     this.#leader = leader;
-    this.#inform((link) => link.setLeader(leader));
+    this.#updateTransports((transport) => transport.setLeader(leader));
   }
 
   /** Replaces the connections of a program, so that its requests in flight are lost. */
   reconnect(program: Program): void {
     for (const { id } of this.#run.scheduler.up)
-      this.#inform((link, of) => {
-        if (of === program) link.attach(id, this.#newPort(id, program));
+      this.#updateTransports((transport, of) => {
+        if (of === program) transport.attach(id, this.#createPort(id, program));
       });
   }
 
-  #inform(update: (link: PortTransport, program: Program) => void): void {
-    for (const [link, program] of this.#programs) program.deliver(() => update(link, program));
+  #updateTransports(update: (transport: PortTransport, program: Program) => void): void {
+    for (const [transport, program] of this.#programs) program.deliver(() => update(transport, program));
   }
 
   async close(): Promise<void> {
@@ -143,20 +143,20 @@ export class VirtualClients {
     // A membership change that fails opens another client to undo itself, which must not reach the next run either.
     while (this.#bound.size > 0) {
       await Promise.all([...this.#bound].map((client) => client.close()));
-      await betweenSlices();
+      await yieldToEventLoop();
     }
-    for (const [client, link] of this.#open) {
+    for (const [client, transport] of this.#open) {
       client.resetSession(why);
-      link.reset();
+      transport.reset();
     }
     this.#leader = 0;
     for (const watches of this.#watches.values()) watches.close(createErrorReply('unavailable', why));
     this.#watches.clear();
     const waiting = [...this.#waiting.values()];
     this.#waiting.clear();
-    for (const { onAnswer } of waiting) onAnswer({ kind: 'error', code: 'unknown', message: why });
+    for (const { onResponse } of waiting) onResponse({ kind: 'error', code: 'unknown', message: why });
     // The callbacks of these requests must run before the clock changes to that of the new run.
-    await betweenSlices();
+    await yieldToEventLoop();
   }
 
   /**
@@ -167,12 +167,12 @@ export class VirtualClients {
     node: number,
     request: Request,
     { forward, repeat = false }: SubmitOptions,
-    done: (answer: ClientResponse) => void,
+    done: (response: ClientResponse) => void,
   ): () => void {
     // The recording could not be decoded with an oversized request in it.
-    const refusal = validateRequest(request);
-    if (refusal !== undefined) {
-      done(refusal);
+    const rejection = validateRequest(request);
+    if (rejection !== undefined) {
+      done(rejection);
       return () => undefined;
     }
     // The user does not follow the status requests and session openings that clients send by themselves.
@@ -180,11 +180,11 @@ export class VirtualClients {
     const isAwaited = request.kind !== 'status' && !isOpening;
     if (isAwaited) this.#onRequest(false);
     const id = this.#run.nextRequestId;
-    this.onReply(id, (answer) => {
-      if (isAwaited && answer !== 'lost' && answer.kind !== 'error') this.#onRequest(true);
-      this.#time.runClientCode(() => done(answer));
+    this.onReply(id, (response) => {
+      if (isAwaited && response !== 'lost' && response.kind !== 'error') this.#onRequest(true);
+      this.#time.runClientCode(() => done(response));
     });
-    this.#run.act({ kind: 'request', node, id, request, forward, ...(repeat ? { repeat } : {}) });
+    this.#run.perform({ kind: 'request', node, id, request, forward, ...(repeat ? { repeat } : {}) });
     this.#time.runWhileAwaited();
     return () => void this.#waiting.delete(id);
   }
@@ -211,9 +211,9 @@ export class VirtualClients {
     this.#watches.get(node)?.advance(this.#time.nowMs());
   }
 
-  /** Calls `onAnswer` with the reply to a request, also in the replay of a shared run. */
-  onReply(id: number, onAnswer: (answer: ClientResponse) => void): void {
-    this.#waiting.set(id, { onAnswer, sentMs: this.#time.nowMs() });
+  /** Calls `onResponse` with the reply to a request, also in the replay of a shared run. */
+  onReply(id: number, onResponse: (response: ClientResponse) => void): void {
+    this.#waiting.set(id, { onResponse, sentMs: this.#time.nowMs() });
   }
 
   /**
@@ -221,28 +221,28 @@ export class VirtualClients {
    * running forever.
    */
   get hasPending(): boolean {
-    const sinceMs = this.#time.nowMs() - ANSWER_MS_MAX;
+    const sinceMs = this.#time.nowMs() - RESPONSE_MS_MAX;
     for (const { sentMs } of this.#waiting.values()) if (sentMs > sinceMs) return true;
     return false;
   }
 
   /** Passes a response to the callback of its request. In a replay there may be no callback. */
-  answered(id: number, answer: ClientResponse): void {
+  deliverResponse(id: number, response: ClientResponse): void {
     const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
-    waiting?.onAnswer(answer);
+    waiting?.onResponse(response);
   }
 
   /** Creates the client's end of a simulated connection to a node. */
-  #newPort(node: number, program: Program): FramePort {
+  #createPort(node: number, program: Program): FramePort {
     const listeners: ((frame: unknown) => void)[] = [];
     const deliver: Program['deliver'] = (run, ...exchange) => {
       if (program.isConnected) program.deliver(run, ...exchange);
     };
     const ask: NodeService['submit'] = (request, options, done) =>
-      this.submit(node, request, options, (answer) => {
+      this.submit(node, request, options, (response) => {
         // The client learns of a lost request when its connection closes.
-        if (answer !== 'lost') done(answer);
+        if (response !== 'lost') done(response);
       });
     const submit: NodeService['submit'] = (request, options, done) =>
       ask(request, options, (reply) => deliver(() => done(reply), request, reply));

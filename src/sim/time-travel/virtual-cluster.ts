@@ -21,7 +21,14 @@ import type {
   RemoveNodeOptions,
 } from '../../cluster/api.ts';
 import type { ClientOptions } from '../../client/api.ts';
-import type { Beginning, MessageAct, ShownCluster, TimeControl, VisitListener, VirtualAct } from './api.ts';
+import type {
+  RunSetup,
+  MessageAction,
+  ShownCluster,
+  TimeControl,
+  ClientRequestListener,
+  VirtualAction,
+} from './api.ts';
 import { resetCluster } from '../../cluster/calls.ts';
 import { EventStream, type PendingEvent } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
@@ -37,8 +44,8 @@ import type { ShownView } from './view.ts';
 import { VirtualClients } from './virtual-clients.ts';
 import { VirtualNodes } from './virtual-nodes.ts';
 import { VirtualRun } from './virtual-run.ts';
-import { pickChoices, runSeed } from './run-settings.ts';
-import { type TurnKind, TurnNews } from './turn-news.ts';
+import { pickChoices, deriveRunSeed } from './run-settings.ts';
+import { type TurnKind, TurnClassifier } from './turn-news.ts';
 import { VirtualTime } from './virtual-time.ts';
 import { toStartError } from '../../cluster/start-error.ts';
 
@@ -48,7 +55,7 @@ const USER = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as co
 const QUIET = { kind: 'time', text: 'nothing happened for a second' } as const;
 
 /** The event text for each action on a message. The sender is the subject of the sentence, and the receiver is appended. */
-const MESSAGE_NEWS: Readonly<Record<MessageAct, string>> = {
+const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
   hold: 'does not get its message through to',
   release: 'gets its message through to',
   drop: 'loses its message to',
@@ -59,24 +66,24 @@ const MESSAGE_NEWS: Readonly<Record<MessageAct, string>> = {
 export interface VirtualClusterOptions
   extends
     Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
-    Pick<Beginning, 'seed' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'> {
+    Pick<RunSetup, 'seed' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'> {
   /** See {@link ClusterOptions}. */
   readonly quiesceAfterMs?: number | undefined;
-  /** See {@link Beginning}. Default: none. */
+  /** See {@link RunSetup}. Default: none. */
   readonly eager?: readonly number[];
-  /** See {@link Beginning}. This option also applies to the replay of a shared run. */
+  /** See {@link RunSetup}. This option also applies to the replay of a shared run. */
   readonly isTraced?: boolean | undefined;
   /** Looks up mutants by name. It is required if `broken` is set. */
   readonly breaker?: MutantRegistry;
   /** Leaves the start of the nodes to {@link VirtualCluster.play}. Default false. */
-  readonly isToPlay?: boolean;
+  readonly isForReplay?: boolean;
   /**
    * Makes stopped time advance by itself while a client waits for a response. The clock then does not keep the process alive.
    * Default false.
    */
-  readonly answersAtOnce?: boolean;
+  readonly autoAdvances?: boolean;
   /**
-   * The mode of the test server, which requires `answersAtOnce`. Healthy links, disks and nodes take no time, so a running clock
+   * The mode of the test server, which requires `autoAdvances`. Healthy links, disks and nodes take no time, so a running clock
    * keeps up with real time however many requests are served. The run is not recorded, so it cannot be rewound. Default false.
    */
   readonly isInstant?: boolean;
@@ -108,9 +115,9 @@ export class VirtualCluster implements ShownCluster {
   readonly #clients: VirtualClients;
   readonly #events: EventStream = new EventStream(0);
   readonly #viewListeners: Listeners<ShownView> = new Listeners();
-  readonly #visitListeners: Set<VisitListener> = new Set();
+  readonly #clientRequestListeners: Set<ClientRequestListener> = new Set();
   readonly #refresher: NodeJS.Timeout;
-  #news: TurnNews = new TurnNews();
+  #classifier: TurnClassifier = new TurnClassifier();
   #shownAtMs = -1;
   /** Whether an event has happened since the last view. */
   #hasEvent = false;
@@ -127,7 +134,7 @@ export class VirtualCluster implements ShownCluster {
     });
     const cluster = new VirtualCluster(options, data);
     try {
-      if (options.isToPlay !== true) await cluster.#nodes.startAll();
+      if (options.isForReplay !== true) await cluster.#nodes.startAll();
       await cluster.#openServers(options.clientPorts ?? false);
     } catch (error) {
       await cluster.stop();
@@ -144,15 +151,15 @@ export class VirtualCluster implements ShownCluster {
     const { seed, quiesceAfterMs, isTraced, isInstant } = options;
     const chosen = { ...pickChoices(options), quiesceAfterMs, isTraced, isInstant };
     [this.#options, this.#data] = [options, data];
-    this.#host = this.#newHost(seed);
+    this.#host = this.#createHost(seed);
     const run = new VirtualRun({
       settings: { ...chosen, nodes: ids, founders: initialMembers, cluster, engine, run: data.run },
       host: this.#host,
       observer: this.#createObserver(),
-      answered: (id, answer) => this.#clients.answered(id, answer),
-      logAct: (node, detail, text) => this.#logAct(node, detail, text),
-      beforeAct: (act) => this.#beforeAct(act),
-      afterTracedAct: () => this.#show(),
+      onResponse: (id, response) => this.#clients.deliverResponse(id, response),
+      logAction: (node, detail, text) => this.#logAction(node, detail, text),
+      beforeAction: (act) => this.#beforeAction(act),
+      afterTracedAction: () => this.#show(),
     });
     this.#run = run;
     this.#clock = new VirtualTime({
@@ -163,7 +170,7 @@ export class VirtualCluster implements ShownCluster {
         this.#show();
       },
       isAwaited:
-        options.answersAtOnce === true
+        options.autoAdvances === true
           ? () =>
               this.#clients.hasPending ||
               (isInstant !== true && run.isCatchingUp) ||
@@ -175,7 +182,7 @@ export class VirtualCluster implements ShownCluster {
       this.#clock,
       (id, wake) => this.#host.node(id).node?.createDetachedWatches(wake),
       (isAnswered) =>
-        void (isAnswered ? this.#notice('request') : this.#news.watch('request', this.time.nowMs())),
+        void (isAnswered ? this.#notice('request') : this.#classifier.watch('request', this.time.nowMs())),
     );
     this.#nodes = this.#createNodes();
     this.#travel = new TimeTravel({
@@ -185,19 +192,19 @@ export class VirtualCluster implements ShownCluster {
       clients: this.#clients,
       nodes: this.#nodes,
       identity: data.identity,
-      breaker: options.breaker,
+      mutantRegistry: options.breaker,
       startOver: (why) => this.#startOver(why),
-      arrived: (kind, text) => {
+      onArrived: (kind, text) => {
         this.#events.forgetAfter(this.time.nowMs());
-        this.#logAct(0, { kind }, text);
+        this.#logAction(0, { kind }, text);
       },
-      changed: () => this.#show(),
+      onChange: () => this.#show(),
     });
     this.time = this.#travel;
     this.#refresher = setInterval(() => {
       if (this.#shownAtMs !== this.time.nowMs()) this.#show();
     }, VIEW_EVERY_MS);
-    if (options.answersAtOnce === true) this.#refresher.unref();
+    if (options.autoAdvances === true) this.#refresher.unref();
     if (isInstant === true) clearInterval(this.#refresher);
     if (options.isManual === true) this.#stopTimers();
   }
@@ -210,24 +217,24 @@ export class VirtualCluster implements ShownCluster {
   #createObserver(): SchedulerObserver {
     return {
       started: () => undefined,
-      observed: (id, result) => this.#observed(id, result),
-      wentDown: (id, result) => this.#wentDown(id, result),
+      observed: (id, result) => this.#handleTurn(id, result),
+      wentDown: (id, result) => this.#handleDown(id, result),
       submitted: () => undefined,
       replied: () => undefined,
       lost: () => undefined,
     };
   }
 
-  #newHost(seed: number): InProcessHost {
+  #createHost(seed: number): InProcessHost {
     return new InProcessHost({
-      seed: runSeed(seed),
-      getDiskMirror: (id) => this.#data.diskOf(id),
+      seed: deriveRunSeed(seed),
+      getDiskMirror: (id) => this.#data.getDiskMirror(id),
       breaker: this.#options.breaker,
     });
   }
 
   /**
-   * Replays a shared run to its end, with all events. Call it once, on a cluster that was started with `isToPlay` and with the
+   * Replays a shared run to its end, with all events. Call it once, on a cluster that was started with `isForReplay` and with the
    * run's seed, nodes and engine.
    *
    * @throws OxideError if the run diverges, or an action is impossible
@@ -276,34 +283,34 @@ export class VirtualCluster implements ShownCluster {
   }
 
   partition(groups: readonly (readonly number[])[]): void {
-    this.#run.act({ kind: 'partition', groups });
+    this.#run.perform({ kind: 'partition', groups });
   }
 
   isolate(id: number): void {
-    this.#run.act({ kind: 'isolate', node: this.node(id).id });
+    this.#run.perform({ kind: 'isolate', node: this.node(id).id });
   }
 
   rejoin(id: number): void {
-    this.#run.act({ kind: 'rejoin', node: this.node(id).id });
+    this.#run.perform({ kind: 'rejoin', node: this.node(id).id });
   }
 
   link(from: number, to: number, faults: LinkFaults): void {
-    this.#run.act({ kind: 'link', from: this.node(from).id, to: this.node(to).id, faults });
+    this.#run.perform({ kind: 'link', from: this.node(from).id, to: this.node(to).id, faults });
   }
 
   heal(): void {
-    this.#run.act({ kind: 'heal' });
+    this.#run.perform({ kind: 'heal' });
   }
 
-  handle(act: MessageAct, which: Selector): void {
+  handle(act: MessageAction, which: Selector): void {
     const found = act === 'release' ? this.#run.scheduler.messages.held : this.#run.find(which);
     if (found.length === 0 && act !== 'hold' && act !== 'release')
       throw new OxideError('bad_request', 'No such message is in flight');
-    this.#run.act({ kind: 'message', act, which });
+    this.#run.perform({ kind: 'message', act, which });
     for (const { from, to, envelope } of found) {
       const name = describeEnvelope(envelope, { id: from, term: 0 })?.name;
       if (name === undefined) continue;
-      const text = `${MESSAGE_NEWS[act]} n${to}: ${name}`;
+      const text = `${MESSAGE_EVENT_TEXTS[act]} n${to}: ${name}`;
       this.#log({ atMs: this.time.nowMs(), node: from, level: 1, kind: act, text });
     }
     this.#show();
@@ -337,7 +344,7 @@ export class VirtualCluster implements ShownCluster {
           .flatMap(({ id }) => this.#host.node(id).node?.facts ?? []),
       openBackup: (id) => this.#host.node(id).node?.backup(),
       isWiped: () => this.#nodes.all.every(({ isWiped, state }) => isWiped && state === 'crashed'),
-      onVisit: (request) => this.#visited(request),
+      onClientRequest: (request) => this.#reportClientRequest(request),
     });
     this.onEvent(() => proxy.followLeader());
     return proxy;
@@ -345,10 +352,10 @@ export class VirtualCluster implements ShownCluster {
 
   /** The view of the moment that is shown, in the present or the past. */
   view(): ShownView {
-    return this.#past.shown ?? this.#present();
+    return this.#past.shown ?? this.#buildPresentView();
   }
 
-  #present(): ShownView {
+  #buildPresentView(): ShownView {
     const { scheduler, network } = this.#run;
     const nodes = this.#nodes.all.map((node) => ({
       ...node.view(),
@@ -383,9 +390,9 @@ export class VirtualCluster implements ShownCluster {
     return this.#viewListeners.add('onView()', listener);
   }
 
-  onVisit(listener: VisitListener): () => void {
-    this.#visitListeners.add(listener);
-    return () => void this.#visitListeners.delete(listener);
+  onClientRequest(listener: ClientRequestListener): () => void {
+    this.#clientRequestListeners.add(listener);
+    return () => void this.#clientRequestListeners.delete(listener);
   }
 
   async stop(): Promise<void> {
@@ -401,15 +408,15 @@ export class VirtualCluster implements ShownCluster {
       clock: this.#clock,
       clients: this.#clients,
       data: this.#data,
-      statusOf: (id) => this.#statusOf(id),
-      clientPortOf: (id) => this.#nodes.servers?.of(id) ?? '',
-      shownIndex: () => findNewestConfigStatus(this.#present().nodes)?.raft.configIndex ?? 0,
-      logAct: (id, detail, text) => this.#logAct(id, detail, text),
+      readStatus: (id) => this.#readStatus(id),
+      getClientAddress: (id) => this.#nodes.servers?.getAddress(id) ?? '',
+      shownIndex: () => findNewestConfigStatus(this.#buildPresentView().nodes)?.raft.configIndex ?? 0,
+      logAction: (id, detail, text) => this.#logAction(id, detail, text),
       logPorts: (node, text) => {
         this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
         this.#show();
       },
-      changed: () => this.#show(),
+      onChange: () => this.#show(),
       compact: (id) => {
         const client = this.#clients.open({ timeoutMs: COMPACT_TIMEOUT_MS, node: id }, true);
         return client.compact().finally(() => void client.close());
@@ -426,64 +433,64 @@ export class VirtualCluster implements ShownCluster {
       time: this.#clock,
       clients: this.#clients,
       cluster: this.#data.identity.cluster,
-      factsOf: (id) => this.#host.node(id).node?.facts,
-      onVisit: (request) => this.#visited(request),
+      getFacts: (id) => this.#host.node(id).node?.facts,
+      onClientRequest: (request) => this.#reportClientRequest(request),
     });
     const { note } = this.#nodes.servers;
     if (note !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: note });
   }
 
   /** Reports the request of an external client to the listeners, and returns a function that reports its reply. */
-  #visited(request: Request): ReturnType<VisitListener> {
-    const listeners = [...this.#visitListeners].map((listener) => listener(request));
-    return (answer) => {
-      for (const onAnswer of listeners) onAnswer(answer);
+  #reportClientRequest(request: Request): ReturnType<ClientRequestListener> {
+    const listeners = [...this.#clientRequestListeners].map((listener) => listener(request));
+    return (response) => {
+      for (const onResponse of listeners) onResponse(response);
     };
   }
 
   /** Called before each action, including those of a replay. */
-  #beforeAct(act: VirtualAct): void {
-    if (this.#travel.isPlaying) this.#tellPlayed(act);
-    this.#nodes.beforeAct(act);
+  #beforeAction(act: VirtualAction): void {
+    if (this.#travel.isPlaying) this.#logReplayedAction(act);
+    this.#nodes.beforeAction(act);
     this.#clock.runWhileAwaited();
   }
 
   /** Logs the input of a shared run, which is new to this user. */
-  #tellPlayed(act: VirtualAct): void {
+  #logReplayedAction(act: VirtualAction): void {
     if (act.kind === 'command') this.#log({ ...USER, atMs: this.time.nowMs(), text: act.text });
-    if (act.kind === 'request') this.#clients.onReply(act.id, this.#visited(act.request));
+    if (act.kind === 'request') this.#clients.onReply(act.id, this.#reportClientRequest(act.request));
   }
 
   #startOver(why: string): InProcessHost {
     this.#nodes.startOver(why);
-    this.#news = new TurnNews();
-    this.#host = this.#newHost(this.#run.settings.seed);
+    this.#classifier = new TurnClassifier();
+    this.#host = this.#createHost(this.#run.settings.seed);
     return this.#host;
   }
 
-  #observed(id: number, result: Extract<HostResult, { readonly kind: 'up' }>): void {
+  #handleTurn(id: number, result: Extract<HostResult, { readonly kind: 'up' }>): void {
     const { scheduler } = this.#run;
     const { clock } = scheduler.node(id);
     for (const event of result.events) this.#log({ ...event, node: id, atMs: clock.toTrueTime(event.atMs) });
     const node = this.#nodes.find(id);
     if (node?.state === 'starting') {
       // Callers that await the node's start continue at this moment of virtual time.
-      this.#clock.runClientCode(() => node.started());
-      this.#clients.nodeIsUp(id);
+      this.#clock.runClientCode(() => node.handleStarted());
+      this.#clients.handleNodeUp(id);
     }
-    const news = this.#news.classify(id, result);
-    const isWatched = news !== undefined && this.#notice(news);
+    const turnKind = this.#classifier.classify(id, result);
+    const isWatched = turnKind !== undefined && this.#notice(turnKind);
     // Showing the view also stores it, so that the user can step back to this moment.
-    if (isWatched || (this.#travel.isPlaying && news === 'request')) this.#show();
+    if (isWatched || (this.#travel.isPlaying && turnKind === 'request')) this.#show();
     this.#clients.setLeader(scheduler.leader);
     this.#clients.afterTurn(id);
   }
 
-  #wentDown(id: number, { reason, cause }: Extract<HostResult, { readonly kind: 'down' }>): void {
-    this.#news.forget(id);
+  #handleDown(id: number, { reason, cause }: Extract<HostResult, { readonly kind: 'down' }>): void {
+    this.#classifier.forget(id);
     const node = this.#nodes.find(id);
     if (node === undefined) return;
-    if (node.state !== 'crashed') this.#clock.runClientCode(() => node.wentDown(reason));
+    if (node.state !== 'crashed') this.#clock.runClientCode(() => node.handleDown(reason));
     const detail = { kind: 'down', reason, isRequested: cause === 'requested' } as const;
     this.#log({
       atMs: this.time.nowMs(),
@@ -494,7 +501,7 @@ export class VirtualCluster implements ShownCluster {
       detail,
     });
     this.#notice('event');
-    this.#clients.nodeIsDown(id);
+    this.#clients.handleNodeDown(id);
     this.#clients.setLeader(this.#run.scheduler.leader);
     this.#show();
   }
@@ -504,16 +511,16 @@ export class VirtualCluster implements ShownCluster {
     this.#hasEvent ||= kind !== 'turn';
     this.#clock.notice(kind !== 'turn');
     if (this.#options.isInstant === true) return kind === 'event';
-    return this.#news.watch(kind, this.time.nowMs());
+    return this.#classifier.watch(kind, this.time.nowMs());
   }
 
-  #statusOf(id: number): Required<NodeStatus> {
-    const answer = this.#host.call(id, { kind: 'status' });
-    assert(answer.kind === 'status', 'A status call returns a status');
-    return answer.status;
+  #readStatus(id: number): Required<NodeStatus> {
+    const response = this.#host.call(id, { kind: 'status' });
+    assert(response.kind === 'status', 'A status call returns a status');
+    return response.status;
   }
 
-  #logAct(node: number, detail: ActionDetail, text: string): void {
+  #logAction(node: number, detail: ActionDetail, text: string): void {
     this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: detail.kind, text, detail });
     this.#show();
   }
@@ -528,7 +535,7 @@ export class VirtualCluster implements ShownCluster {
   #show(): void {
     this.#shownAtMs = this.time.nowMs();
     const past = this.#past.shown;
-    const view = past ?? this.#present();
+    const view = past ?? this.#buildPresentView();
     if (past === undefined) {
       this.#past.add(view, { position: this.#run.position, isEvent: this.#hasEvent });
       this.#hasEvent = false;

@@ -6,7 +6,7 @@ import { checkClockState, checkDiskState } from '../../cluster/hardware.ts';
 import { NODE_ACTION_TEXTS, type NodeActionKind } from '../../cluster/node-news.ts';
 import type { Hardware, NodeState, NodeStatus, NodeView } from '../../cluster/view.ts';
 import type { VirtualRun } from './virtual-run.ts';
-import type { VirtualAct } from './api.ts';
+import type { VirtualAction } from './api.ts';
 
 /** The virtual time that a node takes to start. */
 const BOOT_MS = 50;
@@ -14,12 +14,12 @@ const BOOT_MS = 50;
 export interface NodeContext {
   readonly run: VirtualRun;
   /** Reads the status of a running node. */
-  statusOf(node: number): Required<NodeStatus>;
+  readStatus(node: number): Required<NodeStatus>;
   /** Returns the node's client address, or an empty string if it has no client port. */
-  clientPortOf(node: number): string;
+  getClientAddress(node: number): string;
   /** Logs an event, and refreshes the view. */
-  readonly logAct: LogAction;
-  changed(): void;
+  readonly logAction: LogAction;
+  onChange(): void;
   compact(node: number): Promise<number>;
 }
 
@@ -58,58 +58,58 @@ export class VirtualNode implements ClusterNode {
   }
 
   get client(): string {
-    return this.#context.clientPortOf(this.id);
+    return this.#context.getClientAddress(this.id);
   }
 
   async crash(): Promise<void> {
     if (this.#state === 'crashed') return;
     this.#log('crash');
-    this.#context.run.act({ kind: 'crash', node: this.id });
-    this.#context.changed();
+    this.#context.run.perform({ kind: 'crash', node: this.id });
+    this.#context.onChange();
   }
 
   async restart(): Promise<void> {
-    if (this.#state === 'starting') return this.#whenRunning();
-    if (this.#state !== 'crashed') this.#context.run.act({ kind: 'crash', node: this.id });
+    if (this.#state === 'starting') return this.#waitUntilRunning();
+    if (this.#state !== 'crashed') this.#context.run.perform({ kind: 'crash', node: this.id });
     this.#log('restart');
     return this.start(BOOT_MS);
   }
 
   /** Resolves when the node is running, `bootMs` of virtual time later. */
   start(bootMs: number = BOOT_MS): Promise<void> {
-    const runs = this.#whenRunning();
-    this.#context.run.act({ kind: 'start', node: this.id, bootMs });
-    this.#context.changed();
+    const runs = this.#waitUntilRunning();
+    this.#context.run.perform({ kind: 'start', node: this.id, bootMs });
+    this.#context.onChange();
     return runs;
   }
 
   freeze(): void {
     if (this.#state !== 'running')
       throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not running`);
-    this.#context.run.act({ kind: 'freeze', node: this.id });
+    this.#context.run.perform({ kind: 'freeze', node: this.id });
     this.#log('freeze');
   }
 
   thaw(): void {
     if (this.#state !== 'frozen')
       throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not frozen`);
-    this.#context.run.act({ kind: 'thaw', node: this.id });
+    this.#context.run.perform({ kind: 'thaw', node: this.id });
     this.#log('thaw');
   }
 
   async wipe(): Promise<void> {
-    this.#context.run.act({ kind: 'wipe', node: this.id });
+    this.#context.run.perform({ kind: 'wipe', node: this.id });
     this.#log('wipe');
   }
 
   setDisk(state: Hardware['disk']): void {
     this.#checkPresent();
-    this.#context.run.act({ kind: 'disk', node: this.id, disk: checkDiskState(state) });
+    this.#context.run.perform({ kind: 'disk', node: this.id, disk: checkDiskState(state) });
   }
 
   setClock(state: Hardware['clock']): void {
     this.#checkPresent();
-    this.#context.run.act({ kind: 'clock', node: this.id, clock: checkClockState(state) });
+    this.#context.run.perform({ kind: 'clock', node: this.id, clock: checkClockState(state) });
   }
 
   #checkPresent(): void {
@@ -122,31 +122,31 @@ export class VirtualNode implements ClusterNode {
   }
 
   /** Called before each action on this node, including those of a replay. */
-  beforeAct(act: VirtualAct): void {
+  beforeAction(action: VirtualAction): void {
     // The last status is saved now, because nothing refreshes views during a replay.
-    if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(act.kind)) this.#refresh();
-    if (act.kind === 'start') this.#enter('starting', '');
-    if (act.kind === 'freeze') this.#enter('frozen', 'frozen on purpose');
-    if (act.kind === 'thaw') this.#enter('running', '');
+    if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(action.kind)) this.#refresh();
+    if (action.kind === 'start') this.#enter('starting', '');
+    if (action.kind === 'freeze') this.#enter('frozen', 'frozen on purpose');
+    if (action.kind === 'thaw') this.#enter('running', '');
     // The scheduler reports the crash of a running node.
-    if (this.#state === 'starting' && (act.kind === 'crash' || act.kind === 'cutPower'))
-      this.wentDown('crashed while it started');
-    if (act.kind === 'disk') this.#hardware = { ...this.#hardware, disk: act.disk };
-    if (act.kind === 'clock') this.#hardware = { ...this.#hardware, clock: act.clock };
-    if (act.kind !== 'wipe') return;
+    if (this.#state === 'starting' && (action.kind === 'crash' || action.kind === 'cutPower'))
+      this.handleDown('crashed while it started');
+    if (action.kind === 'disk') this.#hardware = { ...this.#hardware, disk: action.disk };
+    if (action.kind === 'clock') this.#hardware = { ...this.#hardware, clock: action.clock };
+    if (action.kind !== 'wipe') return;
     this.#isWiped = true;
     this.#status = undefined;
     this.#hardware = { ...this.#hardware, disk: 'healthy' };
-    this.wentDown('its data directory was wiped');
+    this.handleDown('its data directory was wiped');
   }
 
-  started(): void {
+  handleStarted(): void {
     if (this.#state !== 'starting') return;
     this.#enter('running', '');
     for (const { resolve } of this.#waiting.splice(0)) resolve();
   }
 
-  wentDown(reason: string): void {
+  handleDown(reason: string): void {
     this.#enter('crashed', reason);
     const error = new OxideError('unavailable', `Node ${this.id} is not running: ${reason}`);
     for (const { reject } of this.#waiting.splice(0)) reject(error);
@@ -177,11 +177,11 @@ export class VirtualNode implements ClusterNode {
   #refresh(): void {
     const now = { ms: this.#nowMs, eventCount: this.#context.run.scheduler.events };
     if (this.#readAt?.ms === now.ms && this.#readAt.eventCount === now.eventCount) return;
-    this.#status = this.#context.statusOf(this.id);
+    this.#status = this.#context.readStatus(this.id);
     this.#readAt = now;
   }
 
-  #whenRunning(): Promise<void> {
+  #waitUntilRunning(): Promise<void> {
     const runs = new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }));
     // Not every caller awaits the promise, so its rejection must not count as unhandled.
     runs.catch(() => undefined);
@@ -196,7 +196,7 @@ export class VirtualNode implements ClusterNode {
   }
 
   #log(kind: NodeActionKind): void {
-    this.#context.logAct(
+    this.#context.logAction(
       this.id,
       kind === 'restart' ? { kind, threadId: undefined } : { kind },
       NODE_ACTION_TEXTS[kind],

@@ -4,7 +4,7 @@ import { describeRemoval } from '../../cluster/node-news.ts';
 import { createNoNodeError } from '../../cluster/options.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { NODES_MAX } from '../../net/faults.ts';
-import type { VirtualAct } from './api.ts';
+import type { VirtualAction } from './api.ts';
 import type { ClusterData } from './cluster-data.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import { type NodeContext, VirtualNode } from './virtual-node.ts';
@@ -14,7 +14,7 @@ import type { VirtualTime } from './virtual-time.ts';
 /** Virtual time until an added node needs its directory and its client port. */
 const PREPARE_MS = 1;
 
-interface Parts extends NodeContext {
+interface VirtualNodesOptions extends NodeContext {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
   readonly data: ClusterData;
@@ -27,14 +27,14 @@ interface Parts extends NodeContext {
 export class VirtualNodes {
   /** The client ports, once they are open. */
   servers: VirtualServers | undefined;
-  readonly #parts: Parts;
+  readonly #options: VirtualNodesOptions;
   #nodes: readonly VirtualNode[];
   #members: Members;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(options: VirtualNodesOptions) {
+    this.#options = options;
     this.#members = this.#createMembers();
-    this.#nodes = parts.run.settings.nodes.map((id) => new VirtualNode(id, parts));
+    this.#nodes = options.run.settings.nodes.map((id) => new VirtualNode(id, options));
   }
 
   get all(): readonly VirtualNode[] {
@@ -64,38 +64,38 @@ export class VirtualNodes {
 
   /** Creates new nodes for a replay, with the data from the beginning of the run. */
   startOver(why: string): void {
-    for (const node of this.#nodes) node.wentDown(why);
+    for (const node of this.#nodes) node.handleDown(why);
     this.#members = this.#createMembers();
-    this.#nodes = this.#parts.run.settings.nodes.map((id) => new VirtualNode(id, this.#parts));
-    this.#parts.data.restore();
+    this.#nodes = this.#options.run.settings.nodes.map((id) => new VirtualNode(id, this.#options));
+    this.#options.data.restore();
   }
 
   /** Called before each action, including those of a replay. */
-  beforeAct(act: VirtualAct): void {
-    if (act.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(act.node, this.#parts)];
+  beforeAction(act: VirtualAction): void {
+    if (act.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(act.node, this.#options)];
     if (act.kind === 'remove') this.#nodes = this.#nodes.filter(({ id }) => id !== act.node);
-    if ('node' in act) this.find(act.node)?.beforeAct(act);
+    if ('node' in act) this.find(act.node)?.beforeAction(act);
   }
 
   /** Updates directories and ports to match the nodes that exist after a replay. */
   async match(): Promise<void> {
     const ids = this.#nodes.map(({ id }) => id);
-    await this.#parts.data.match(ids);
+    await this.#options.data.match(ids);
     await this.servers?.match(ids);
   }
 
   #createMembers(): Members {
-    const { clock, clients, shownIndex, logAct: logAction } = this.#parts;
+    const { clock, clients, shownIndex, logAction } = this.#options;
     // A change that was under way must not reach into the next run.
-    const inThisRun = <T>(run: () => T): T => {
+    const guardAgainstRestart = <T>(run: () => T): T => {
       if (this.#members !== members)
         throw new OxideError('closed', 'The run has been replaced: repeat the command');
       return run();
     };
     const members: Members = new Members({
-      startNode: () => inThisRun(() => this.#startNode()),
-      forgetNode: (id, keepData) => inThisRun(() => this.#forgetNode(id, keepData)),
-      client: (timeoutMs) => inThisRun(() => clients.open({ timeoutMs }, true)),
+      startNode: () => guardAgainstRestart(() => this.#startNode()),
+      forgetNode: (id, keepData) => guardAgainstRestart(() => this.#forgetNode(id, keepData)),
+      client: (timeoutMs) => guardAgainstRestart(() => clients.open({ timeoutMs }, true)),
       shownIndex,
       clock,
       logAction,
@@ -105,9 +105,9 @@ export class VirtualNodes {
 
   /** Starts a node, which then waits to become a member. */
   async #startNode(): Promise<VirtualNode> {
-    const { run, clock, data } = this.#parts;
+    const { run, clock, data } = this.#options;
     const id = data.identity.takeId(NODES_MAX);
-    run.act({ kind: 'add', node: id });
+    run.perform({ kind: 'add', node: id });
     const node = this.get(id);
     const runs = node.start();
     const prepared = this.#prepareDirectory(id);
@@ -126,7 +126,7 @@ export class VirtualNodes {
 
   /** Prepares the directory and the client port of a new node. Resolves with the error if the directory is unavailable. */
   async #prepareDirectory(id: number): Promise<unknown> {
-    const { data, logPorts } = this.#parts;
+    const { data, logPorts } = this.#options;
     try {
       await data.lockNode(id);
     } catch (error) {
@@ -143,15 +143,15 @@ export class VirtualNodes {
 
   /** Stops a node that was removed, or was never added. */
   async #forgetNode(id: number, keepData: boolean): Promise<void> {
-    const { run, clients, data, logAct } = this.#parts;
+    const { run, clients, data, logAction } = this.#options;
     if (this.find(id) === undefined) return;
     // The node leaves the list first, so that its crash is not reported as an event.
     this.#nodes = this.#nodes.filter((node) => node.id !== id);
-    run.act({ kind: 'crash', node: id });
-    run.act({ kind: 'remove', node: id });
-    clients.nodeIsDown(id, true);
+    run.perform({ kind: 'crash', node: id });
+    run.perform({ kind: 'remove', node: id });
+    clients.handleNodeDown(id, true);
     void this.servers?.remove(id);
     data.forget(id, keepData);
-    logAct(id, { kind: 'removed' }, describeRemoval(keepData));
+    logAction(id, { kind: 'removed' }, describeRemoval(keepData));
   }
 }

@@ -9,15 +9,15 @@ import { selectItems } from '../engine/message-control.ts';
 import type { InFlightMessage } from '../engine/in-flight-message.ts';
 import { type ClientResponse, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
 import { createMessageFilter, type Selector } from '../engine/selectors.ts';
-import type { MessageAct, VirtualAct } from './api.ts';
+import type { MessageAction, VirtualAction } from './api.ts';
 import { NetworkFaults, type LogAction } from '../../cluster/network-faults.ts';
 import { CLOCK_RATES } from '../../cluster/hardware.ts';
 import { HARDWARE_ACTION_TEXTS } from '../../cluster/node-news.ts';
-import { type RecordedCommand, type Position, type RecordedAct, Recording } from './recording.ts';
+import { type RecordedCommand, type Position, type RecordedAction, Recording } from './recording.ts';
 import type { LinkView } from '../../cluster/view.ts';
 import { TraceRecorder } from './trace-recorder.ts';
-import { betweenSlices } from './virtual-time.ts';
-import { DISKS, type RunSettings, linkQuality, schedulerOptions } from './run-settings.ts';
+import { yieldToEventLoop } from './virtual-time.ts';
+import { DISKS, type RunSettings, createLinkQuality, buildSchedulerOptions } from './run-settings.ts';
 
 /** How long to wait for a node that lags behind the leader. */
 const CATCH_UP_MS = 1000;
@@ -30,13 +30,13 @@ interface RunOptions {
   readonly settings: RunSettings;
   readonly observer: SchedulerObserver;
   /** Receives the response to a `request`, at most once. */
-  readonly answered: (id: number, answer: ClientResponse) => void;
+  readonly onResponse: (id: number, response: ClientResponse) => void;
   /** Logs an event about the network, or the hardware of a node. */
-  readonly logAct: LogAction;
+  readonly logAction: LogAction;
   /** Called before each action, including those of a replay. */
-  readonly beforeAct: (act: VirtualAct) => void;
+  readonly beforeAction: (act: VirtualAction) => void;
   /** Called after an action of a traced run has been added to the trace, except in a replay. */
-  readonly afterTracedAct?: () => void;
+  readonly afterTracedAction?: () => void;
 }
 
 export class VirtualRun {
@@ -44,11 +44,11 @@ export class VirtualRun {
   #settings: RunSettings;
   #scheduler: Scheduler;
   /** When the last action was executed. */
-  #actedAtMs = 0;
+  #lastActionMs = 0;
   /** The user's faults, which {@link #applyFaults} copies to the scheduler's network. */
   #network: NetworkFaults;
   /** The links with faults in the scheduler's network. */
-  #harmed: readonly LinkView[] = [];
+  #faultyLinks: readonly LinkView[] = [];
   #recording: Recording = new Recording();
   #recorder: TraceRecorder | undefined;
   /** The recorder of the run that a replay replaces. Its trace is shown until the replay has ended. */
@@ -63,8 +63,8 @@ export class VirtualRun {
   constructor(options: RunOptions & { readonly host: NodeHost }) {
     this.#options = options;
     this.#settings = options.settings;
-    this.#scheduler = this.#newScheduler(options.host);
-    this.#network = this.#newNetwork();
+    this.#scheduler = this.#createScheduler(options.host);
+    this.#network = this.#createNetwork();
   }
 
   /** Use the scheduler only to read state and to advance time. {@link replay} replaces it. */
@@ -98,7 +98,7 @@ export class VirtualRun {
   /** Whether a node that the leader can reach has committed writes left to apply. It is true only shortly after an action. */
   get isCatchingUp(): boolean {
     const { leader, nowMs, up } = this.#scheduler;
-    if (leader === 0 || nowMs - this.#actedAtMs > CATCH_UP_MS) return false;
+    if (leader === 0 || nowMs - this.#lastActionMs > CATCH_UP_MS) return false;
     const commit = this.#scheduler.node(leader).observation?.raft.commit ?? 0;
     return up.some(
       ({ id, observation, pausedUntilMs }) =>
@@ -124,8 +124,8 @@ export class VirtualRun {
   }
 
   /** @throws OxideError if not all actions before the position were recorded */
-  actsBefore(position: Position): readonly RecordedAct[] {
-    return this.#recording.before(position);
+  listActionsBefore(position: Position): readonly RecordedAction[] {
+    return this.#recording.listActionsBefore(position);
   }
 
   get position(): Position {
@@ -138,10 +138,10 @@ export class VirtualRun {
    *
    * @throws OxideError during a replay
    */
-  act(act: VirtualAct): void {
+  perform(perform: VirtualAction): void {
     if (this.#isReplaying) throw new OxideError('paused', 'The run is being replayed: wait a moment');
-    this.#do(act);
-    if (this.#recorder !== undefined) this.#options.afterTracedAct?.();
+    this.#recordAndPerform(perform);
+    if (this.#recorder !== undefined) this.#options.afterTracedAction?.();
   }
 
   /**
@@ -154,7 +154,7 @@ export class VirtualRun {
   async replay(
     host: NodeHost,
     position: Position,
-    acts: readonly RecordedAct[] = this.actsBefore(position),
+    acts: readonly RecordedAction[] = this.listActionsBefore(position),
   ): Promise<void> {
     this.#isReplaying = true;
     this.#replacedRecorder = this.#recorder;
@@ -162,15 +162,15 @@ export class VirtualRun {
       this.#recording = new Recording();
       this.#boots = new Map();
       this.#lastRequestId = 0;
-      this.#scheduler = this.#newScheduler(host);
-      this.#network = this.#newNetwork();
-      this.#harmed = [];
+      this.#scheduler = this.#createScheduler(host);
+      this.#network = this.#createNetwork();
+      this.#faultyLinks = [];
       for (const recorded of acts) {
         await this.#goTo(recorded.position);
         const { act } = recorded;
         if (!this.#isPossible(act))
           throw new OxideError('bad_request', `"${act.kind}" cannot be done in this run`);
-        this.#do(act);
+        this.#recordAndPerform(act);
       }
       await this.#goTo(position);
     } finally {
@@ -184,17 +184,17 @@ export class VirtualRun {
     this.#isClosed = true;
   }
 
-  #do(act: VirtualAct): void {
+  #recordAndPerform(perform: VirtualAction): void {
     // The action is recorded first, because clients may react to it with further actions.
-    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, act });
-    this.#actedAtMs = this.#scheduler.nowMs;
-    this.#options.beforeAct(act);
-    this.#perform(act);
-    this.#recorder?.recordAct(act);
+    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, act: perform });
+    this.#lastActionMs = this.#scheduler.nowMs;
+    this.#options.beforeAction(perform);
+    this.#perform(perform);
+    this.#recorder?.recordAction(perform);
     const { quiesceAfterMs = 0 } = this.#options.settings;
     // No node quiesces before its first turn.
-    const canSleep = quiesceAfterMs > 0 && this.#scheduler.steps > 0;
-    if (canSleep && act.kind !== 'request' && act.kind !== 'command') this.#wakeNodes();
+    const canQuiesce = quiesceAfterMs > 0 && this.#scheduler.steps > 0;
+    if (canQuiesce && perform.kind !== 'request' && perform.kind !== 'command') this.#wakeNodes();
   }
 
   /** Quiesced nodes send no heartbeats, so they would notice a fault too late. */
@@ -205,7 +205,7 @@ export class VirtualRun {
   async #goTo(position: Position): Promise<void> {
     const scheduler = this.#scheduler;
     while (!scheduler.runTo(position, () => performance.now() > this.#sliceEndMs)) {
-      await betweenSlices();
+      await yieldToEventLoop();
       if (this.#isClosed) throw new OxideError('closed', 'The cluster was stopped');
       this.#sliceEndMs = performance.now() + SLICE_MS;
     }
@@ -217,22 +217,24 @@ export class VirtualRun {
       );
   }
 
-  #isPossible(act: VirtualAct): boolean {
+  #isPossible(perform: VirtualAction): boolean {
     const { nodes } = this.#scheduler;
     const isThere = (node: number): boolean => nodes.some(({ id }) => id === node);
-    if (act.kind === 'add') return !isThere(act.node);
-    if (act.kind === 'partition') return act.groups.flat().every(isThere);
-    if (act.kind === 'link') return act.from !== act.to && isThere(act.from) && isThere(act.to);
-    if (!('node' in act)) return true;
-    const isUp = nodes.some(({ id, isUp: runs }) => id === act.node && runs);
-    if (isUp && (act.kind === 'start' || act.kind === 'remove')) return false;
-    if (!isUp && (act.kind === 'freeze' || act.kind === 'thaw' || act.kind === 'timeout')) return false;
-    return isThere(act.node) && (act.kind !== 'request' || act.id === this.nextRequestId);
+    if (perform.kind === 'add') return !isThere(perform.node);
+    if (perform.kind === 'partition') return perform.groups.flat().every(isThere);
+    if (perform.kind === 'link')
+      return perform.from !== perform.to && isThere(perform.from) && isThere(perform.to);
+    if (!('node' in perform)) return true;
+    const isUp = nodes.some(({ id, isUp: runs }) => id === perform.node && runs);
+    if (isUp && (perform.kind === 'start' || perform.kind === 'remove')) return false;
+    if (!isUp && (perform.kind === 'freeze' || perform.kind === 'thaw' || perform.kind === 'timeout'))
+      return false;
+    return isThere(perform.node) && (perform.kind !== 'request' || perform.id === this.nextRequestId);
   }
 
-  #newScheduler(host: NodeHost): Scheduler {
+  #createScheduler(host: NodeHost): Scheduler {
     const { observer } = this.#options;
-    const options = { ...schedulerOptions(this.#settings), host };
+    const options = { ...buildSchedulerOptions(this.#settings), host };
     this.#recorder = undefined;
     if (this.#settings.isTraced !== true) return new Scheduler({ ...options, observer });
     assert(host instanceof InProcessHost, 'A trace reads the logs and disks of the nodes directly');
@@ -254,106 +256,106 @@ export class VirtualRun {
     return scheduler;
   }
 
-  #newNetwork(): NetworkFaults {
-    const network = new NetworkFaults(this.#options.logAct);
+  #createNetwork(): NetworkFaults {
+    const network = new NetworkFaults(this.#options.logAction);
     for (const id of this.#settings.nodes) network.add(id);
     return network;
   }
 
-  #perform(act: VirtualAct): void {
+  #perform(perform: VirtualAction): void {
     const scheduler = this.#scheduler;
-    switch (act.kind) {
+    switch (perform.kind) {
       case 'add':
-        scheduler.add(act.node);
-        this.#network.add(act.node);
+        scheduler.add(perform.node);
+        this.#network.add(perform.node);
         return this.#applyFaults();
       case 'remove':
-        this.#network.remove(act.node);
+        this.#network.remove(perform.node);
         this.#applyFaults();
-        return scheduler.remove(act.node);
+        return scheduler.remove(perform.node);
       case 'start':
-        return this.#boot(act.node, act.bootMs);
+        return this.#boot(perform.node, perform.bootMs);
       case 'crash':
-        this.#boots.delete(act.node);
-        return scheduler.crash(act.node);
+        this.#boots.delete(perform.node);
+        return scheduler.crash(perform.node);
       case 'cutPower':
-        this.#boots.delete(act.node);
-        return scheduler.cutPower(act.node, 'worst');
+        this.#boots.delete(perform.node);
+        return scheduler.cutPower(perform.node, 'worst');
       case 'wipe':
-        this.#boots.delete(act.node);
-        return scheduler.wipe(act.node, false);
+        this.#boots.delete(perform.node);
+        return scheduler.wipe(perform.node, false);
       case 'freeze':
-        return scheduler.pause(act.node, Infinity);
+        return scheduler.pause(perform.node, Infinity);
       case 'thaw':
-        return scheduler.resume(act.node);
+        return scheduler.resume(perform.node);
       case 'timeout':
-        return scheduler.fireElectionTimer(act.node);
+        return scheduler.fireElectionTimer(perform.node);
       case 'partition':
-        this.#network.partition(act.groups);
+        this.#network.partition(perform.groups);
         return this.#applyFaults();
       case 'isolate':
       case 'rejoin':
-        this.#network[act.kind](act.node);
+        this.#network[perform.kind](perform.node);
         return this.#applyFaults();
       case 'heal':
         this.#network.heal();
         return this.#applyFaults();
       case 'link':
-        this.#network.link(act.from, act.to, act.faults);
+        this.#network.link(perform.from, perform.to, perform.faults);
         return this.#applyFaults();
       case 'message':
-        return this.#handle(act.act, act.which);
+        return this.#handle(perform.act, perform.which);
       case 'disk':
-        if (act.disk === 'healthy') scheduler.healDisk(act.node);
-        else scheduler.setDisk(act.node, DISKS[act.disk]);
-        return this.#options.logAct(
-          act.node,
-          { kind: 'disk', disk: act.disk },
-          HARDWARE_ACTION_TEXTS.disk[act.disk],
+        if (perform.disk === 'healthy') scheduler.healDisk(perform.node);
+        else scheduler.setDisk(perform.node, DISKS[perform.disk]);
+        return this.#options.logAction(
+          perform.node,
+          { kind: 'disk', disk: perform.disk },
+          HARDWARE_ACTION_TEXTS.disk[perform.disk],
         );
       case 'clock':
-        return this.#setClock(act);
+        return this.#setClock(perform);
       case 'command':
         return;
       case 'request': {
-        const { id, request, forward, repeat = false } = act;
+        const { id, request, forward, repeat = false } = perform;
         this.#lastRequestId = Math.max(this.#lastRequestId, id);
-        const onAnswer = (answer: ClientResponse): void => {
-          this.#recorder?.recordAnswer(id, answer);
-          this.#options.answered(id, answer);
+        const onResponse = (response: ClientResponse): void => {
+          this.#recorder?.recordResponse(id, response);
+          this.#options.onResponse(id, response);
         };
-        scheduler.submit(act.node, request, onAnswer, { forward, repeat });
+        scheduler.submit(perform.node, request, onResponse, { forward, repeat });
         return;
       }
       default:
-        return unreachable(act);
+        return unreachable(perform);
     }
   }
 
-  #setClock({ node: id, clock }: Extract<VirtualAct, { readonly kind: 'clock' }>): void {
+  #setClock({ node: id, clock }: Extract<VirtualAction, { readonly kind: 'clock' }>): void {
     const scheduler = this.#scheduler;
     const node = scheduler.node(id);
     node.setClockRate(CLOCK_RATES[clock], scheduler.nowMs);
     // With a faster clock, the node's next turn is due earlier.
     if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(id);
-    this.#options.logAct(id, { kind: 'clock', clock }, HARDWARE_ACTION_TEXTS.clock[clock]);
+    this.#options.logAction(id, { kind: 'clock', clock }, HARDWARE_ACTION_TEXTS.clock[clock]);
   }
 
   /** Applies the user's faults to the scheduler's network. */
   #applyFaults(): void {
     const { faultyLinks } = this.#network;
-    for (const { from, to } of this.#harmed)
+    for (const { from, to } of this.#faultyLinks)
       if (!faultyLinks.some((link) => link.from === from && link.to === to))
         this.#setLink({ from, to, blocked: false, loss: 0, delayMs: 0 });
     for (const link of faultyLinks) this.#setLink(link);
-    this.#harmed = faultyLinks;
+    this.#faultyLinks = faultyLinks;
   }
 
   #setLink({ from, to, blocked, ...faults }: LinkView): void {
     const { network } = this.#scheduler;
     if (blocked && !network.isCut(from, to)) network.cut(from, to);
     if (!blocked) network.restore(from, to);
-    network.setQuality(from, to, linkQuality(faults, this.#settings.isInstant));
+    network.setQuality(from, to, createLinkQuality(faults, this.#settings.isInstant));
   }
 
   /** Finds the selected messages among those that are in flight or held. */
@@ -362,10 +364,10 @@ export class VirtualRun {
     return selectItems(which.which, [...inFlight, ...messages.held].filter(createMessageFilter(which)));
   }
 
-  #handle(act: MessageAct, which: Selector): void {
+  #handle(perform: MessageAction, which: Selector): void {
     const { messages } = this.scheduler;
     const choice = createMessageFilter(which);
-    switch (act) {
+    switch (perform) {
       case 'hold':
         messages.pick(choice, which.which);
         // Later messages are held too, unless a single message was selected.
@@ -374,14 +376,14 @@ export class VirtualRun {
         return messages.release();
       case 'drop':
       case 'deliver':
-        return messages[act](messages.pick(choice, which.which));
+        return messages[perform](messages.pick(choice, which.which));
       case 'duplicate':
         // Copies are delivered, so that the originals stay where they are.
         return messages.deliver(
           this.find(which).map((message) => ({ ...message, envelope: { ...message.envelope } })),
         );
       default:
-        return unreachable(act);
+        return unreachable(perform);
     }
   }
 

@@ -3,7 +3,7 @@ import { defined } from '../../lib/assert.ts';
 import type { NodeFacts, NodeService, NodeStatus } from '../../net/protocol.ts';
 import { NodeServer } from '../../server/node-server.ts';
 import type { ClientPortOptions } from '../../cluster/api.ts';
-import type { VisitListener } from './api.ts';
+import type { ClientRequestListener } from './api.ts';
 import { ClientPorts } from '../../cluster/ports.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
@@ -19,8 +19,8 @@ interface VirtualServersOptions {
   /** The name of the cluster, which clients compare. */
   readonly cluster: string;
   /** Returns undefined while the node is down. */
-  readonly factsOf: (id: number) => NodeFacts | undefined;
-  readonly onVisit: VisitListener;
+  readonly getFacts: (id: number) => NodeFacts | undefined;
+  readonly onClientRequest: ClientRequestListener;
 }
 
 export class VirtualServers {
@@ -83,7 +83,7 @@ export class VirtualServers {
   }
 
   /** Returns the client address of a node, or an empty string if it has no port. */
-  of(id: number): string {
+  getAddress(id: number): string {
     return this.#addresses.get(id) ?? '';
   }
 
@@ -94,7 +94,7 @@ export class VirtualServers {
 
   async #listen(id: number): Promise<void> {
     const address = defined(this.#ports.get(id), 'port of a server');
-    const service = serviceOf(id, this.#options, this.#addresses);
+    const service = createService(id, this.#options, this.#addresses);
     this.#ports.release(id);
     const server = await NodeServer.listen({ ...address, service, limits: LIMITS });
     this.#servers.set(id, server);
@@ -103,29 +103,29 @@ export class VirtualServers {
 }
 
 /** Creates the service behind a client port. It rejects requests while time is stopped, because they would get no reply. */
-function serviceOf(
+function createService(
   id: number,
-  { time, clients, cluster, factsOf, onVisit }: VirtualServersOptions,
+  { time, clients, cluster, getFacts, onClientRequest }: VirtualServersOptions,
   addresses: ReadonlyMap<number, string>,
 ): NodeService {
   const submit: NodeService['submit'] = (request, options, done) => {
-    if (!time.mayAnswer) return done({ kind: 'error', code: 'paused', message: PAUSED });
-    if (factsOf(id) === undefined)
+    if (!time.canRespond) return done({ kind: 'error', code: 'paused', message: PAUSED });
+    if (getFacts(id) === undefined)
       return done({ kind: 'error', code: 'unavailable', message: `Node ${id} is down` });
-    const answered = onVisit(request);
-    clients.submit(id, request, options, (answer) => {
-      answered(answer);
-      if (answer === 'lost') return done({ kind: 'error', code: 'unknown', message: LOST });
+    const reportResponse = onClientRequest(request);
+    clients.submit(id, request, options, (response) => {
+      reportResponse(response);
+      if (response === 'lost') return done({ kind: 'error', code: 'unknown', message: LOST });
       done(
-        answer.kind === 'status'
-          ? { ...answer, status: withAddresses(answer.status, id, addresses) }
-          : answer,
+        response.kind === 'status'
+          ? { ...response, status: addClientAddresses(response.status, id, addresses) }
+          : response,
       );
     });
   };
   return {
     get facts() {
-      return factsOf(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+      return getFacts(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
     },
     submit: (request, options, done) => time.admit(() => submit(request, options, done)),
     watch: (request, options, onEvent) =>
@@ -134,12 +134,16 @@ function serviceOf(
 }
 
 /** Adds the client addresses to a status, because nodes in virtual time do not know them. */
-function withAddresses(status: NodeStatus, id: number, addresses: ReadonlyMap<number, string>): NodeStatus {
-  const clientOf = (node: number): string => addresses.get(node) ?? '';
+function addClientAddresses(
+  status: NodeStatus,
+  id: number,
+  addresses: ReadonlyMap<number, string>,
+): NodeStatus {
+  const getAddress = (node: number): string => addresses.get(node) ?? '';
   return {
     ...status,
-    client: clientOf(id),
-    leader: status.leader && { ...status.leader, client: clientOf(status.leader.id) },
-    members: status.members.map((member) => ({ ...member, client: clientOf(member.id) })),
+    client: getAddress(id),
+    leader: status.leader && { ...status.leader, client: getAddress(status.leader.id) },
+    members: status.members.map((member) => ({ ...member, client: getAddress(member.id) })),
   };
 }

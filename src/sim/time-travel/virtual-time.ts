@@ -5,7 +5,7 @@ import { at, unreachable } from '../../lib/assert.ts';
 import { TIMER_MS_MIN } from '../engine/pace.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import type { Clock } from '../../client/clock.ts';
-import type { TimeAct } from './api.ts';
+import type { TimeAction } from './api.ts';
 
 const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
 /** The finite factor that stands for full speed. No machine can reach it. */
@@ -26,14 +26,14 @@ const REST_MS = 0.001;
 const WAITING_MS = 100;
 
 /** This margin is smaller than the time between any two events. */
-const JUST_MS = 1e-6;
+const EPSILON_MS = 1e-6;
 
 /** Events that are this close count as due now, because a node with more work asks for its next turn with the shortest timer. */
 const DUE_MS = 2 * TIMER_MS_MIN;
 /** If a node always has more work, the event loop gets control again after this many turns. */
 const DUE_ROUNDS_MAX = 100;
 
-interface Call {
+interface PeriodicTimer {
   readonly run: () => void;
   readonly everyMs: number;
   /** Whether a client waits for this timer, in which case stopped time advances by itself. */
@@ -43,7 +43,7 @@ interface Call {
 type Motion = 'stopped' | 'running' | 'toTurn' | 'toEvent' | 'toGoal';
 
 /** Lets the event loop handle keys, clients and the screen between two slices of work. */
-export async function betweenSlices(): Promise<void> {
+export async function yieldToEventLoop(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
@@ -61,14 +61,14 @@ export class VirtualTime implements Clock {
   #motion: Motion = 'stopped';
   #speedIndex: number = SPEEDS.indexOf(1);
   /** The real time up to which virtual time has advanced. */
-  #paidMs = 0;
+  #advancedToRealMs = 0;
   #stepUntilMs = 0;
   #isStepDone = false;
   #hasRunClientCode = false;
   /** Work outside the run, each with the virtual time that must not be reached before that work is done. */
   readonly #holds: Map<Promise<unknown>, number> = new Map();
   /** The periodic timers, oldest first. */
-  readonly #calls: Set<Call> = new Set();
+  readonly #timers: Set<PeriodicTimer> = new Set();
   /** The callbacks of {@link soon} that wait for the end of a replay. */
   readonly #late: (() => void)[] = [];
 
@@ -97,7 +97,7 @@ export class VirtualTime implements Clock {
   }
 
   /** Whether a request that is sent now can get a response. */
-  get mayAnswer(): boolean {
+  get canRespond(): boolean {
     return this.isRunning || this.#isAwaited !== undefined;
   }
 
@@ -120,11 +120,11 @@ export class VirtualTime implements Clock {
 
   every(ms: number, run: () => void, holds = true): () => void {
     const call = { run, everyMs: ms, isAwaited: ms < WAITING_MS && (holds || !this.#isInstant) };
-    this.#calls.add(call);
+    this.#timers.add(call);
     // During a replay, {@link adopt} schedules the timer when the replay ends.
     if (!this.#source.isReplaying) this.#alarm(call, this.#lagMs);
     this.runWhileAwaited();
-    return () => void this.#calls.delete(call);
+    return () => void this.#timers.delete(call);
   }
 
   /**
@@ -141,7 +141,7 @@ export class VirtualTime implements Clock {
   adopt(): void {
     this.#motion = 'stopped';
     this.#holds.clear();
-    for (const call of this.#calls) this.#alarm(call);
+    for (const call of this.#timers) this.#alarm(call);
     for (const run of this.#late.splice(0)) run();
   }
 
@@ -154,13 +154,13 @@ export class VirtualTime implements Clock {
   /** Holds time just before `atMs` until `work` is done. `work` is outside the run, and must not reject. */
   waitAt(atMs: number, work: Promise<unknown>): void {
     this.#holds.set(work, atMs);
-    const goOn = async (): Promise<void> => {
+    const resume = async (): Promise<void> => {
       await work;
       this.#holds.delete(work);
-      this.#paidMs = performance.now();
+      this.#advancedToRealMs = performance.now();
       this.#advance();
     };
-    void goOn();
+    void resume();
   }
 
   /**
@@ -182,7 +182,7 @@ export class VirtualTime implements Clock {
     let hasReached = isDone();
     while (!hasReached && this.#motion === 'toGoal' && this.nowMs() < untilMs) {
       this.#advanceTo(Math.min(untilMs, this.#holdMs), performance.now() + SLICE_MS, () => false);
-      await betweenSlices();
+      await yieldToEventLoop();
       hasReached = isDone();
     }
     if (this.#motion === 'toGoal') this.steer(runsOn ? 'run' : 'stop');
@@ -191,19 +191,19 @@ export class VirtualTime implements Clock {
     return hasReached;
   }
 
-  /** See `TimeControl.arrived`. */
-  async arrived(): Promise<void> {
+  /** See `TimeControl.waitForStep`. */
+  async waitForStep(): Promise<void> {
     const step = this.#motion;
     if (step !== 'toTurn' && step !== 'toEvent') return;
-    while (this.#motion === step) await betweenSlices();
+    while (this.#motion === step) await yieldToEventLoop();
   }
 
-  steer(act: Exclude<TimeAct, 'turnBack' | 'eventBack'>): void {
-    switch (act) {
+  steer(action: Exclude<TimeAction, 'turnBack' | 'eventBack'>): void {
+    switch (action) {
       case 'run':
       case 'stop':
-        this.#motion = act === 'run' ? 'running' : 'stopped';
-        this.#paidMs = performance.now();
+        this.#motion = action === 'run' ? 'running' : 'stopped';
+        this.#advancedToRealMs = performance.now();
         return this.#onChange(false);
       case 'turn':
         return this.#step('toTurn');
@@ -216,7 +216,7 @@ export class VirtualTime implements Clock {
         this.#speedIndex = Math.min(SPEEDS.length - 1, this.#speedIndex + 1);
         return this.#onChange(false);
       default:
-        return unreachable(act);
+        return unreachable(action);
     }
   }
 
@@ -234,7 +234,7 @@ export class VirtualTime implements Clock {
       this.#isAwaitedSoon = false;
       if (this.#isInstant && this.#motion !== 'toGoal' && this.#serve()) return this.runWhileAwaited();
       if (this.#motion !== 'stopped') return;
-      const isAsked = [...this.#calls].some((call) => call.isAwaited);
+      const isAsked = [...this.#timers].some((call) => call.isAwaited);
       if (!isAsked && !isAwaited()) return;
       this.#advanceTo(
         this.nowMs() + WAITING_MS,
@@ -270,16 +270,16 @@ export class VirtualTime implements Clock {
    * not too short.
    */
   get #lagMs(): number {
-    return this.#isInstant && this.#motion === 'running' ? performance.now() - this.#paidMs : 0;
+    return this.#isInstant && this.#motion === 'running' ? performance.now() - this.#advancedToRealMs : 0;
   }
 
   get #scheduler(): Scheduler {
     return this.#source.scheduler;
   }
 
-  #alarm(call: Call, lagMs = 0): void {
+  #alarm(call: PeriodicTimer, lagMs = 0): void {
     const { run, everyMs } = call;
-    const isStopped = (): boolean => !this.#calls.has(call);
+    const isStopped = (): boolean => !this.#timers.has(call);
     const fire = (): void => {
       if (isStopped()) return;
       this.runClientCode(run);
@@ -310,7 +310,7 @@ export class VirtualTime implements Clock {
     if (this.#motion === 'stopped' || this.#motion === 'toGoal' || this.nowMs() >= this.#holdMs) return;
     const sliceEndMs = performance.now() + SLICE_MS;
     if (this.#motion === 'running') this.#run(sliceEndMs);
-    else this.#goOn(sliceEndMs);
+    else this.#continueStep(sliceEndMs);
   }
 
   /** Advances virtual time by the real time that has passed, at the present speed. */
@@ -318,15 +318,16 @@ export class VirtualTime implements Clock {
     const nowMs = performance.now();
     const speed = Math.min(FULL_SPEED, this.speed);
     const untilMs =
-      this.nowMs() + speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, nowMs - this.#paidMs);
+      this.nowMs() +
+      speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, nowMs - this.#advancedToRealMs);
     this.#advanceTo(Math.min(untilMs, this.#holdMs), sliceEndMs, () => false);
     // Clients or the end of the slice may have interrupted it. The rest is then due at once.
     const restMs = Math.max(0, untilMs - this.nowMs()) / speed;
-    this.#paidMs = nowMs - restMs;
+    this.#advancedToRealMs = nowMs - restMs;
     if (restMs > REST_MS || this.#hasRunClientCode) this.#advanceSoon();
   }
 
-  #goOn(sliceEndMs: number): void {
+  #continueStep(sliceEndMs: number): void {
     this.#advanceTo(Math.min(this.#stepUntilMs, this.#holdMs), sliceEndMs, () => this.#isStepDone);
     const isQuiet = !this.#isStepDone && this.nowMs() >= this.#stepUntilMs;
     if (!this.#isStepDone && !isQuiet) {
@@ -340,7 +341,7 @@ export class VirtualTime implements Clock {
   /** The virtual time beyond which the clock must not advance. */
   get #holdMs(): number {
     // Time stops just before the held moment, because the events of that moment have to wait.
-    return this.#holds.size === 0 ? Infinity : Math.min(...this.#holds.values()) - JUST_MS;
+    return this.#holds.size === 0 ? Infinity : Math.min(...this.#holds.values()) - EPSILON_MS;
   }
 
   #advanceTo(untilMs: number, sliceEndMs: number, isDone: () => boolean): void {

@@ -3,7 +3,7 @@
  * run.
  */
 import type { Outcome, Step } from '../linearizability/history.ts';
-import type { VisitListener } from './api.ts';
+import type { ClientRequestListener } from './api.ts';
 import type { Operation } from '../../kv/operation.ts';
 import { defined, unreachable } from '../../lib/assert.ts';
 import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
@@ -11,8 +11,8 @@ import { getSingleKey } from '../../lib/key-range.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { ClientHistory, RecordedRequest } from '../linearizability/client-history.ts';
 
-type Request = Parameters<VisitListener>[0];
-type Answer = Parameters<ReturnType<VisitListener>>[0];
+type Request = Parameters<ClientRequestListener>[0];
+type ClientResponse = Parameters<ReturnType<ClientRequestListener>>[0];
 
 /** The number of session requests that are remembered. A client retries either soon or never. */
 const TAGS_MAX = 1000;
@@ -30,7 +30,7 @@ export interface Attempt {
   readonly step: Step;
   readonly isRetry: boolean;
   /** Records the response. Returns the step, with its reply if the attempt has succeeded. */
-  end(answer: Answer): Step;
+  end(response: ClientResponse): Step;
 }
 
 /** Records each operation once, however often its client retries it. */
@@ -49,7 +49,7 @@ export class RequestRecorder {
    * @param id is kept in the step as `request`, so that the explanation of a contradiction can name it
    */
   begin(request: Request, id = 0): Attempt | undefined {
-    const parsed = stepOf(request);
+    const parsed = parseStep(request);
     if (parsed === undefined) {
       if (decodeWriteOperation(request) !== undefined) this.#history.missedWrite();
       return undefined;
@@ -66,13 +66,13 @@ export class RequestRecorder {
     operation.attemptCount += 1;
     if (tag !== undefined) this.#tagged.set(tag, operation);
     if (this.#tagged.size > TAGS_MAX) this.#forgetOldest();
-    const end = (answer: Answer): Step => {
-      if (answer !== 'lost' && answer.kind !== 'error') {
-        const result = answered(step, answer);
+    const end = (response: ClientResponse): Step => {
+      if (response !== 'lost' && response.kind !== 'error') {
+        const result = addResult(step, response);
         finish(operation, 'ok', result);
         return result;
       }
-      if (answer !== 'lost' && answer.code !== 'unknown' && operation.attemptCount === 1) {
+      if (response !== 'lost' && response.code !== 'unknown' && operation.attemptCount === 1) {
         finish(operation, 'fail', step);
         // A retry after a failure without effect is a new operation.
         this.#tagged.delete(tag ?? '');
@@ -96,11 +96,11 @@ function finish(operation: ClientOperation, outcome: Outcome, step: Step): void 
 }
 
 /** Records the requests of other programs in a history. */
-export function visitRecorder(history: ClientHistory): VisitListener {
+export function createRequestListener(history: ClientHistory): ClientRequestListener {
   const recorder = new RequestRecorder(history);
   return (request) => {
     const attempt = recorder.begin(request);
-    return (answer) => void attempt?.end(answer);
+    return (response) => void attempt?.end(response);
   };
 }
 
@@ -108,35 +108,42 @@ export function visitRecorder(history: ClientHistory): VisitListener {
  * Converts a request to a step of the history. Returns undefined for stale reads, and for requests on several keys or on keys
  * that expire.
  */
-function stepOf(request: Request): Step | undefined {
+function parseStep(request: Request): Step | undefined {
   if (request.kind === 'query') {
     const { query, serializable } = request;
-    return query.kind === 'row' && serializable !== true ? { kind: 'get', key: shown(query.key) } : undefined;
+    return query.kind === 'row' && serializable !== true
+      ? { kind: 'get', key: decodeForDisplay(query.key) }
+      : undefined;
   }
   const operation = decodeWriteOperation(request)?.operation;
-  return operation && writeStepOf(operation);
+  return operation && parseWriteStep(operation);
 }
 
-function writeStepOf(operation: Operation): Step | undefined {
+function parseWriteStep(operation: Operation): Step | undefined {
   if (operation.kind === 'deleteRange') {
     const key = getSingleKey(operation.range);
-    return key === undefined ? undefined : { kind: 'delete', key: shown(key) };
+    return key === undefined ? undefined : { kind: 'delete', key: decodeForDisplay(key) };
   }
   if (operation.kind !== 'put' || operation.lease !== 0n || operation.ignoreValue) return undefined;
   const { onlyIf } = operation;
-  const [key, value] = [shown(operation.key), shown(operation.value)];
+  const [key, value] = [decodeForDisplay(operation.key), decodeForDisplay(operation.value)];
   if (onlyIf === undefined) return { kind: 'set', key, value };
-  return { kind: 'cas', key, expected: onlyIf.value === undefined ? undefined : shown(onlyIf.value), value };
+  return {
+    kind: 'cas',
+    key,
+    expected: onlyIf.value === undefined ? undefined : decodeForDisplay(onlyIf.value),
+    value,
+  };
 }
 
 /** Decodes a key or value for display. */
-function shown(bytes: string): string {
+function decodeForDisplay(bytes: string): string {
   return decodeUtf8Lossy(fromLatin1(bytes));
 }
 
 /** Returns the step with the result of its reply filled in. */
-function answered(step: Step, answer: Exclude<Answer, 'lost'>): Step {
-  const result = answer.kind === 'read' || answer.kind === 'done' ? answer.result : undefined;
+function addResult(step: Step, response: Exclude<ClientResponse, 'lost'>): Step {
+  const result = response.kind === 'read' || response.kind === 'done' ? response.result : undefined;
   switch (step.kind) {
     case 'get': {
       const row = result?.kind === 'row' ? result.row : undefined;

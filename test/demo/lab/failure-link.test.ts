@@ -4,7 +4,7 @@ import { createFailureAddress, parseFailureAddress } from '../../../src/demo/lab
 import { createTrace } from '../../../src/demo/lab/failure-trace.ts';
 import type { Failure, NodeState, StoryStep } from '../../../src/demo/lab/protocol.ts';
 import { utf8 } from '../../../src/lib/bytes.ts';
-import { packed } from '../../../src/sim/time-travel/run-text.ts';
+import { packBytes } from '../../../src/sim/time-travel/run-text.ts';
 
 const STATE: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
 const TICK: StoryStep = {
@@ -53,5 +53,5 @@ test.each([
   ['has an unknown input', write({ steps: [{ ...TICK, input: { kind: 'constructor' } }] }), 'input is'],
   ['has an object for a text', write({ text: {} }), 'text is an object'],
 ])('rejects a URL fragment that %s', async (_, json, reason) => {
-  await expect(parseFailureAddress(`lab=${await packed(utf8(json))}`)).rejects.toThrow(reason);
+  await expect(parseFailureAddress(`lab=${await packBytes(utf8(json))}`)).rejects.toThrow(reason);
 });

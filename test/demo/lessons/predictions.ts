@@ -2,7 +2,7 @@
 import { expect } from 'vitest';
 import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { at } from '../../../src/lib/assert.ts';
-import type { Beginning } from '../../../src/sim/time-travel/api.ts';
+import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { playRandomly, withStage } from '../../sim/time-travel/traced-stage.ts';
 
@@ -78,7 +78,7 @@ function findStep(previous: Frame, { atMs, received, sent, servers }: Frame): St
 /** Plays one run. With all rules on, it must not violate a safety property either. @returns the patterns that were checked */
 export function expectTruePredictions(
   seed: number,
-  context: Pick<Beginning, 'broken' | 'extensions'>,
+  context: Pick<RunSetup, 'broken' | 'extensions'>,
 ): Promise<ReadonlySet<RegExp>> {
   return withStage({ nodes: 5, seed, ...context }, async (stage) => {
     await playRandomly(stage, seed, 30);

@@ -174,7 +174,7 @@ describe('the keys', () => {
     expect(await draw(SMALL)).toContain(' 2 acked');
     while (session.getSnapshot().keyspace.matchCount > 1) {
       await type(',', 0);
-      await cluster.time.arrived();
+      await cluster.time.waitForStep();
       await draw(SMALL);
     }
     expect(await draw(SMALL)).toMatch(/ [01] acked/);
@@ -184,7 +184,7 @@ describe('the keys', () => {
     const { cluster, session, type, draw } = await openSession(3);
     await type('c');
     await type(',', 0);
-    await cluster.time.arrived();
+    await cluster.time.waitForStep();
     expect(await draw(LARGE)).toContain('rewound');
     await type('u', 0);
     await vi.waitFor(async () => expect(await draw(LARGE)).toContain('HEALTHY'));

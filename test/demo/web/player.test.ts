@@ -6,7 +6,7 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { IDLE_MS, PAUSED, type PlayerView } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { runOfText, textOfRun } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
 
 afterEach(closePlayers);
@@ -148,12 +148,12 @@ describe('a link', () => {
 
   test('that is hostile gets a message, and the player goes on', async () => {
     const player = await openPlayer('free');
-    const run = await runOfText(defined(await player.share(), 'link'));
-    const endless = await textOfRun({ ...run, position: { ...run.position, atMs: 80_000_000 } });
+    const run = await decodeRun(defined(await player.share(), 'link'));
+    const endless = await encodeRun({ ...run, position: { ...run.position, atMs: 80_000_000 } });
     const act = { kind: 'command', text: 'run 20h' } as const;
     const acts = [{ position: run.position, act }];
-    const sneaky = await textOfRun({ ...run, acts, position: { ...run.position, actCount: 1 } });
-    const unknownRule = await textOfRun({ ...run, broken: 'nothing' });
+    const sneaky = await encodeRun({ ...run, acts, position: { ...run.position, actCount: 1 } });
+    const unknownRule = await encodeRun({ ...run, broken: 'nothing' });
     const links = [
       '__proto__',
       'level=',

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { captureFailure } from './failure.ts';
 
@@ -48,8 +48,8 @@ test('replaying the file of a failure reproduces what the store did', async () =
     throw new Error('no more');
   });
   const [path = ''] = /node_modules\S+\.okv/.exec(error.message) ?? [];
-  const shared = await runOfText(readFileSync(path, 'utf8'));
-  const cluster = await VirtualCluster.start({ ...shared, isToPlay: true });
+  const shared = await decodeRun(readFileSync(path, 'utf8'));
+  const cluster = await VirtualCluster.start({ ...shared, isForReplay: true });
   // This rejects if the replay differs from the recording.
   await cluster.play(shared);
   expect(cluster.hash.startsWith(shared.position.hash)).toBe(true);

@@ -7,9 +7,9 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { type Operation, stepsOf } from '../../../src/sim/linearizability/history.ts';
 import type { Clock } from '../../../src/client/clock.ts';
-import type { VisitListener } from '../../../src/sim/time-travel/api.ts';
+import type { ClientRequestListener } from '../../../src/sim/time-travel/api.ts';
 import { ClientHistory } from '../../../src/sim/linearizability/client-history.ts';
-import { visitRecorder } from '../../../src/sim/time-travel/visits.ts';
+import { createRequestListener } from '../../../src/sim/time-travel/visits.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { correctHistory, MIXED, script } from '../linearizability/history-script.ts';
@@ -99,20 +99,20 @@ describe('a long history', () => {
 
 describe('requests of external clients', () => {
   const tag = { id: 7, seq: 1, ackedBelow: 1 };
-  const set = (value: string, session = tag): Parameters<VisitListener>[0] =>
+  const set = (value: string, session = tag): Parameters<ClientRequestListener>[0] =>
     createWriteRequest(createPut('k', value), session);
 
   test('explain the values that the user reads', () => {
     const history = newHistory();
     play(history, script('1 set k red 0-1'));
-    visitRecorder(history)(set('blue'))(wrote(2));
+    createRequestListener(history)(set('blue'))(wrote(2));
     play(history, script('1 get k blue 0-1'));
     expect(history.verdict).toEqual({ answerCount: 3, contradiction: undefined, unsure: [] });
   });
 
   test('count as one write, however often they are retried', () => {
     const history = newHistory();
-    const visit = visitRecorder(history);
+    const visit = createRequestListener(history);
     visit(set('red'))('lost');
     play(history, script('1 get k red 0-1 \n 1 set k blue 2-3'));
     visit(set('red'))(wrote(2));
@@ -122,7 +122,7 @@ describe('requests of external clients', () => {
 
   test('may take effect if they were rejected and then retried', () => {
     const history = newHistory();
-    const visit = visitRecorder(history);
+    const visit = createRequestListener(history);
     visit(set('red'))({ kind: 'error', code: 'not_leader', message: '' });
     play(history, script('1 set k blue 2-3'));
     visit(set('red'))(wrote(2));
@@ -133,7 +133,7 @@ describe('requests of external clients', () => {
   test('leave the result unchecked if the history cannot express them', () => {
     const history = newHistory();
     play(history, script('1 set k red 0-1'));
-    visitRecorder(history)(createWriteRequest({ kind: 'leaseRevoke', id: 1n }));
+    createRequestListener(history)(createWriteRequest({ kind: 'leaseRevoke', id: 1n }));
     play(history, script('1 get k blue 0-1'));
     expect(history.verdict).toMatchObject({ contradiction: undefined, unsure: ['k'] });
   });

@@ -87,7 +87,7 @@ test('a cluster that loses an acknowledged write is caught', async () => {
 });
 
 test('a reset of a simulated cluster ends its disk and clock faults, and causes no violation', async () => {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, answersAtOnce: true });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, autoAdvances: true });
   onTestFinished(() => cluster.stop());
   const { stage, run } = openStage(cluster);
   await run('set color red');

@@ -71,7 +71,7 @@ test.each(['crash', 'freeze', 'isolate'] as const)(
       for (const from of countTo(3))
         for (const to of countTo(3)) if (from !== to) cluster.link(from, to, { delayMs: 4 });
       const leader = cluster.node(cluster.view().leader);
-      const stopListening = cluster.onVisit(() => {
+      const stopListening = cluster.onClientRequest(() => {
         stopListening();
         const stopTimer = cluster.time.every(delayMs, () => {
           stopTimer();

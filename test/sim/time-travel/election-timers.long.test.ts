@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
 import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
-import { schedulerOptions } from '../../../src/sim/time-travel/run-settings.ts';
+import { buildSchedulerOptions } from '../../../src/sim/time-travel/run-settings.ts';
 
 const ignore = (): void => undefined;
 
@@ -33,7 +33,7 @@ test('the eager nodes lead terms 1, 2 and 3 in their order, with 200 seeds', () 
     };
     const host = new InProcessHost({ seed: `${seed}` });
     const scheduler = new Scheduler({
-      ...schedulerOptions({ ...settings, engine: 'memory' }),
+      ...buildSchedulerOptions({ ...settings, engine: 'memory' }),
       host,
       observer,
     });

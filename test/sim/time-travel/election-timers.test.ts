@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 import type { Extension } from '../../../src/sim/time-travel/api.ts';
-import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 async function start(options: VirtualClusterOptions): Promise<VirtualCluster> {
@@ -46,9 +46,9 @@ test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { exte
       first,
       'timeout n2; run until leader; run 70ms; timeout n3; timeout n3; run 50ms; isolate leader; run 1s',
     );
-    const run = await runOfText(await first.time.share());
+    const run = await decodeRun(await first.time.share());
     expect(run.extensions).toEqual(chosen.extensions);
-    const second = await start({ ...run, isToPlay: true });
+    const second = await start({ ...run, isForReplay: true });
     await second.play(run);
     expect(second.hash).toBe(first.hash);
   },

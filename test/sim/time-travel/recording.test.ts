@@ -1,11 +1,11 @@
 /** Tests that the actions of a run are stored compactly and read back unchanged. */
 import { createPut } from '../../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
-import { Recording, type RecordedAct } from '../../../src/sim/time-travel/recording.ts';
-import type { VirtualAct } from '../../../src/sim/time-travel/api.ts';
+import { Recording, type RecordedAction } from '../../../src/sim/time-travel/recording.ts';
+import type { VirtualAction } from '../../../src/sim/time-travel/api.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
-function actOf(i: number): VirtualAct {
+function actOf(i: number): VirtualAction {
   if (i % 100 === 0) return { kind: 'command', text: `command ${i}` };
   if (i % 100 === 1) return { kind: 'partition', groups: [[1, 2], [3]] };
   const session = { id: 7, seq: i, ackedBelow: i - 1 };
@@ -15,7 +15,7 @@ function actOf(i: number): VirtualAct {
 
 test('a recording returns the actions before a position, however many there are', () => {
   const recording = new Recording();
-  const acts = Array.from({ length: 2500 }, (_, i): RecordedAct => {
+  const acts = Array.from({ length: 2500 }, (_, i): RecordedAction => {
     const position = { step: i * 3, atMs: i * 1.1 + (i % 2), actCount: i, hash: `hash ${i}` };
     return { position, act: actOf(i) };
   });
@@ -23,7 +23,7 @@ test('a recording returns the actions before a position, however many there are'
   expect(recording.count).toBe(2500);
   for (const actCount of [0, 999, 1000, 1001, 2500]) {
     const position = { step: 0, atMs: 0, actCount, hash: '' };
-    expect(recording.before(position)).toEqual(acts.slice(0, actCount));
+    expect(recording.listActionsBefore(position)).toEqual(acts.slice(0, actCount));
   }
   expect(recording.commands.map(({ text }) => text)).toEqual(
     Array.from({ length: 25 }, (_, i) => `command ${i * 100}`),

@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { runOfText, textOfRun, type SharedRun } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun, encodeRun, type SharedRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
-import type { VirtualAct } from '../../../src/sim/time-travel/api.ts';
+import type { VirtualAction } from '../../../src/sim/time-travel/api.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { breaker } from '../../../src/sim/mutants/index.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
@@ -38,13 +38,13 @@ async function perform(cluster: VirtualCluster, commands: readonly string[]): Pr
 async function replay(
   run: SharedRun,
 ): Promise<{ readonly cluster: VirtualCluster; readonly stage: Executor }> {
-  const cluster = await VirtualCluster.start({ ...run, breaker, isToPlay: true });
+  const cluster = await VirtualCluster.start({ ...run, breaker, isForReplay: true });
   const stage = await perform(cluster, []);
   await cluster.play(run);
   return { cluster, stage };
 }
 
-function runOf(...acts: readonly VirtualAct[]): SharedRun {
+function runOf(...acts: readonly VirtualAction[]): SharedRun {
   const position = { step: 0, atMs: 0, hash: '' };
   return {
     version: '0.1.0',
@@ -64,7 +64,7 @@ function running({ nodes }: ShownView): unknown {
 /** Returns the reason why a text is rejected. */
 async function refused(text: string): Promise<string> {
   try {
-    await runOfText(text);
+    await decodeRun(text);
   } catch (error) {
     return String(error);
   }
@@ -98,7 +98,7 @@ describe('a run as text', () => {
     const { history } = await perform(first, STORY);
     const text = await first.time.share();
     expect(text.length).toBeLessThan(1000);
-    const { cluster, stage } = await replay(await runOfText(text));
+    const { cluster, stage } = await replay(await decodeRun(text));
     expect(cluster.hash).toBe(first.hash);
     expect(running(cluster.view())).toEqual(running(first.view()));
     expect(cluster.time.commands()).toEqual(first.time.commands());
@@ -132,18 +132,18 @@ describe('a run as text', () => {
       'restart all',
       'run 2s',
     ]);
-    const run = await runOfText(await first.time.share());
+    const run = await decodeRun(await first.time.share());
     expect(run).toMatchObject(beginning);
     const { cluster } = await replay(run);
     expect(cluster.hash).toBe(first.hash);
     expect(cluster.view().nodes.flatMap(({ status }) => status?.local.recentKeys ?? [])).toEqual([]);
     // The next run has correct nodes again.
     await cluster.time.restart({ nodes: 3, seed: 1, eager: [1] });
-    expect(await runOfText(await cluster.time.share())).not.toHaveProperty('broken');
+    expect(await decodeRun(await cluster.time.share())).not.toHaveProperty('broken');
   });
 
   test('is rejected if it names an unknown mutant', async () => {
-    const run = await runOfText(await textOfRun({ ...runOf(), broken: 'no-such-rule' }));
+    const run = await decodeRun(await encodeRun({ ...runOf(), broken: 'no-such-rule' }));
     const options = { ...run, breaker, isToPlay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });
@@ -162,9 +162,9 @@ describe('a run as text', () => {
     void client.set('w/a', '2');
     await stage.perform({ kind: 'runFor', ms: 100 });
     expect(heard).toEqual(['1', '2']);
-    const before = (await runOfText(await first.time.share())).acts.length;
+    const before = (await decodeRun(await first.time.share())).acts.length;
     await stage.perform({ kind: 'runFor', ms: 5000 });
-    const run = await runOfText(await first.time.share());
+    const run = await decodeRun(await first.time.share());
     expect(run.acts).toHaveLength(before);
     expect((await replay(run)).cluster.hash).toBe(first.hash);
     await client.close();
@@ -176,7 +176,7 @@ describe('a run as text', () => {
     await perform(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
     const { atMs } = first.view();
     while (first.view().atMs > atMs / 2) first.time.steer('turnBack');
-    const { cluster } = await replay(await runOfText(await first.time.share()));
+    const { cluster } = await replay(await decodeRun(await first.time.share()));
     expect(cluster.view().atMs).toBe(first.view().atMs);
     expect(cluster.time.commands().map(({ text }) => text)).toEqual(['crash n1']);
   });
@@ -186,7 +186,7 @@ describe('a run as text', () => {
     onTestFinished(() => rmSync(dataDir, { recursive: true }));
     const options = { nodes: 3, seed: 5, dataDir } as const;
     const first = await VirtualCluster.start(options);
-    expect((await runOfText(await first.time.share())).nodes).toBe(3);
+    expect((await decodeRun(await first.time.share())).nodes).toBe(3);
     await first.stop();
     const second = await VirtualCluster.start(options);
     onTestFinished(() => second.stop());
@@ -212,18 +212,18 @@ describe('a run as text', () => {
       { kind: 'command', text: 'crash n1 ✓' },
       { kind: 'request', node: 1, id: 1, forward: true, request },
     );
-    expect(await runOfText(await textOfRun(run))).toEqual(run);
+    expect(await decodeRun(await encodeRun(run))).toEqual(run);
   });
 
   test('can be pasted with line breaks, screen borders and the surrounding command', async () => {
     const run = runOf({ kind: 'command', text: 'crash n1' });
-    const text = await textOfRun(run);
+    const text = await encodeRun(run);
     const lines = [text.slice(0, 20), text.slice(20, 40), text.slice(40)].map((line) => `│${line}│  `);
-    expect(await runOfText(`$ oxide-kv replay “\n${lines.join('\r\n')}”\n`)).toEqual(run);
+    expect(await decodeRun(`$ oxide-kv replay “\n${lines.join('\r\n')}”\n`)).toEqual(run);
   });
 
   test('is rejected with a reason if it is damaged, truncated, too new or not a run', async () => {
-    const text = await textOfRun(runOf({ kind: 'heal' }));
+    const text = await encodeRun(runOf({ kind: 'heal' }));
     expect(await refused('hello')).toContain('does not look like');
     expect(await refused(text.slice(0, -1))).toContain('does not look like');
     expect(await refused(text.replace('okv1', 'okv2'))).toContain(
@@ -234,7 +234,7 @@ describe('a run as text', () => {
     expect(await refused(text.slice(0, at) + other + text.slice(at + 1))).toContain('damaged');
     expect(await refused(forged('AAAA'))).toMatch(/unpacked|its contents are invalid/);
     expect(await refused('x'.repeat(9_000_000))).toContain('characters');
-    expect(await refused(await textOfRun({ ...runOf(), version: 'latest; rm' }))).toContain(
+    expect(await refused(await encodeRun({ ...runOf(), version: 'latest; rm' }))).toContain(
       'its contents are invalid',
     );
   });

@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { once } from 'node:events';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
@@ -70,7 +70,7 @@ describe('TimeTravel', () => {
     expect(cluster.hash).toBe(teacher.cluster.hash);
     // The shared text is the same, too.
     const { text } = await teacher.say('share');
-    expect(await runOfText(text)).toMatchObject(beginning);
+    expect(await decodeRun(text)).toMatchObject(beginning);
     // Stepping back never shows the previous run.
     for (let i = 0; i < 9; i++) teacher.cluster.time.steer('eventBack');
     expect(teacher.cluster.view()).toMatchObject({ atMs: 0, nodes: { length: 4 } });
@@ -82,7 +82,7 @@ describe('TimeTravel', () => {
     // Real commands arrive in separate iterations of the event loop.
     await new Promise((resolve) => setImmediate(resolve));
     const { text } = await teacher.say('share');
-    expect((await runOfText(text)).acts.map(({ act }) => act.kind)).toContain('request');
+    expect((await decodeRun(text)).acts.map(({ act }) => act.kind)).toContain('request');
     await teacher.sayAll('crash n1', 'undo');
     expect(await written).toMatchObject({ code: 'unknown' });
     await teacher.say('run until color = red within 3s');

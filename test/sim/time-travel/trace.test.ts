@@ -1,7 +1,7 @@
 /** Tests that the trace of a simulated cluster matches its run, and does not change it. */
 import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -130,8 +130,8 @@ describe('a trace', () => {
       expect(readPresent(stage).atMs).toBe(atMs);
 
       await play(stage, 'run 100ms');
-      const run = await runOfText(await time.share());
-      const copy = await VirtualCluster.start({ ...run, isToPlay: true, isTraced: true });
+      const run = await decodeRun(await time.share());
+      const copy = await VirtualCluster.start({ ...run, isForReplay: true, isTraced: true });
       try {
         await copy.play(run);
       } finally {

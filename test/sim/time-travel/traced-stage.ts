@@ -5,12 +5,12 @@ import { breaker } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import type { Beginning } from '../../../src/sim/time-travel/api.ts';
+import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 /** Runs `use` on a new cluster, and stops the cluster afterwards. */
 export async function withStage<T>(
-  beginning: Partial<Beginning>,
+  beginning: Partial<RunSetup>,
   use: (stage: Executor, cluster: VirtualCluster) => Promise<T>,
 ): Promise<T> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, isTraced: true, breaker, ...beginning });

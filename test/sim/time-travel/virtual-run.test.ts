@@ -38,17 +38,17 @@ function begin(): VirtualRun {
       replied: () => undefined,
       lost: () => undefined,
     },
-    answered: () => undefined,
-    logAct: () => undefined,
-    beforeAct: () => undefined,
+    onResponse: () => undefined,
+    logAction: () => undefined,
+    beforeAction: () => undefined,
   });
-  for (const node of NODES) run.act({ kind: 'start', node, bootMs: 0 });
+  for (const node of NODES) run.perform({ kind: 'start', node, bootMs: 0 });
   return run;
 }
 
 function write(run: VirtualRun, id: number): void {
   const request = createWriteRequest(createPut('color', `${id}`));
-  run.act({ kind: 'request', node: run.scheduler.leader || 1, id, request, forward: true });
+  run.perform({ kind: 'request', node: run.scheduler.leader || 1, id, request, forward: true });
 }
 
 /**
@@ -63,9 +63,9 @@ function play(run: VirtualRun, from = 0): readonly Position[] {
   for (let i = from; i < 20; i++) {
     scheduler.alarm(33.3, () => write(run, i + 1));
     scheduler.run((i + 1) * 60 + 0.123);
-    if (i === 8) run.act({ kind: 'crash', node: scheduler.leader });
-    if (i === 10) run.act({ kind: 'isolate', node: scheduler.up[0]?.id ?? 0 });
-    if (i === 14) run.act({ kind: 'heal' });
+    if (i === 8) run.perform({ kind: 'crash', node: scheduler.leader });
+    if (i === 10) run.perform({ kind: 'isolate', node: scheduler.up[0]?.id ?? 0 });
+    if (i === 14) run.perform({ kind: 'heal' });
     positions.push(run.position);
   }
   return positions;
@@ -99,7 +99,7 @@ describe('VirtualRun', () => {
   test('replay() yields to the event loop regularly, however close together the actions are', async () => {
     const run = begin();
     for (let i = 1; i <= 200; i++) {
-      run.act({ kind: 'command', text: `${i}` });
+      run.perform({ kind: 'command', text: `${i}` });
       run.scheduler.run(i * 2);
     }
     let nowMs = 0;

@@ -1,7 +1,7 @@
 /** Tests external clients at the ports of a cluster in virtual time. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
-import { runOfText } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
@@ -41,7 +41,7 @@ describe('the servers of a VirtualCluster', () => {
       status: 'error',
       code: 'too_large',
     });
-    expect((await runOfText(await cluster.time.share())).nodes).toBe(3);
+    expect((await decodeRun(await cluster.time.share())).nodes).toBe(3);
   });
 
   test('keep working after a client has added a member that is not running', async () => {
