@@ -4,7 +4,7 @@ import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';
-import { playRandomly, withStage } from '../../sim/time-travel/traced-stage.ts';
+import { playRandomly, withExecutor } from '../../sim/time-travel/traced-stage.ts';
 
 interface Step {
   readonly message: Message;
@@ -80,7 +80,7 @@ export function expectTruePredictions(
   seed: number,
   context: Pick<RunSetup, 'broken' | 'extensions'>,
 ): Promise<ReadonlySet<RegExp>> {
-  return withStage({ nodes: 5, seed, ...context }, async (stage) => {
+  return withExecutor({ nodes: 5, seed, ...context }, async (stage) => {
     await playRandomly(stage, seed, 30);
     if (context.broken === undefined) expect(stage.time.violation(), `seed ${seed}`).toBeUndefined();
     const trace = stage.time.trace();

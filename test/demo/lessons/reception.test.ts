@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { play, withStage } from '../../sim/time-travel/traced-stage.ts';
+import { play, withExecutor } from '../../sim/time-travel/traced-stage.ts';
 import { expectTruePredictions } from './predictions.ts';
 
 const BEHIND =
@@ -22,7 +22,7 @@ test.each([
   [{}, `${BEHIND}; cut n2>n3`, 'n3 will not receive it', 'The link from n2 to n3 is cut'],
 ])('explains a RequestVote: %j, %s', (rule, script, summary, text) => {
   const context = { ...rule, extensions: [] };
-  return withStage({ ...context, eager: [1] }, async (stage) => {
+  return withExecutor({ ...context, eager: [1] }, async (stage) => {
     await play(stage, script);
     const frame = defined(stage.time.trace().at(-1), 'frame');
     const pending = frame.pending.find(({ selector }) => selector === 'next vote n2>n3');

@@ -30,7 +30,7 @@ const HEARTBEAT = ENVELOPES.encode([
 ]);
 const FORWARD = ENVELOPES.encode([{ kind: 'forward', id: 1, request: getOf(latin1(new Uint8Array([1]))) }]);
 
-function network(quality: Partial<LinkQuality>): Network {
+function createNetwork(quality: Partial<LinkQuality>): Network {
   return new Network({ nodes: NODES, seed: 'test', quality: { ...CALM, ...quality } });
 }
 
@@ -81,7 +81,7 @@ describe('NodeClock', () => {
 
 describe('Network', () => {
   test('keeps the order of a link that does not reorder', () => {
-    const net = network({ jitterMs: 50 });
+    const net = createNetwork({ jitterMs: 50 });
     let last = 0;
     for (let i = 0; i < 200; i++) {
       const [arrival] = net.send(1, 2, HEARTBEAT, i).arrivals;
@@ -91,16 +91,16 @@ describe('Network', () => {
   });
 
   test('duplicates and replays Raft messages, but never a forwarded request', () => {
-    const net = network({ duplicate: 1, replay: 1 });
-    const arrivalsOf = (bytes: Uint8Array): number =>
+    const net = createNetwork({ duplicate: 1, replay: 1 });
+    const countArrivals = (bytes: Uint8Array): number =>
       Array.from({ length: 300 }, (_, i) => net.send(1, 2, bytes, i).arrivals.length).reduce((a, b) => a + b);
-    expect(arrivalsOf(FORWARD)).toBe(300);
+    expect(countArrivals(FORWARD)).toBe(300);
     // Each frame arrives twice, and old frames are replayed as well.
-    expect(arrivalsOf(HEARTBEAT)).toBeGreaterThan(700);
+    expect(countArrivals(HEARTBEAT)).toBeGreaterThan(700);
   });
 
   test('duplicates only the repeatable messages of a mixed frame', () => {
-    const net = network({ duplicate: 1 });
+    const net = createNetwork({ duplicate: 1 });
     const mixed = ENVELOPES.encode([
       { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
       { kind: 'forward', id: 1, request: getOf(latin1(new Uint8Array([1]))) },
@@ -110,7 +110,7 @@ describe('Network', () => {
   });
 
   test('keeps a link cut until every cut has ended, and drops its frames in flight', () => {
-    const net = network({});
+    const net = createNetwork({});
     const { frame } = net.send(1, 2, HEARTBEAT, 0);
     net.cut(1, 2);
     net.cut(1, 2);
@@ -123,7 +123,7 @@ describe('Network', () => {
   });
 
   test('loses the frames in flight when a connection is reset, but no later ones', () => {
-    const net = network({});
+    const net = createNetwork({});
     const before = net.send(1, 2, HEARTBEAT, 0).frame;
     net.reset(1, 2);
     const after = net.send(1, 2, HEARTBEAT, 0).frame;
@@ -132,7 +132,7 @@ describe('Network', () => {
   });
 
   test('holds frames back while a link is clogged, and drops those beyond its capacity', () => {
-    const net = network({ framesMax: 3 });
+    const net = createNetwork({ framesMax: 3 });
     net.clog(1, 2, 500);
     const sent = Array.from({ length: 5 }, () => net.send(1, 2, HEARTBEAT, 0).arrivals);
     expect(sent.map((arrivals) => arrivals.length)).toEqual([1, 1, 1, 0, 0]);

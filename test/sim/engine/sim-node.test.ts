@@ -74,10 +74,10 @@ class Rig {
 
   /** Starts the node, which must succeed, and lets it win an uncontested election. */
   lead(): void {
-    up(this.start());
-    up(this.turn());
-    up(this.turn([], 1000));
-    expect(up(this.turn()).seen.raft.role).toBe('leader');
+    expectUp(this.start());
+    expectUp(this.turn());
+    expectUp(this.turn([], 1000));
+    expect(expectUp(this.turn()).seen.raft.role).toBe('leader');
   }
 
   disk(state: Partial<DiskState>): void {
@@ -89,7 +89,7 @@ class Rig {
   }
 }
 
-function up(result: HostResult): Up {
+function expectUp(result: HostResult): Up {
   if (result.kind !== 'up') throw new Error(`The node is ${JSON.stringify(result)}`);
   return result;
 }
@@ -98,7 +98,7 @@ function set(key: string, value: string): Request {
   return createWriteRequest(createPut(key, value));
 }
 
-function answerIn({ replies }: Up): string {
+function describeReply({ replies }: Up): string {
   return valueIn(at(replies, 0).reply);
 }
 
@@ -106,30 +106,30 @@ describe('SimNode', () => {
   test('responds to requests in its turns, and reports the appended entries', () => {
     const rig = new Rig();
     rig.lead();
-    const wrote = up(rig.turn([set('a', '1')]));
+    const wrote = expectUp(rig.turn([set('a', '1')]));
     expect(wrote.replies).toMatchObject([{ id: 1, reply: { kind: 'done' } }]);
     const { appended, raft, stateHash } = wrote.seen;
     expect(appended).toMatchObject([{ index: raft.last.index, term: raft.term }]);
-    const idle = up(rig.turn());
+    const idle = expectUp(rig.turn());
     expect(idle.seen).toMatchObject({ appended: [], cutAfter: undefined, stateHash });
-    expect(answerIn(up(rig.turn([getOf('a')])))).toBe('1');
+    expect(describeReply(expectUp(rig.turn([getOf('a')])))).toBe('1');
   });
 
   test('keeps acknowledged writes through a power cut that loses all unsynced data', () => {
     const rig = new Rig();
     rig.lead();
-    up(rig.turn([set('a', '1')]));
+    expectUp(rig.turn([set('a', '1')]));
     expect(rig.call({ kind: 'cutPower', mode: 'worst' })).toMatchObject({ kind: 'down', cause: 'requested' });
     rig.lead();
-    expect(answerIn(up(rig.turn([getOf('a')])))).toBe('1');
+    expect(describeReply(expectUp(rig.turn([getOf('a')])))).toBe('1');
   });
 
   test('reports its whole log in the first observation after a start', () => {
     const rig = new Rig();
     rig.lead();
-    const before = up(rig.turn([set('a', '1'), set('b', '2')])).seen.raft.last.index;
+    const before = expectUp(rig.turn([set('a', '1'), set('b', '2')])).seen.raft.last.index;
     rig.call({ kind: 'crash' });
-    const { seen } = up(rig.start());
+    const { seen } = expectUp(rig.start());
     expect(seen.appended.map(({ index }) => index)).toEqual(Array.from({ length: before }, (_, i) => i + 1));
   });
 
@@ -137,7 +137,7 @@ describe('SimNode', () => {
     const rig = new Rig();
     rig.lead();
     rig.call({ kind: 'wipe' });
-    expect(up(rig.start()).seen.raft).toMatchObject({ term: 0, last: { index: 0 } });
+    expect(expectUp(rig.start()).seen.raft).toMatchObject({ term: 0, last: { index: 0 } });
   });
 
   test('goes down in the call during which the power is cut', () => {
@@ -145,26 +145,26 @@ describe('SimNode', () => {
     rig.lead();
     rig.disk({ faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] });
     expect(rig.turn([set('a', '1')])).toMatchObject({ kind: 'down', cause: 'powerCut', replies: [] });
-    up(rig.start());
+    expectUp(rig.start());
   });
 
   test('reports a failed disk after one I/O error, and recovers after a restart', () => {
     const rig = new Rig();
     rig.lead();
     rig.disk({ faults: [{ atCall: 1, kind: 'write', fault: { kind: 'error', errno: 'EIO' } }] });
-    const failed = up(rig.turn([set('a', '1')]));
+    const failed = expectUp(rig.turn([set('a', '1')]));
     expect(failed.seen.storage).toBe('failed');
     expect(failed.replies).toMatchObject([{ reply: { kind: 'error' } }]);
     rig.call({ kind: 'crash' });
     rig.lead();
-    expect(up(rig.turn([set('a', '2')])).replies).toMatchObject([{ reply: { kind: 'done' } }]);
+    expect(expectUp(rig.turn([set('a', '2')])).replies).toMatchObject([{ reply: { kind: 'done' } }]);
   });
 
   test('reports a full disk, and leads again when there is free space', () => {
     const rig = new Rig();
     rig.lead();
     rig.disk({ freeBytes: 20 });
-    expect(up(rig.turn([set('a', 'x'.repeat(100))])).seen.storage).toBe('full');
+    expect(expectUp(rig.turn([set('a', 'x'.repeat(100))])).seen.storage).toBe('full');
     rig.call({ kind: 'crash' });
     rig.disk({});
     rig.lead();
@@ -173,17 +173,17 @@ describe('SimNode', () => {
   test('reports how long a slow disk blocked it', () => {
     const rig = new Rig();
     rig.lead();
-    expect(up(rig.turn([set('a', '1')])).diskMs).toBe(0);
+    expect(expectUp(rig.turn([set('a', '1')])).diskMs).toBe(0);
     rig.disk({ syncMs: 30 });
-    expect(up(rig.turn([set('a', '2')])).diskMs).toBeGreaterThanOrEqual(30);
+    expect(expectUp(rig.turn([set('a', '2')])).diskMs).toBeGreaterThanOrEqual(30);
     rig.disk({});
-    expect(up(rig.turn([set('a', '3')])).diskMs).toBe(0);
+    expect(expectUp(rig.turn([set('a', '3')])).diskMs).toBe(0);
   });
 
   test('refuses to start from a disk with a flipped bit', () => {
     const rig = new Rig();
     rig.lead();
-    for (let i = 0; i < 20; i++) up(rig.turn([set(`key ${i}`, 'value')]));
+    for (let i = 0; i < 20; i++) expectUp(rig.turn([set(`key ${i}`, 'value')]));
     rig.call({ kind: 'crash' });
     const done = rig.call({ kind: 'damage', how: 'flip' });
     expect(done).toMatchObject({ kind: 'done', what: expect.stringMatching(/^flipped bit/) });
@@ -208,8 +208,8 @@ describe('SimNode', () => {
 
   test('runs the given mutant, and reports the votes that it sent before going down', () => {
     const fell = { kind: 'down', cause: 'powerCut' };
-    expect(votesAtTheEnd(undefined)).toMatchObject({ ...fell, granted: [] });
-    expect(votesAtTheEnd('promises-before-the-disk')).toMatchObject({
+    expect(voteDuringPowerCut(undefined)).toMatchObject({ ...fell, granted: [] });
+    expect(voteDuringPowerCut('promises-before-the-disk')).toMatchObject({
       ...fell,
       granted: [{ term: 8, candidate: 2 }],
     });
@@ -232,7 +232,7 @@ const HELLO = {
 } as const;
 
 /** Creates a turn in which n2 asks for a vote. */
-function voteIn(term: number, before: readonly Envelope[]): HostCall {
+function createVoteTurn(term: number, before: readonly Envelope[]): HostCall {
   const last = { index: 0, term: 0 };
   const vote: Envelope = { kind: 'raft', message: { kind: 'vote', pre: false, from: 2, to: 1, term, last } };
   const frames = [{ from: 2, bytes: ENVELOPES.encode([...before, vote]) }];
@@ -249,7 +249,7 @@ function voteIn(term: number, before: readonly Envelope[]): HostCall {
 }
 
 /** Returns the result of a turn in which the node votes while its power is cut. */
-function votesAtTheEnd(broken: string | undefined): HostResult {
+function voteDuringPowerCut(broken: string | undefined): HostResult {
   const node = new SimNode(new SimDisk({ seed: 'test' }), breaker);
   node.call({
     kind: 'start',
@@ -258,14 +258,14 @@ function votesAtTheEnd(broken: string | undefined): HostResult {
     nowMs: 0,
     clockRate: 1,
   });
-  const greeting = node.call(voteIn(6, [HELLO]));
+  const greeting = node.call(createVoteTurn(6, [HELLO]));
   const sent = greeting.kind === 'up' ? greeting.sent : [];
   const [first] = sent.flatMap(({ bytes }) => ENVELOPES.decode(bytes));
   const greeted = first?.kind === 'hello' ? at(first.lives, 0).run : 0;
-  expect(node.call(voteIn(7, [{ ...HELLO, greeted }]))).toMatchObject({
+  expect(node.call(createVoteTurn(7, [{ ...HELLO, greeted }]))).toMatchObject({
     granted: [{ term: 7, candidate: 2 }],
   });
   const faults = [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] as const;
   node.call({ kind: 'disk', state: { ...HEALTHY_DISK, faults } });
-  return node.call(voteIn(8, []));
+  return node.call(createVoteTurn(8, []));
 }

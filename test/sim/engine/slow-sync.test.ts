@@ -52,7 +52,7 @@ class SlowHost implements NodeHost {
   }
 }
 
-function cluster(afterMs: number): {
+function createCluster(afterMs: number): {
   readonly host: SlowHost;
   readonly scheduler: Scheduler;
   readonly answers: string[];
@@ -90,7 +90,7 @@ function cluster(afterMs: number): {
 
 describe('a node on a slow disk', () => {
   test('sends its output when the sync is done, and not before', () => {
-    const { host, scheduler, answers } = cluster(500);
+    const { host, scheduler, answers } = createCluster(500);
     scheduler.run(500);
     expect([host.arrived.length, answers]).toEqual([0, []]);
     scheduler.run(520);
@@ -98,12 +98,12 @@ describe('a node on a slow disk', () => {
   });
 
   test('sends nothing if it crashes or loses the connection during the sync', () => {
-    const crashed = cluster(500);
+    const crashed = createCluster(500);
     crashed.scheduler.run(300);
     crashed.scheduler.crash(1);
     crashed.scheduler.run(1000);
     expect([crashed.host.arrived.length, crashed.answers]).toEqual([0, ['lost']]);
-    const cut = cluster(500);
+    const cut = createCluster(500);
     cut.scheduler.run(300);
     cut.scheduler.reconnect(1, 2);
     cut.scheduler.run(1000);
@@ -111,7 +111,7 @@ describe('a node on a slow disk', () => {
   });
 
   test('sends at once when its disk is repaired', () => {
-    const { host, scheduler, answers } = cluster(500);
+    const { host, scheduler, answers } = createCluster(500);
     scheduler.run(300);
     scheduler.healDisk(1);
     scheduler.run(310);

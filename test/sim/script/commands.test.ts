@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { type Action, formatAction } from '../../../src/sim/script/action.ts';
 import { COMMANDS, parseCommand } from '../../../src/sim/script/commands.ts';
 
-function actOf(text: string): Action {
+function parseAction(text: string): Action {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new Error(parsed.why);
   return parsed.action;
@@ -13,16 +13,16 @@ describe('parseCommand()', () => {
   test.each(COMMANDS.map(({ form }) => form))(
     'parses "%s" both as the help and as events write it',
     (form) => {
-      const act = actOf(form);
+      const act = parseAction(form);
       expect(formatAction(act)).toBe(form);
-      expect(JSON.stringify(actOf(formatAction(act)))).toBe(JSON.stringify(act));
+      expect(JSON.stringify(parseAction(formatAction(act)))).toBe(JSON.stringify(act));
     },
   );
 
   test('accepts plain numbers for nodes, and "cut" for "isolate"', () => {
-    expect(actOf('cut leader')).toEqual(actOf('isolate leader'));
-    expect(actOf('crash 3')).toEqual({ kind: 'crash', node: 3 });
-    expect(actOf('  partition 1 2|3 4 5 ')).toEqual({
+    expect(parseAction('cut leader')).toEqual(parseAction('isolate leader'));
+    expect(parseAction('crash 3')).toEqual({ kind: 'crash', node: 3 });
+    expect(parseAction('  partition 1 2|3 4 5 ')).toEqual({
       kind: 'partition',
       groups: [
         [1, 2],
@@ -32,12 +32,15 @@ describe('parseCommand()', () => {
   });
 
   test('sends a request to the named node, and keeps a value as it was typed', () => {
-    expect(actOf('set color dark  red via n2')).toEqual({
+    expect(parseAction('set color dark  red via n2')).toEqual({
       kind: 'request',
       request: { kind: 'set', key: 'color', value: 'dark  red' },
       via: 2,
     });
-    expect(actOf('set road home via rome')).toMatchObject({ request: { value: 'home via rome' }, via: 0 });
+    expect(parseAction('set road home via rome')).toMatchObject({
+      request: { value: 'home via rome' },
+      via: 0,
+    });
   });
 
   test.each([

@@ -7,7 +7,7 @@ import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.t
 import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ActionResult } from '../../../src/sim/script/action.ts';
 
-function found(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): string | undefined {
+function findMismatch(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): string | undefined {
   const condition = parseCondition(text);
   if (condition === undefined) throw new Error(`Not a condition: ${text}`);
   const history = { answerCount: 0, contradiction: undefined, unsure: [] };
@@ -58,16 +58,16 @@ describe('a condition', () => {
   });
 
   test('describes the actual state if it does not hold', async () => {
-    expect(found('leader', cluster.view())).toBe('no leader');
-    expect(found('no leader', cluster.view())).toBeUndefined();
-    expect(found('ok', cluster.view())).toBe('no request');
+    expect(findMismatch('leader', cluster.view())).toBe('no leader');
+    expect(findMismatch('no leader', cluster.view())).toBeUndefined();
+    expect(findMismatch('ok', cluster.view())).toBe('no request');
     await act('run until leader');
     const { leader } = cluster.view();
     const other = (leader % 3) + 1;
-    expect(found(`leader n${leader}`, cluster.view())).toBeUndefined();
-    expect(found(`leader n${other}`, cluster.view())).toBe(`leader n${leader}`);
-    expect(found('two leaders', cluster.view())).toBe(`only n${leader}`);
-    expect(found('color = red', cluster.view())).toBe(`no color on n${leader}`);
+    expect(findMismatch(`leader n${leader}`, cluster.view())).toBeUndefined();
+    expect(findMismatch(`leader n${other}`, cluster.view())).toBe(`leader n${leader}`);
+    expect(findMismatch('two leaders', cluster.view())).toBe(`only n${leader}`);
+    expect(findMismatch('color = red', cluster.view())).toBe(`no color on n${leader}`);
     const written = act('set color red');
     await act('expect waiting');
     await act('run until ok');

@@ -9,19 +9,19 @@ import { sharedCluster, startCluster, until } from '../../cluster/support.ts';
 
 const healthy = sharedCluster({ clientPorts: true });
 
-function openStage(cluster: ShownCluster): { stage: Executor; run: (line: string) => Promise<string> } {
-  const stage = new Executor(cluster);
-  onTestFinished(() => stage.close());
+function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: string) => Promise<string> } {
+  const executor = new Executor(cluster);
+  onTestFinished(() => executor.close());
   const run = async (line: string): Promise<string> => {
     const parsed = parseCommand(line);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    return (await stage.perform(parsed.action)).text;
+    return (await executor.perform(parsed.action)).text;
   };
-  return { stage, run };
+  return { executor, run };
 }
 
 test('actions that need virtual time fail with a pointer to the simulated demo', async () => {
-  const { run } = openStage(await healthy());
+  const { run } = openExecutor(await healthy());
   const time = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
   const messages = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
   for (const line of [...time, ...messages, 'power cut'])
@@ -30,9 +30,9 @@ test('actions that need virtual time fail with a pointer to the simulated demo',
 
 test('all other actions work on a real cluster under load', async () => {
   const cluster = await startCluster();
-  const { stage, run } = openStage(cluster);
+  const { executor, run } = openExecutor(cluster);
   await run('load 100');
-  expect(stage.workload.rate).toBe(100);
+  expect(executor.workload.rate).toBe(100);
   for (const line of ['disk n1 slow', 'clock n1 slow', 'isolate n2', 'slow n1>n3 5ms', 'lossy n3>n1 10%'])
     await run(line);
   expect(cluster.view().nodes[0]).toMatchObject({ hardware: { disk: 'slow', clock: 'slow' } });
@@ -49,47 +49,47 @@ test('all other actions work on a real cluster under load', async () => {
   expect(await run('get color')).toBe('blue');
   expect(await run('del color')).toBe('deleted');
   expect(await run('get color')).toBe('no such key');
-  await until('the load has written', () => stage.summary.acknowledgedCount > 20);
-  expect(stage.summary.verdict).toBe('linearizable');
+  await until('the load has written', () => executor.summary.acknowledgedCount > 20);
+  expect(executor.summary.verdict).toBe('linearizable');
   await run('load 0');
-  expect(stage.workload.rate).toBe(0);
+  expect(executor.workload.rate).toBe(0);
 });
 
 test('another program that writes and deletes the same keys causes no false violation', async () => {
   const cluster = await healthy();
-  const { stage, run } = openStage(cluster);
+  const { executor, run } = openExecutor(cluster);
   const other = await connect(cluster.node(1).client);
   onTestFinished(() => other.close());
   await run('load 200');
   await until('the load has written', async () => {
     await other.set('load/c', '2');
     await other.clear('load/a');
-    expect(stage.summary.verdict).not.toBe('violated');
-    return stage.summary.acknowledgedCount > 150;
+    expect(executor.summary.verdict).not.toBe('violated');
+    return executor.summary.acknowledgedCount > 150;
   });
   await run('set color red');
   await other.delete('color');
   await run('get color');
-  expect(stage.summary.verdict).toBe('unchecked');
+  expect(executor.summary.verdict).toBe('unchecked');
   await run('set color blue');
-  await until('every key is checked again', () => stage.summary.verdict === 'linearizable');
+  await until('every key is checked again', () => executor.summary.verdict === 'linearizable');
 });
 
 test('a cluster that loses an acknowledged write is caught', async () => {
   const cluster = await startCluster({ nodes: 1, clientPorts: true });
-  const { stage, run } = openStage(cluster);
+  const { executor, run } = openExecutor(cluster);
   await run('set color red');
-  expect(stage.summary).toEqual({ acknowledgedCount: 1, verdict: 'linearizable' });
+  expect(executor.summary).toEqual({ acknowledgedCount: 1, verdict: 'linearizable' });
   await run('wipe n1');
   await run('restart n1');
   expect(await run('get color')).toBe('no such key');
-  expect(stage.summary.verdict).toBe('violated');
+  expect(executor.summary.verdict).toBe('violated');
 });
 
 test('a reset of a simulated cluster ends its disk and clock faults, and causes no violation', async () => {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, autoAdvances: true });
   onTestFinished(() => cluster.stop());
-  const { stage, run } = openStage(cluster);
+  const { executor, run } = openExecutor(cluster);
   await run('set color red');
   cluster.node(1).setDisk('full');
   await cluster.node(1).restart();
@@ -99,18 +99,18 @@ test('a reset of a simulated cluster ends its disk and clock faults, and causes 
   for (const node of cluster.view().nodes)
     expect(node).toMatchObject({ state: 'running', hardware: { disk: 'healthy', clock: 'normal' } });
   expect(await run('get color')).toBe('no such key');
-  expect(stage.summary.verdict).not.toBe('violated');
+  expect(executor.summary.verdict).not.toBe('violated');
 });
 
 test('the load keeps its rate, and undoing a change restores the previous rate', async () => {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   onTestFinished(() => cluster.stop());
-  const { stage, run } = openStage(cluster);
+  const { executor, run } = openExecutor(cluster);
   for (const line of ['run until leader', 'load 2', 'run 2100ms']) await run(line);
-  expect(stage.summary).toEqual({ acknowledgedCount: 4, verdict: 'linearizable' });
+  expect(executor.summary).toEqual({ acknowledgedCount: 4, verdict: 'linearizable' });
   for (const line of ['load 130', 'run 1040ms']) await run(line);
-  expect(stage.summary.acknowledgedCount).toBe(134);
+  expect(executor.summary.acknowledgedCount).toBe(134);
   await run('undo');
-  expect(stage.workload.rate).toBe(2);
-  expect(() => stage.workload.setRate(Number.NaN)).toThrow('0 to 500');
+  expect(executor.workload.rate).toBe(2);
+  expect(() => executor.workload.setRate(Number.NaN)).toThrow('0 to 500');
 });

@@ -19,43 +19,43 @@ async function start(broken?: string): Promise<Executor> {
     seed: 3,
     ...(broken === undefined ? {} : { broken }),
   });
-  const stage = new Executor(cluster);
+  const executor = new Executor(cluster);
   undo.push(
-    () => stage.close(),
+    () => executor.close(),
     () => cluster.stop(),
   );
   for (let i = 0; i < 5; i++) cluster.time.steer('faster');
   cluster.time.steer('run');
-  return stage;
+  return executor;
 }
 
-function type(stage: Executor, text: string): Promise<ActionResult> {
+function type(executor: Executor, text: string): Promise<ActionResult> {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new Error(parsed.why);
-  return stage.perform(parsed.action);
+  return executor.perform(parsed.action);
 }
 
 /** Waits for a leader other than `old`, and returns it. */
-async function leaderAfter({ cluster }: Executor, old: number): Promise<number> {
+async function waitForNewLeader({ cluster }: Executor, old: number): Promise<number> {
   const isNews = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== old;
   while (!isNews()) await new Promise((resolve) => setImmediate(resolve));
   return cluster.view().leader;
 }
 
 /** Writes to a leader that reaches only one follower, and then reads from the leader that the other nodes elect. */
-async function writeToFew(stage: Executor): Promise<void> {
-  const leader = await leaderAfter(stage, 0);
+async function writeToMinority(executor: Executor): Promise<void> {
+  const leader = await waitForNewLeader(executor, 0);
   const others = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `n${id}`);
-  await type(stage, `partition n${leader} ${others[0]} | ${others.slice(1).join(' ')}`);
-  await type(stage, `set color red via n${leader}`).catch(() => undefined);
-  const next = await leaderAfter(stage, leader);
-  await type(stage, `get color via n${next}`);
+  await type(executor, `partition n${leader} ${others[0]} | ${others.slice(1).join(' ')}`);
+  await type(executor, `set color red via n${leader}`).catch(() => undefined);
+  const next = await waitForNewLeader(executor, leader);
+  await type(executor, `get color via n${next}`);
 }
 
 test('a write is lost if two of five nodes count as a majority', async () => {
-  const stage = await start('commits-one-short');
-  await writeToFew(stage);
-  const { contradiction } = stage.history.verdict;
+  const executor = await start('commits-one-short');
+  await writeToMinority(executor);
+  const { contradiction } = executor.history.verdict;
   expect(contradiction?.lines.map(({ text }) => text)).toEqual([
     'set "color" to "red"',
     'get "color" saw nothing',
@@ -63,15 +63,15 @@ test('a write is lost if two of five nodes count as a majority', async () => {
 });
 
 test('"expect history" fails with the responses that contradict each other', async () => {
-  const stage = await start('commits-one-short');
-  expect(await type(stage, 'expect history')).toEqual({ text: 'Yes: history' });
-  await writeToFew(stage);
+  const executor = await start('commits-one-short');
+  expect(await type(executor, 'expect history')).toEqual({ text: 'Yes: history' });
+  await writeToMinority(executor);
   const found = 'set "color" to "red", then get "color" saw nothing';
-  await expect(type(stage, 'expect history')).rejects.toThrow(`Expected history, found ${found}`);
+  await expect(type(executor, 'expect history')).rejects.toThrow(`Expected history, found ${found}`);
 });
 
 test('the same actions cause no violation in the correct store', async () => {
-  const stage = await start();
-  await writeToFew(stage);
-  expect(stage.history.verdict).toEqual({ answerCount: 1, contradiction: undefined, unsure: [] });
+  const executor = await start();
+  await writeToMinority(executor);
+  expect(executor.history.verdict).toEqual({ answerCount: 1, contradiction: undefined, unsure: [] });
 });

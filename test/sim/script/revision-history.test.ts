@@ -25,7 +25,7 @@ const got = (key: string, value: string | undefined, modRevision: number, revisi
 const DELETED: Observed = { kind: 'delete', key: 'k', existed: true };
 const SWAPPED: Observed = { kind: 'cas', key: 'k', expected: 'a', value: 'b', swapped: true };
 
-async function judge(replies: readonly Observed[]): Promise<HistoryVerdict> {
+async function checkReplies(replies: readonly Observed[]): Promise<HistoryVerdict> {
   const history = new RevisionHistory(CLOCK);
   for (const reply of replies) await history.record('screen', reply, () => Promise.resolve());
   return history.verdict;
@@ -43,15 +43,18 @@ describe('a violation', () => {
     ['a lost compare-and-set', [put('k', 'a', 2), SWAPPED, got('k', 'a', 2, 9)]],
     ['a value that comes back', [put('k', 'a', 2), got('k', undefined, 0, 3), got('k', 'a', 2, 3)]],
   ])('is found in %s', async (_, replies) => {
-    expect((await judge(replies.slice(0, -1))).contradiction).toBeUndefined();
-    expect((await judge(replies)).contradiction?.lines).toHaveLength(2);
+    expect((await checkReplies(replies.slice(0, -1))).contradiction).toBeUndefined();
+    expect((await checkReplies(replies)).contradiction?.lines).toHaveLength(2);
   });
 });
 
 test('a key that another program may have deleted is unchecked until it is written again', async () => {
   const replies = [put('k', 'a', 2), got('k', undefined, 0, 3)];
-  expect(await judge(replies)).toMatchObject({ contradiction: undefined, unsure: ['k'] });
-  expect(await judge([...replies, put('k', 'b', 4)])).toMatchObject({ contradiction: undefined, unsure: [] });
+  expect(await checkReplies(replies)).toMatchObject({ contradiction: undefined, unsure: ['k'] });
+  expect(await checkReplies([...replies, put('k', 'b', 4)])).toMatchObject({
+    contradiction: undefined,
+    unsure: [],
+  });
 });
 
 test('old keys are forgotten', async () => {
@@ -59,7 +62,7 @@ test('old keys are forgotten', async () => {
     put(`${i}`, 'a', 2 * i + 1),
     got(`${i}`, undefined, 0, 2 * i + 2),
   ]);
-  expect((await judge(replies.flat())).unsure).toHaveLength(1000);
+  expect((await checkReplies(replies.flat())).unsure).toHaveLength(1000);
 });
 
 /** A correct store with etcd's revisions. */

@@ -18,11 +18,11 @@ async function play(source: string): Promise<readonly string[]> {
   return told;
 }
 
-const stories = new URL('scripts/', import.meta.url);
+const scripts = new URL('scripts/', import.meta.url);
 
 describe('a script', () => {
-  test.each(readdirSync(stories))('%s meets its expectations', async (name) => {
-    const source = readFileSync(new URL(name, stories), 'utf8');
+  test.each(readdirSync(scripts))('%s meets its expectations', async (name) => {
+    const source = readFileSync(new URL(name, scripts), 'utf8');
     const told = await play(source);
     expect(told.filter((line) => !line.startsWith(' '))).toEqual(source.trimEnd().split('\n'));
   });

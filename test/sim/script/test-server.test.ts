@@ -37,16 +37,16 @@ async function run(script: string): Promise<string> {
 }
 
 /** Encodes a key or value as the JSON gateway does. */
-function coded(text: string): string {
+function encode(text: string): string {
   return Buffer.from(text).toString('base64');
 }
 
 async function put(client: GrpcClient, key: string, lease = '0'): Promise<Outcome> {
-  return await client.call(`${KV}/Put`, { key: coded(key), value: coded('here'), lease });
+  return await client.call(`${KV}/Put`, { key: encode(key), value: encode('here'), lease });
 }
 
-async function countOf(client: GrpcClient, key: string): Promise<unknown> {
-  const { answers } = await client.call(`${KV}/Range`, { key: coded(key) });
+async function countKeys(client: GrpcClient, key: string): Promise<unknown> {
+  const { answers } = await client.call(`${KV}/Range`, { key: encode(key) });
   return answers.map((answer) => Object(answer).count ?? '0').join();
 }
 
@@ -55,7 +55,7 @@ test('reset gives the next test an empty store without faults', async () => {
   await put(client, 'a');
   await run('partition n1 | n2 n3\ncrash n2');
   expect(await run('reset')).toBe('200 ok');
-  expect(await countOf(client, 'a')).toBe('0');
+  expect(await countKeys(client, 'a')).toBe('0');
   const view = store.cluster.view();
   expect(view.links).toEqual([]);
   expect(view.nodes.map(({ state }) => state)).toEqual(['running', 'running', 'running']);
@@ -63,7 +63,7 @@ test('reset gives the next test an empty store without faults', async () => {
 
 test('time stays stopped while a watch waits, and the same requests give the same revisions', async () => {
   const watch = connectTo().open('/etcdserverpb.Watch/Watch');
-  watch.send({ create_request: { key: coded('a') } });
+  watch.send({ create_request: { key: encode('a') } });
   await until('it has begun', () => watch.answers.length === 1);
   const before = store.cluster.time.nowMs();
   await new Promise((resolve) => void setTimeout(resolve, 50));
@@ -84,7 +84,7 @@ test('another node leads after two seconds without the leader, and no client los
   expect(await run('isolate leader\nrun 2s\nheal')).toBe('200 ok\nok\nok');
   expect(store.cluster.view().leader).not.toBe(1);
   await put(client, 'b');
-  expect(await countOf(client, 'b')).toBe('1');
+  expect(await countKeys(client, 'b')).toBe('1');
 });
 
 test('names the line that is invalid or has failed, and rejects commands from web pages', async () => {

@@ -18,7 +18,10 @@ afterEach(async () => {
 });
 
 /** Writes to an isolated leader, and returns the state of that write after each command. */
-async function fates(request: ClientRequest, ...commands: readonly string[]): Promise<readonly string[]> {
+async function trackWrite(
+  request: ClientRequest,
+  ...commands: readonly string[]
+): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });
   const stage = new Executor(cluster);
   undo.push(
@@ -56,7 +59,7 @@ test.each<ClientRequest>([
   { kind: 'delete', key: 'color' },
   { kind: 'cas', key: 'color', expected: 'red', value: 'a long value' },
 ])('$kind $key is committed if the partition heals before another leader is elected', async (request) => {
-  expect(await fates(request, 'run 20ms', 'rejoin LEADER', 'run 500ms')).toEqual([
+  expect(await trackWrite(request, 'run 20ms', 'rejoin LEADER', 'run 500ms')).toEqual([
     'logged LEADER',
     'logged LEADER',
     'committed',
@@ -64,7 +67,7 @@ test.each<ClientRequest>([
 });
 
 test('a write is dropped if another leader was elected', async () => {
-  expect(await fates(LONG, 'run 20ms', 'run 2s', 'rejoin LEADER', 'run 1s')).toEqual([
+  expect(await trackWrite(LONG, 'run 20ms', 'run 2s', 'rejoin LEADER', 'run 1s')).toEqual([
     'logged LEADER',
     'logged LEADER',
     'logged LEADER',

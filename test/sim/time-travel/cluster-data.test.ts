@@ -8,7 +8,7 @@ import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
-const STORY = [
+const SCRIPT = [
   'run until leader',
   'set color red',
   'run 50ms',
@@ -25,12 +25,12 @@ const STORY = [
   'run 300ms',
 ];
 
-async function hashOf(options: Partial<VirtualClusterOptions>): Promise<string> {
+async function computeRunHash(options: Partial<VirtualClusterOptions>): Promise<string> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, breaker, ...options });
   onTestFinished(() => cluster.stop());
   const stage = new Executor(cluster);
   onTestFinished(() => stage.close());
-  for (const line of STORY) {
+  for (const line of SCRIPT) {
     const parsed = parseCommand(line);
     if (parsed.kind !== 'ok') throw new Error(`${line}: ${parsed.why}`);
     const isDone = stage.perform(parsed.action);
@@ -49,6 +49,6 @@ test.each(['memory', 'lsm'] as const)(
   async (engine) => {
     const dataDir = mkdtempSync(join(tmpdir(), 'oxide-kv-home-'));
     onTestFinished(() => rmSync(dataDir, { recursive: true }));
-    expect(await hashOf({ engine, dataDir })).toBe(await hashOf({ engine }));
+    expect(await computeRunHash({ engine, dataDir })).toBe(await computeRunHash({ engine }));
   },
 );

@@ -22,7 +22,7 @@ function newFolder(): string {
 }
 
 /** Starts a cluster whose time runs at full speed. */
-async function started(options: Partial<VirtualClusterOptions>): Promise<VirtualCluster> {
+async function startCluster(options: Partial<VirtualClusterOptions>): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ seed: 3, ...options });
   onTestFinished(() => cluster.stop());
   for (let i = 0; i < 3; i++) cluster.time.steer('faster');
@@ -40,7 +40,7 @@ describe('the data directory of a VirtualCluster', () => {
     'can be read while in use, and reused by later clusters, with the %s engine',
     async (engine) => {
       const dataDir = newFolder();
-      const first = await started({ dataDir, engine, nodes: 3 });
+      const first = await startCluster({ dataDir, engine, nodes: 3 });
       await first.client().set('color', 'red');
       const { leader } = first.view();
       const told = await inspect(join(dataDir, `node-${leader}`));
@@ -58,7 +58,7 @@ describe('the data directory of a VirtualCluster', () => {
       await real.client().set('color', 'blue');
       await real.stop();
 
-      const second = await started({ dataDir });
+      const second = await startCluster({ dataDir });
       expect(await second.client().getText('color')).toBe('blue');
       expect(await second.client().getText('shape')).toBe('round');
       await second.time.begin('set color green');
@@ -69,18 +69,18 @@ describe('the data directory of a VirtualCluster', () => {
       expect(await second.client().getText('color')).toBe('blue');
       const { nodes } = second;
       await second.stop();
-      const third = await started({ dataDir });
+      const third = await startCluster({ dataDir });
       expect(third.nodes.map(({ id }) => id)).toEqual(nodes.map(({ id }) => id));
     },
   );
 
   test('is not trusted for a node that has lost its data between two runs', async () => {
     const dataDir = newFolder();
-    const first = await started({ dataDir, nodes: 3 });
+    const first = await startCluster({ dataDir, nodes: 3 });
     await first.client().set('color', 'red');
     await first.stop();
     rmSync(join(dataDir, 'node-1'), { recursive: true });
-    const second = await started({ dataDir });
+    const second = await startCluster({ dataDir });
     const refusing = new Set<number>();
     second.onEvent(
       ({ kind, node, text }) => kind === 'rejectPeer' && text.includes('n1') && refusing.add(node),

@@ -23,7 +23,7 @@ function newFolder(): string {
 }
 
 /** Files below a real directory, by path. */
-function realFiles(path: string): ReadonlyMap<string, string> {
+function readRealFiles(path: string): ReadonlyMap<string, string> {
   if (!existsSync(path)) return new Map();
   const files = readdirSync(path, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
   return new Map(
@@ -35,7 +35,7 @@ function realFiles(path: string): ReadonlyMap<string, string> {
 }
 
 /** Files that a power cut would certainly leave, by path. */
-function durableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
+function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   const after = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(
     new Random('unused'),
     'worst',
@@ -60,7 +60,7 @@ function durableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
 const NAMES = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
 
 /** Performs one random file operation. The disk rejects an invalid one, as any disk would. */
-function act(fs: CrashFileSystem, open: Map<string, File>, random: Random): void {
+function performRandomOperation(fs: CrashFileSystem, open: Map<string, File>, random: Random): void {
   const name = at(NAMES, random.int(0, NAMES.length - 1));
   const other = at(NAMES, random.int(0, NAMES.length - 1));
   const file = open.get(name);
@@ -92,16 +92,16 @@ test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, wi
   disk.fs.syncDirectory('');
   let open = new Map<string, File>();
   for (let step = 0; step < 400; step++) {
-    act(disk.fs, open, random);
+    performRandomOperation(disk.fs, open, random);
     if (random.int(0, 99) < 2) {
       disk.execute({ kind: 'cutPower', mode: 'any' });
       open = new Map();
     }
-    expect(realFiles(path), `after step ${step}`).toEqual(durableFiles(disk.fs));
+    expect(readRealFiles(path), `after step ${step}`).toEqual(readDurableFiles(disk.fs));
   }
-  expect(realFiles(path).size).toBeGreaterThan(0);
+  expect(readRealFiles(path).size).toBeGreaterThan(0);
   const again = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
-  expect(durableFiles(again.fs)).toEqual(realFiles(path));
+  expect(readDurableFiles(again.fs)).toEqual(readRealFiles(path));
 });
 
 test('DiskDirectory empties a wiped directory, except for its lock', () => {

@@ -16,7 +16,7 @@ function positionAt(atMs: number): Position {
 }
 
 /** Creates views at 0, 1, … ms, with an event at each of `events`. */
-function filled(count: number, events: readonly number[]): PastViews {
+function createPastViews(count: number, events: readonly number[]): PastViews {
   const cluster = new FakeCluster(3);
   const past = new PastViews();
   for (let atMs = 0; atMs < count; atMs++)
@@ -26,7 +26,7 @@ function filled(count: number, events: readonly number[]): PastViews {
 
 describe('PastViews', () => {
   test('steps back and forward by views and by events, and ends in the present', () => {
-    const past = filled(10, [2, 5]);
+    const past = createPastViews(10, [2, 5]);
     const positions = (['turn', 'event', 'event', 'event', 'turn'] as const).map((to) => {
       past.back(to);
       return past.shown?.atMs;
@@ -41,7 +41,7 @@ describe('PastViews', () => {
   });
 
   test('continues from a position, and forgets all later views', () => {
-    const past = filled(10, [2, 5]);
+    const past = createPastViews(10, [2, 5]);
     past.lookAt(positionAt(6));
     expect(past.position).toEqual(positionAt(6));
     past.forget();
@@ -51,7 +51,7 @@ describe('PastViews', () => {
   });
 
   test('shows the earlier view for a position between two views', () => {
-    const past = filled(10, []);
+    const past = createPastViews(10, []);
     const position = { step: 9, atMs: 6.5, actCount: 3, hash: '' };
     past.lookAt(position);
     expect([past.position, past.shown?.atMs]).toEqual([position, 6.5]);
@@ -73,7 +73,7 @@ describe('PastViews', () => {
   });
 
   test('discards the oldest views when it is full', () => {
-    const past = filled(5000, []);
+    const past = createPastViews(5000, []);
     past.back('event');
     expect(past.shown?.atMs).toBeGreaterThan(2900);
     expect(past.shown?.atMs).toBeLessThan(3300);

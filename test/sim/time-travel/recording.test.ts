@@ -5,7 +5,7 @@ import { Recording, type RecordedAction } from '../../../src/sim/time-travel/rec
 import type { VirtualAction } from '../../../src/sim/time-travel/api.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
-function actOf(i: number): VirtualAction {
+function createAction(i: number): VirtualAction {
   if (i % 100 === 0) return { kind: 'command', text: `command ${i}` };
   if (i % 100 === 1) return { kind: 'partition', groups: [[1, 2], [3]] };
   const session = { id: 7, seq: i, ackedBelow: i - 1 };
@@ -17,7 +17,7 @@ test('a recording returns the actions before a position, however many there are'
   const recording = new Recording();
   const acts = Array.from({ length: 2500 }, (_, i): RecordedAction => {
     const position = { step: i * 3, atMs: i * 1.1 + (i % 2), actCount: i, hash: `hash ${i}` };
-    return { position, act: actOf(i) };
+    return { position, act: createAction(i) };
   });
   for (const recorded of acts) recording.add(recorded);
   expect(recording.count).toBe(2500);

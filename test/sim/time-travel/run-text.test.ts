@@ -44,7 +44,7 @@ async function replay(
   return { cluster, stage };
 }
 
-function runOf(...acts: readonly VirtualAction[]): SharedRun {
+function createRun(...acts: readonly VirtualAction[]): SharedRun {
   const position = { step: 0, atMs: 0, hash: '' };
   return {
     version: '0.1.0',
@@ -62,7 +62,7 @@ function running({ nodes }: ShownView): unknown {
 }
 
 /** Returns the reason why a text is rejected. */
-async function refused(text: string): Promise<string> {
+async function readRejection(text: string): Promise<string> {
   try {
     await decodeRun(text);
   } catch (error) {
@@ -72,11 +72,11 @@ async function refused(text: string): Promise<string> {
 }
 
 /** Creates a text with a valid checksum for any body. */
-function forged(body: string): string {
+function forgeText(body: string): string {
   return `okv1.${body}.${crc32(utf8(body)).toString(16).padStart(8, '0')}`;
 }
 
-const STORY = [
+const SCRIPT = [
   'run until leader',
   'load on',
   'run 200ms',
@@ -95,7 +95,7 @@ const STORY = [
 describe('a run as text', () => {
   test('replays identically on another cluster, with all its events, and can be continued', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm' });
-    const { history } = await perform(first, STORY);
+    const { history } = await perform(first, SCRIPT);
     const text = await first.time.share();
     expect(text.length).toBeLessThan(1000);
     const { cluster, stage } = await replay(await decodeRun(text));
@@ -143,7 +143,7 @@ describe('a run as text', () => {
   });
 
   test('is rejected if it names an unknown mutant', async () => {
-    const run = await decodeRun(await encodeRun({ ...runOf(), broken: 'no-such-rule' }));
+    const run = await decodeRun(await encodeRun({ ...createRun(), broken: 'no-such-rule' }));
     const options = { ...run, breaker, isToPlay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });
@@ -195,7 +195,7 @@ describe('a run as text', () => {
 
   test('preserves every kind of action', async () => {
     const request = createWriteRequest(createCas('a', undefined, 'b'));
-    const run = runOf(
+    const run = createRun(
       { kind: 'start', node: 1, bootMs: 50 },
       { kind: 'partition', groups: [[1, 2], [3]] },
       { kind: 'isolate', node: 2 },
@@ -216,25 +216,25 @@ describe('a run as text', () => {
   });
 
   test('can be pasted with line breaks, screen borders and the surrounding command', async () => {
-    const run = runOf({ kind: 'command', text: 'crash n1' });
+    const run = createRun({ kind: 'command', text: 'crash n1' });
     const text = await encodeRun(run);
     const lines = [text.slice(0, 20), text.slice(20, 40), text.slice(40)].map((line) => `│${line}│  `);
     expect(await decodeRun(`$ oxide-kv replay “\n${lines.join('\r\n')}”\n`)).toEqual(run);
   });
 
   test('is rejected with a reason if it is damaged, truncated, too new or not a run', async () => {
-    const text = await encodeRun(runOf({ kind: 'heal' }));
-    expect(await refused('hello')).toContain('does not look like');
-    expect(await refused(text.slice(0, -1))).toContain('does not look like');
-    expect(await refused(text.replace('okv1', 'okv2'))).toContain(
+    const text = await encodeRun(createRun({ kind: 'heal' }));
+    expect(await readRejection('hello')).toContain('does not look like');
+    expect(await readRejection(text.slice(0, -1))).toContain('does not look like');
+    expect(await readRejection(text.replace('okv1', 'okv2'))).toContain(
       'format 2, and this version of oxide-kv knows format 1',
     );
     const at = 8;
     const other = text[at] === 'A' ? 'B' : 'A';
-    expect(await refused(text.slice(0, at) + other + text.slice(at + 1))).toContain('damaged');
-    expect(await refused(forged('AAAA'))).toMatch(/unpacked|its contents are invalid/);
-    expect(await refused('x'.repeat(9_000_000))).toContain('characters');
-    expect(await refused(await encodeRun({ ...runOf(), version: 'latest; rm' }))).toContain(
+    expect(await readRejection(text.slice(0, at) + other + text.slice(at + 1))).toContain('damaged');
+    expect(await readRejection(forgeText('AAAA'))).toMatch(/unpacked|its contents are invalid/);
+    expect(await readRejection('x'.repeat(9_000_000))).toContain('characters');
+    expect(await readRejection(await encodeRun({ ...createRun(), version: 'latest; rm' }))).toContain(
       'its contents are invalid',
     );
   });
@@ -250,7 +250,7 @@ describe('a run as text', () => {
       [{ kind: 'partition', groups: [[1, 9]] }],
       [{ kind: 'link', from: 1, to: 8, faults }],
     ] as const) {
-      await expect(replay(runOf(...acts))).rejects.toThrow('cannot be done in this run');
+      await expect(replay(createRun(...acts))).rejects.toThrow('cannot be done in this run');
     }
   });
 });

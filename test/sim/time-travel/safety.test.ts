@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
-import { play, withStage } from './traced-stage.ts';
+import { play, withExecutor } from './traced-stage.ts';
 
 /** Parses servers such as `L2 1a 2b c1 a1`: the role and term, entries of a term and a command, commitIndex and lastApplied. */
 function parseFrame(text: string): Frame {
@@ -125,7 +125,7 @@ describe('a rule that is switched off', () => {
     '%s violates %s, and the same run with the rule on does not',
     async (broken, property, nodes, script, cause) => {
       const beginning = { nodes, eager: [1, 2], extensions: [] };
-      await withStage({ ...beginning, broken }, async (stage) => {
+      await withExecutor({ ...beginning, broken }, async (stage) => {
         await play(stage, `${script}; run until violated ${property}`);
         const violation = defined(stage.time.violation(), 'violation');
         const trace = stage.time.trace();
@@ -137,7 +137,7 @@ describe('a rule that is switched off', () => {
           expect(received).toContainEqual(expect.objectContaining({ name: cause, to: violation.servers[0] }));
         expect(findViolation(trace)).toEqual(cause === undefined ? undefined : violation);
       });
-      await withStage(beginning, async (stage) => {
+      await withExecutor(beginning, async (stage) => {
         await play(stage, `${script}; run 2s`);
         expect(stage.time.violation()).toBeUndefined();
       });
@@ -146,7 +146,7 @@ describe('a rule that is switched off', () => {
 });
 
 test('conditions can refer to logs and terms', () =>
-  withStage({ eager: [1, 2], extensions: [] }, async (stage) => {
+  withExecutor({ eager: [1, 2], extensions: [] }, async (stage) => {
     await play(stage, `${ELECTED}; isolate n1; set x 1 via n1; run 20ms`);
     const before = [
       'leader n1 in term 1',

@@ -9,25 +9,25 @@ import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ActionResult } from '../../../src/sim/script/action.ts';
 
-const stages: Executor[] = [];
+const executors: Executor[] = [];
 
 afterEach(async () => {
-  for (const stage of stages.splice(0)) {
-    await stage.close();
-    await stage.cluster.stop();
+  for (const executor of executors.splice(0)) {
+    await executor.close();
+    await executor.cluster.stop();
   }
 });
 
 /** A user who types commands. */
 class Teacher {
-  readonly stage: Executor;
+  readonly executor: Executor;
   readonly cluster: VirtualCluster;
   readonly events: ClusterEvent[] = [];
 
   private constructor(cluster: VirtualCluster) {
     this.cluster = cluster;
-    this.stage = new Executor(cluster);
-    stages.push(this.stage);
+    this.executor = new Executor(cluster);
+    executors.push(this.executor);
     cluster.onEvent((event) => this.events.push(event));
   }
 
@@ -41,7 +41,7 @@ class Teacher {
   say(command: string): Promise<ActionResult> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    return this.stage.perform(parsed.action);
+    return this.executor.perform(parsed.action);
   }
 
   async sayAll(...commands: readonly string[]): Promise<void> {
@@ -195,22 +195,22 @@ describe('TimeTravel', () => {
 
   test('a rewind restores the load, added nodes and the client history', async () => {
     const teacher = await Teacher.enter();
-    const { cluster, stage } = teacher;
+    const { cluster, executor } = teacher;
     await teacher.sayAll('load on', 'run 500ms');
     const gaveUp = expect(teacher.say('add')).rejects.toThrow('branches off');
     await teacher.sayAll('run 20ms', 'load off', 'undo');
     await gaveUp;
-    expect(stage.workload.rate).toBeGreaterThan(0);
+    expect(executor.workload.rate).toBeGreaterThan(0);
     expect(cluster.nodes).toHaveLength(4);
     await teacher.say('undo');
     expect(cluster.nodes).toHaveLength(3);
     await teacher.say('undo');
-    expect(stage.workload.rate).toBe(0);
+    expect(executor.workload.rate).toBe(0);
     expect(cluster.time.commands()).toEqual([]);
     const again = teacher.say('add');
     await teacher.say('run 2s');
     await again;
     expect(cluster.nodes).toHaveLength(4);
-    expect(stage.history.verdict.contradiction).toBeUndefined();
+    expect(executor.history.verdict.contradiction).toBeUndefined();
   });
 });

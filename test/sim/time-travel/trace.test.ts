@@ -5,7 +5,7 @@ import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { play, playRandomly, withStage } from './traced-stage.ts';
+import { play, playRandomly, withExecutor } from './traced-stage.ts';
 
 const PAPER = { eager: [1, 2], extensions: [] };
 const ELECTED = 'run until leader n1; run 20ms';
@@ -23,7 +23,7 @@ describe('a trace', () => {
     const script = `${ELECTED}; hold append to n3; set x 1 via n2; run 30ms; duplicate next append to n3; crash n2; run 90ms; release;
       power cut; restart all; run 1s`;
     const runs = [false, true].map((isTraced) =>
-      withStage({ ...PAPER, isTraced }, async (stage, cluster) => {
+      withExecutor({ ...PAPER, isTraced }, async (stage, cluster) => {
         await play(stage, script);
         return { hash: cluster.hash, hasFrames: stage.time.trace().length > 0 };
       }),
@@ -34,7 +34,7 @@ describe('a trace', () => {
   });
 
   test('has whole logs without sessions, and shares what has not changed', () =>
-    withStage(PAPER, async (stage) => {
+    withExecutor(PAPER, async (stage) => {
       await play(stage, ELECTED);
       const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
       for (const write of writes) await play(stage, `set ${write.replace('=', ' ')}; run 20ms`);
@@ -47,7 +47,7 @@ describe('a trace', () => {
     }));
 
   test('names the entries of a membership change as the paper does', () =>
-    withStage(PAPER, async (stage) => {
+    withExecutor(PAPER, async (stage) => {
       await play(stage, `${ELECTED}; add; run until joint consensus; run until 4 voters`);
       expect(at(listLogs(readPresent(stage)), 0)).toBe('no-op add n4 C-old,new C-new');
     }));
@@ -56,14 +56,14 @@ describe('a trace', () => {
     [{}, 'no-op x=1'],
     [{ broken: 'log-without-sync' }, ''],
   ])('shows what the disk of a crashed server really has, with %j', (rule, log) =>
-    withStage({ ...PAPER, ...rule }, async (stage) => {
+    withExecutor({ ...PAPER, ...rule }, async (stage) => {
       await play(stage, `${ELECTED}; set x 1; run 30ms; power cut; wipe n3`);
       expect(listLogs(readPresent(stage))).toEqual([log, log, '']);
     }),
   );
 
   test('follows a single message that is held, duplicated and dropped by its selector', () =>
-    withStage(PAPER, async (stage) => {
+    withExecutor(PAPER, async (stage) => {
       await play(stage, `${ELECTED}; slow n1>n2 200ms; run 150ms`);
       const listOnLink = () => readPresent(stage).pending.filter(({ message }) => message.to === 2);
       const { message, selector } = at(listOnLink(), 1);
@@ -86,7 +86,7 @@ describe('a trace', () => {
   test.each([1, 2])(
     'agrees with the nodes and accounts for every message, under the faults of seed %i',
     (seed) =>
-      withStage({ nodes: 5, seed, extensions: [] }, async (stage) => {
+      withExecutor({ nodes: 5, seed, extensions: [] }, async (stage) => {
         await playRandomly(stage, seed, 25, () => {
           const { servers } = readPresent(stage);
           for (const { id, state, status } of stage.cluster.view().nodes) {
@@ -115,7 +115,7 @@ describe('a trace', () => {
   );
 
   test('follows undo, an action in the past, a shared run and a restart', () =>
-    withStage(PAPER, async (stage) => {
+    withExecutor(PAPER, async (stage) => {
       const { time } = stage;
       await play(stage, `${ELECTED}; set x 1; run 170ms`);
       const before = time.trace();

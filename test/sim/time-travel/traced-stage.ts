@@ -9,30 +9,30 @@ import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 /** Runs `use` on a new cluster, and stops the cluster afterwards. */
-export async function withStage<T>(
+export async function withExecutor<T>(
   beginning: Partial<RunSetup>,
-  use: (stage: Executor, cluster: VirtualCluster) => Promise<T>,
+  use: (executor: Executor, cluster: VirtualCluster) => Promise<T>,
 ): Promise<T> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, isTraced: true, breaker, ...beginning });
-  const stage = new Executor(cluster);
+  const executor = new Executor(cluster);
   try {
-    return await use(stage, cluster);
+    return await use(executor, cluster);
   } finally {
-    await stage.close();
+    await executor.close();
     await cluster.stop();
   }
 }
 
 /** Executes commands that are separated by semicolons. */
-export async function play(stage: Executor, script: string): Promise<void> {
+export async function play(executor: Executor, script: string): Promise<void> {
   for (const line of script.split(';')) {
     const parsed = parseCommand(line);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    await waitForNextLine(parsed.action, stage.perform(parsed.action));
+    await waitForNextLine(parsed.action, executor.perform(parsed.action));
   }
 }
 
-const ACTS =
+const ACTIONS =
   `set x V; set y V via A; set x V; get x; get x via A; del x; crash A; crash leader; restart all; restart all; freeze A; thaw A;
   isolate A; isolate leader; heal; heal; slow A>B 60ms; lossy A>B 50%; power cut; snapshot A; snapshot leader; add; remove A; transfer A;
   hold append from A; hold votes from A; release; duplicate next; deliver last; drop next; disk A slow; disk A full; disk A healthy;
@@ -40,20 +40,20 @@ const ACTS =
 
 /** Plays random requests and faults on five servers. Actions that are impossible at that moment are skipped. */
 export async function playRandomly(
-  stage: Executor,
+  executor: Executor,
   seed: number,
   actCount: number,
   afterAct?: () => void,
 ): Promise<void> {
   const random = new Random(`trace/${seed}`);
-  await play(stage, 'run until leader');
+  await play(executor, 'run until leader');
   for (let i = 0; i < actCount; i++) {
     const [a = '', b = ''] = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
-    const line = random.pick(ACTS).replace('A', a).replace('B', b).replace('V', String(i));
-    await play(stage, line).catch((error: unknown) => {
+    const line = random.pick(ACTIONS).replace('A', a).replace('B', b).replace('V', String(i));
+    await play(executor, line).catch((error: unknown) => {
       if (!(error instanceof OxideError)) throw error;
     });
-    await play(stage, `run ${random.pick([3, 8, 60, 400])}ms`);
+    await play(executor, `run ${random.pick([3, 8, 60, 400])}ms`);
     afterAct?.();
   }
 }

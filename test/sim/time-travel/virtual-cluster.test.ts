@@ -49,7 +49,7 @@ class Student {
   }
 
   /** Steps from event to event until the condition holds. */
-  async goOnUntil(isSo: () => boolean): Promise<void> {
+  async stepUntil(isSo: () => boolean): Promise<void> {
     for (let steps = 0; !isSo(); steps++) {
       expect(steps, `${this.events.at(-1)?.text}`).toBeLessThan(200);
       await this.step('event');
@@ -78,79 +78,79 @@ function immediate(): Promise<void> {
 }
 
 /** Plays an election, a write, a crash of the leader, another write, the old leader's return, and the addition of a node. */
-async function lesson(student: Student): Promise<void> {
+async function playLesson(student: Student): Promise<void> {
   const { cluster } = student;
-  await student.goOnUntil(() => cluster.view().leader !== 0);
+  await student.stepUntil(() => cluster.view().leader !== 0);
   const first = cluster.view().leader;
   await student.type('set color red');
-  await student.goOnUntil(() => student.isDone('set color red'));
+  await student.stepUntil(() => student.isDone('set color red'));
   await student.type(`crash n${first}`);
   await student.type('set color blue');
-  await student.goOnUntil(() => student.isDone('set color blue'));
+  await student.stepUntil(() => student.isDone('set color blue'));
   expect(cluster.view().leader).not.toBe(first);
   await student.type(`restart n${first}`);
   await student.type(`isolate n${first}`);
   await student.step('turn');
   await student.type('heal');
-  await student.goOnUntil(() =>
+  await student.stepUntil(() =>
     cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'blue'),
   );
   await student.type('add');
-  await student.goOnUntil(() => student.isDone('add'));
+  await student.stepUntil(() => student.isDone('add'));
 }
 
 /** Adds, removes and replaces members, while the leader crashes and restarts. */
-async function changes(student: Student): Promise<void> {
+async function playMemberChanges(student: Student): Promise<void> {
   const { cluster } = student;
   const memberRoles = (): string =>
     cluster
       .view()
       .nodes.map(({ id, memberRole }) => `${id} ${memberRole}`)
       .join(', ');
-  await student.goOnUntil(() => cluster.view().leader !== 0);
+  await student.stepUntil(() => cluster.view().leader !== 0);
   await student.type('add');
   expect(cluster.node(6).state).toBe('starting');
-  await student.goOnUntil(() => student.isDone('add'));
+  await student.stepUntil(() => student.isDone('add'));
   expect(memberRoles()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
   expect(cluster.view()).toMatchObject({ quorum: 4, runningCount: 6 });
   await student.type('add learner');
-  await student.goOnUntil(() => student.isDone('add learner'));
+  await student.stepUntil(() => student.isDone('add learner'));
   expect(memberRoles()).toContain('6 voter, 7 learner');
   const first = cluster.view().leader;
   await student.type(`crash n${first}`);
   await student.type(`restart n${first}`);
   expect(cluster.node(first).state).toBe('starting');
   await student.type('promote n7');
-  await student.goOnUntil(() => student.isDone('promote n7'));
+  await student.stepUntil(() => student.isDone('promote n7'));
   await student.type('remove leader');
-  await student.goOnUntil(() => student.isDone('remove leader'));
+  await student.stepUntil(() => student.isDone('remove leader'));
   expect(cluster.nodes).toHaveLength(6);
   await student.type('replace leader');
-  await student.goOnUntil(() => student.isDone('replace leader'));
+  await student.stepUntil(() => student.isDone('replace leader'));
   expect(memberRoles()).toMatch(/^(\d voter, ){5}8 voter$/);
   await student.type('set color green');
-  await student.goOnUntil(() => student.isDone('set color green'));
-  await student.goOnUntil(() =>
+  await student.stepUntil(() => student.isDone('set color green'));
+  await student.stepUntil(() =>
     cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'green'),
   );
 }
 
 describe('VirtualCluster', () => {
   test('changes its members', async () => {
-    await changes(await Student.sitDown());
+    await playMemberChanges(await Student.sitDown());
   });
 
   test('rejects a wiped node that tries to rejoin under its old identity', async () => {
     const student = await Student.sitDown();
     const { cluster, events } = student;
-    await student.goOnUntil(() => cluster.view().leader !== 0);
+    await student.stepUntil(() => cluster.view().leader !== 0);
     await student.type('set color red');
-    await student.goOnUntil(() => student.isDone('set color red'));
+    await student.stepUntil(() => student.isDone('set color red'));
     const lost = cluster.view().leader === 1 ? 2 : 1;
     await cluster.node(lost).wipe();
     expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'crashed', status: undefined });
     void cluster.node(lost).restart();
-    await student.goOnUntil(() => events.filter(({ kind }) => kind === 'rejectPeer').length === 4);
+    await student.stepUntil(() => events.filter(({ kind }) => kind === 'rejectPeer').length === 4);
     expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
   });
 
@@ -158,9 +158,9 @@ describe('VirtualCluster', () => {
     const first = await Student.sitDown();
     const second = await Student.sitDown();
     const other = await Student.sitDown(8);
-    await lesson(first);
-    await lesson(second);
-    await lesson(other);
+    await playLesson(first);
+    await playLesson(second);
+    await playLesson(other);
     expect(first.cluster.view().atMs).toBe(second.cluster.view().atMs);
     expect(first.events).toEqual(second.events);
     expect(first.cluster.hash).toBe(second.cluster.hash);
@@ -171,24 +171,24 @@ describe('VirtualCluster', () => {
     const student = await Student.sitDown();
     const { cluster } = student;
     const leader = (): number => cluster.view().leader;
-    const stateOf = (id: number): string | undefined => cluster.view().nodes[id - 1]?.state;
-    await student.goOnUntil(() => leader() !== 0);
+    const getState = (id: number): string | undefined => cluster.view().nodes[id - 1]?.state;
+    await student.stepUntil(() => leader() !== 0);
     const first = leader();
     await student.type(`freeze n${first}`);
-    expect(stateOf(first)).toBe('frozen');
-    await student.goOnUntil(() => leader() !== first);
+    expect(getState(first)).toBe('frozen');
+    await student.stepUntil(() => leader() !== first);
     const second = leader();
     await student.type(`thaw n${first}`);
-    expect(stateOf(first)).toBe('running');
+    expect(getState(first)).toBe('running');
     await student.type(`isolate n${second}`);
-    await student.goOnUntil(() => leader() !== second && leader() !== 0);
+    await student.stepUntil(() => leader() !== second && leader() !== 0);
     await student.type('heal');
-    await student.goOnUntil(() => {
+    await student.stepUntil(() => {
       const { nodes, term } = cluster.view();
       return nodes.every(({ status }) => status?.raft.term === term && status.raft.leader === leader());
     });
     await student.type('set color red');
-    await student.goOnUntil(() => student.isDone('set color red'));
+    await student.stepUntil(() => student.isDone('set color red'));
   });
 
   test('starts in a process that has nothing else to do', () => {
@@ -219,79 +219,79 @@ describe('VirtualCluster', () => {
 test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and healed', async (word) => {
   const student = await Student.sitDown();
   const { cluster } = student;
-  await student.goOnUntil(() => cluster.view().leader !== 0);
+  await student.stepUntil(() => cluster.view().leader !== 0);
   const { leader } = cluster.view();
   const deaf = (leader % NODES.length) + 1;
-  const roleOf = (id: number): string | undefined =>
+  const getRole = (id: number): string | undefined =>
     cluster.view().nodes.find((node) => node.id === id)?.status?.raft.role;
-  await student.goOnUntil(() => roleOf(deaf) === 'follower');
+  await student.stepUntil(() => getRole(deaf) === 'follower');
   const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[word] ?? '';
   await student.type(`${word} n${leader}>n${deaf}${amount}`);
   expect(cluster.view().links).toMatchObject([{ from: leader, to: deaf, blocked: word === 'cut' }]);
   // The node hears nothing from its leader, but can reach all other nodes.
-  await student.goOnUntil(() => roleOf(deaf) === 'preCandidate');
+  await student.stepUntil(() => getRole(deaf) === 'preCandidate');
   expect(cluster.view().leader).toBe(leader);
   await student.type(`heal n${leader}>n${deaf}`);
   expect(cluster.view().links).toEqual([]);
-  await student.goOnUntil(() => roleOf(deaf) === 'follower');
+  await student.stepUntil(() => getRole(deaf) === 'follower');
 });
 
-async function sitDownWithLeader(): Promise<{ student: Student; leader: number }> {
+async function startWithLeader(): Promise<{ student: Student; leader: number }> {
   const student = await Student.sitDown();
-  await student.goOnUntil(() => student.cluster.view().leader !== 0);
+  await student.stepUntil(() => student.cluster.view().leader !== 0);
   return { student, leader: student.cluster.view().leader };
 }
 
 describe('hardware fault commands', () => {
   test('a leader with a slow clock is replaced', async () => {
-    const { student, leader } = await sitDownWithLeader();
+    const { student, leader } = await startWithLeader();
     await student.type(`clock n${leader} slow`);
-    await student.goOnUntil(() => student.cluster.view().leader !== leader);
+    await student.stepUntil(() => student.cluster.view().leader !== leader);
     await student.type(`clock n${leader} normal`);
     expect(student.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'normal' });
   });
 
   test('a node with a fast clock times out although heartbeats arrive on time', async () => {
-    const { student, leader } = await sitDownWithLeader();
+    const { student, leader } = await startWithLeader();
     const hasty = (leader % NODES.length) + 1;
-    await student.goOnUntil(() => student.cluster.view().nodes[hasty - 1]?.status?.raft.leader === leader);
+    await student.stepUntil(() => student.cluster.view().nodes[hasty - 1]?.status?.raft.leader === leader);
     await student.type(`clock n${hasty} fast`);
-    await student.goOnUntil(
+    await student.stepUntil(
       () => student.cluster.view().nodes[hasty - 1]?.status?.raft.role === 'preCandidate',
     );
     expect(student.cluster.view().leader).toBe(leader);
   });
 
   test('a failing disk fails the next write only, and the node stops', async () => {
-    const { student, leader } = await sitDownWithLeader();
+    const { student, leader } = await startWithLeader();
     await student.type(`disk n${leader} failing`, `set color red via n${leader}`);
-    await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
+    await student.stepUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
     await student.type(`crash n${leader}`, `restart n${leader}`);
-    await student.goOnUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
+    await student.stepUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
     expect(student.cluster.view().nodes[leader - 1]?.hardware.disk).toBe('healthy');
   });
 
   test('a node with a full disk waits, and continues when there is free space again', async () => {
-    const { student, leader } = await sitDownWithLeader();
+    const { student, leader } = await startWithLeader();
     const crowded = (leader % NODES.length) + 1;
     const status = () => student.cluster.view().nodes[crowded - 1]?.status;
     await student.type(`disk n${crowded} full`);
     await student.type('set color red');
-    await student.goOnUntil(() => student.isDone('set color red') && status()?.storage === 'full');
+    await student.stepUntil(() => student.isDone('set color red') && status()?.storage === 'full');
     expect(status()?.raft.durable).toBeLessThan(
       student.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0,
     );
     await student.type(`disk n${crowded} healthy`);
-    await student.goOnUntil(() => status()?.local.recentKeys[0]?.value === 'red');
+    await student.stepUntil(() => status()?.local.recentKeys[0]?.value === 'red');
   });
 
   test('a slow disk delays a write', async () => {
-    const { student, leader } = await sitDownWithLeader();
+    const { student, leader } = await startWithLeader();
     const { cluster } = student;
     await student.type(`disk n${leader} slow`);
     const startedMs = cluster.time.nowMs();
     await student.type('set color red');
-    await student.goOnUntil(() => student.isDone('set color red'));
+    await student.stepUntil(() => student.isDone('set color red'));
     expect(cluster.time.nowMs() - startedMs).toBeGreaterThan(100);
   });
 });

@@ -7,7 +7,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { sendLine, until } from '../../cluster/support.ts';
 
-async function started(): Promise<VirtualCluster> {
+async function startCluster(): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 3, clientPorts: true });
   onTestFinished(() => cluster.stop());
   for (let i = 0; i < 3; i++) cluster.time.steer('faster');
@@ -16,7 +16,7 @@ async function started(): Promise<VirtualCluster> {
 
 describe('the servers of a VirtualCluster', () => {
   test("serve requests at every node while time runs, and report each other's addresses", async () => {
-    const cluster = await started();
+    const cluster = await startCluster();
     cluster.time.steer('run');
     const client = await connect(cluster.nodes.map((node) => node.client));
     onTestFinished(() => client.close());
@@ -33,7 +33,7 @@ describe('the servers of a VirtualCluster', () => {
   });
 
   test('reject an oversized request, and the run can still be shared', async () => {
-    const cluster = await started();
+    const cluster = await startCluster();
     cluster.time.steer('run');
     const large = 'x'.repeat(LIMITS.requestBytesMax);
     const server = at(cluster.nodes, 0).client;
@@ -45,7 +45,7 @@ describe('the servers of a VirtualCluster', () => {
   });
 
   test('keep working after a client has added a member that is not running', async () => {
-    const cluster = await started();
+    const cluster = await startCluster();
     cluster.time.steer('run');
     const server = at(cluster.nodes, 0).client;
     const addition = { AddNode: { server: { node_id: 4, addr: '127.0.0.1:8004' } } };
@@ -55,7 +55,7 @@ describe('the servers of a VirtualCluster', () => {
   });
 
   test('report at once that time is stopped, and clients do not retry', async () => {
-    const cluster = await started();
+    const cluster = await startCluster();
     cluster.time.steer('run');
     await until('somebody leads', () => cluster.view().leader !== 0);
     const client = await connect(cluster.nodes.map((node) => node.client));
