@@ -1,6 +1,6 @@
 /** Formats the progress and the results of a fuzz run, as text and as JSON. */
 import type { ProfileName } from '../sim/fuzz/report.ts';
-import type { Shrunk } from '../sim/fuzz/shrink.ts';
+import type { ShrinkResult } from '../sim/fuzz/shrink.ts';
 import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
 
 /** At most this many seeds are listed in a summary. */
@@ -49,7 +49,7 @@ export function describeTotals(
 /** Describes the violation, the shortest script that reproduces it, and the command that repeats the run. */
 export function describeFailure(
   found: SeedFailure,
-  shrunk: Shrunk | undefined,
+  shrunk: ShrinkResult | undefined,
   campaign: {
     readonly profile: ProfileName;
     readonly broken: string | undefined;

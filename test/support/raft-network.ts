@@ -13,11 +13,11 @@ import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
 import { type MessageFilter, MessageControl } from '../../src/sim/engine/message-control.ts';
 import { ExpectationFailure, type Groups } from '../../src/sim/engine/selectors.ts';
-import { commandOf } from '../../src/sim/fuzz/core/model-log.ts';
+import { encodeCommand } from '../../src/sim/fuzz/core/model-log.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import type { CorePlan } from '../../src/sim/fuzz/core/plan.ts';
-import type { Request } from '../../src/sim/fuzz/core/requests.ts';
-import { outcomeText } from '../../src/sim/fuzz/core/trace.ts';
+import type { TrackedRequest } from '../../src/sim/fuzz/core/requests.ts';
+import { formatOutcome } from '../../src/sim/fuzz/core/trace.ts';
 import { type Packet, packetLine, text, writeText } from './raft-trace.ts';
 import type { ScriptHooks } from '../../src/sim/fuzz/core/observers.ts';
 import { CoreCluster } from '../../src/sim/fuzz/core/core-cluster.ts';
@@ -110,7 +110,7 @@ export class RaftNetwork {
 
   /** Steps a running node with all inputs in one turn, and then handles all its output. */
   step(id: NodeId, ...inputs: readonly Input[]): void {
-    this.#cluster.hand(this.node(id), inputs);
+    this.#cluster.runTurn(this.node(id), inputs);
   }
 
   #deliver(packets: readonly Packet[]): void {
@@ -189,7 +189,7 @@ export class RaftNetwork {
   propose(id: NodeId, ...names: readonly string[]): void {
     const proposals = names.map((name) => {
       const proposal = this.#request(id, 'propose', name);
-      return { id: proposal, payload: commandOf(proposal, utf8(name)) };
+      return { id: proposal, payload: encodeCommand(proposal, utf8(name)) };
     });
     this.step(id, { kind: 'propose', proposals });
   }
@@ -208,7 +208,7 @@ export class RaftNetwork {
     this.step(id, { kind: 'transfer', id: this.#request(id, 'transfer', name), to });
   }
 
-  request(name: string): Request {
+  request(name: string): TrackedRequest {
     return this.#cluster.requests.get(defined(this.#ids.get(name), `request ${name}`));
   }
 
@@ -238,7 +238,7 @@ export class RaftNetwork {
   /** Crashes a node. The oldest `kept` of its pending writes become durable, the others are lost. */
   crash(id: NodeId, kept = 0): void {
     const node = this.node(id);
-    const lost = node.disk.outstanding - kept;
+    const lost = node.disk.pendingCount - kept;
     if (lost > 0) this.#tell?.(`n${id} loses ${lost} ${lost === 1 ? 'write' : 'writes'}`, {});
     for (const number of node.pendingRequests)
       this.#cluster.requests.get(number).outcome = {
@@ -277,8 +277,8 @@ export class RaftNetwork {
         const by = event.kind === 'commit' ? ` (${event.by.map((voter) => `n${voter}`).join(' ')})` : '';
         this.#tell?.(`n${id} ${told}${by}`, { node: id, event });
       },
-      settled: (node, outcome) => {
-        this.#tell?.(`n${node.id} ${this.#names.get(outcome.id)}: ${outcomeText(outcome)}`, {});
+      onOutcome: (node, outcome) => {
+        this.#tell?.(`n${node.id} ${this.#names.get(outcome.id)}: ${formatOutcome(outcome)}`, {});
       },
       applied: (node, entries) => {
         for (const entry of entries) this.#history[entry.index] = entry;
@@ -287,11 +287,12 @@ export class RaftNetwork {
           {},
         );
       },
-      writing: ({ id }, write) => this.#tell?.(`n${id} begins write ${write.seq}: ${writeText(write)}`, {}),
+      onStuckWrite: ({ id }, write) =>
+        this.#tell?.(`n${id} begins write ${write.seq}: ${writeText(write)}`, {}),
     };
   }
 
-  #request(node: NodeId, kind: Request['kind'], name: string): number {
+  #request(node: NodeId, kind: TrackedRequest['kind'], name: string): number {
     assert(!this.#ids.has(name), `A request named ${name} was made before`);
     const id = this.#cluster.begin(kind, this.node(node));
     this.#names.set(id, name);
@@ -315,14 +316,16 @@ export class RaftNetwork {
         return [{ kind: 'snapshotArrived', snapshot: { from, term, position, config } }];
       }
       case 'report':
-        return packet.life === node.life ? [{ kind: 'snapshotSent', peer: packet.from, ok: packet.ok }] : [];
+        return packet.life === node.bootId
+          ? [{ kind: 'snapshotSent', peer: packet.from, ok: packet.ok }]
+          : [];
       default:
         return unreachable(packet);
     }
   }
 
   #report({ from, to }: Packet, ok: boolean): void {
-    const report: Packet = { kind: 'report', from: to, to: from, ok, life: this.node(from).life };
+    const report: Packet = { kind: 'report', from: to, to: from, ok, life: this.node(from).bootId };
     this.messages.take(report);
   }
 
@@ -339,7 +342,7 @@ function prepare({ id, clock, disk }: Replica, { disks, rates }: NetworkOptions)
   clock.setRate(rates?.get(id) ?? 1, 0);
   const { term = 0, terms = [] } = disks?.get(id) ?? {};
   for (const [i, each] of terms.entries()) {
-    const payload = commandOf(0, utf8(`${i + 1}@${each}`));
+    const payload = encodeCommand(0, utf8(`${i + 1}@${each}`));
     disk.log.push(makeEntry({ term: each, index: i + 1, kind: 'command', payload }));
   }
   disk.hard = { term: Math.max(term, terms.at(-1) ?? 0), vote: 0, commit: 0 };
@@ -369,9 +372,9 @@ function planOf({ nodes, seed, config, timeoutOffsets, voters = nodes }: Network
     thinkMs: 0,
     readShare: 0,
     payloadBytesMax: 0,
-    eagerness: 0,
-    stubbornness: 0,
-    safetyMs: 0,
-    disturbances: [],
+    newLeaderRequestChance: 0,
+    staleLeaderChance: 0,
+    faultPhaseMs: 0,
+    faults: [],
   };
 }

@@ -31,9 +31,9 @@ import type { Input } from '../../src/raft/messages.ts';
 import type { Rules } from '../../src/raft/rules.ts';
 import { type InitialDisk, RaftNetwork } from './raft-network.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
-import { isCertain } from '../../src/sim/fuzz/core/requests.ts';
+import { isDefiniteRejection } from '../../src/sim/fuzz/core/requests.ts';
 import { change, fieldsOf, id, milliseconds, mismatchOf, option, raftConfigOf } from './words.ts';
-import { at as position, outcomeText } from '../../src/sim/fuzz/core/trace.ts';
+import { formatPosition as position, formatOutcome } from '../../src/sim/fuzz/core/trace.ts';
 import { type Packet, logText, packetLine, packetWord, statusLines, text } from './raft-trace.ts';
 import { type Cast, type Commands, Script, type Words } from './script.ts';
 
@@ -134,8 +134,12 @@ class Cores implements Cast<Packet> {
     if (/^\d+$/.test(first)) return mismatch(cores.node(Number(first)), [second ?? '', ...more]);
     const { outcome } = cores.request(first);
     if (outcome === undefined) return second === 'pending' ? undefined : 'pending';
-    const found = outcomeText(outcome);
-    const word = outcome.ok ? at(found.split(' '), 0) : isCertain(outcome.reason) ? 'refused' : 'unknown';
+    const found = formatOutcome(outcome);
+    const word = outcome.ok
+      ? at(found.split(' '), 0)
+      : isDefiniteRejection(outcome.reason)
+        ? 'refused'
+        : 'unknown';
     return second === undefined || word === second ? undefined : found;
   }
 

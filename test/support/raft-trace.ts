@@ -6,7 +6,7 @@ import type { Entry, NodeId, Term } from '../../src/raft/entry.ts';
 import type { Write, Message } from '../../src/raft/messages.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import { getMessageKindName } from '../../src/sim/engine/selectors.ts';
-import { at, messageLine } from '../../src/sim/fuzz/core/trace.ts';
+import { formatPosition, formatMessageLine } from '../../src/sim/fuzz/core/trace.ts';
 import type { ModelSnapshot } from '../../src/sim/fuzz/core/model-log.ts';
 
 /** A message, snapshot or report in flight. A `report` tells the sender of a snapshot its result, and may be late like a message. */
@@ -25,9 +25,9 @@ export function packetLine(packet: Packet, arrow: string): string {
   const { from, to } = packet;
   switch (packet.kind) {
     case 'message':
-      return messageLine(packet.message, arrow);
+      return formatMessageLine(packet.message, arrow);
     case 'snapshot':
-      return `n${from}@${packet.term} ${arrow} n${to} snapshot ${at(packet.snapshot.position)}`;
+      return `n${from}@${packet.term} ${arrow} n${to} snapshot ${formatPosition(packet.snapshot.position)}`;
     case 'report':
       return `n${from} ${arrow} n${to} snapshot ${packet.ok ? 'delivered' : 'lost'}`;
     default:
@@ -57,7 +57,7 @@ export function statusLines(node: Replica): readonly string[] {
   const { status } = node;
   if (status === undefined) return [`n${node.id} down`];
   const { role, term, vote, leader, commit, applied, last, durable } = status;
-  const own = `n${node.id} ${role} term=${term} vote=${vote} leader=${leader} commit=${commit} applied=${applied} last=${at(last)} durable=${durable}`;
+  const own = `n${node.id} ${role} term=${term} vote=${vote} leader=${leader} commit=${commit} applied=${applied} last=${formatPosition(last)} durable=${durable}`;
   const peers = status.peers.map(
     (peer) => `  n${peer.id} ${peer.mode} match=${peer.match} next=${peer.next}`,
   );
@@ -65,16 +65,18 @@ export function statusLines(node: Replica): readonly string[] {
 }
 
 function entryText(entry: Entry): string {
-  return `${at(entry)}=${text(entry)}`;
+  return `${formatPosition(entry)}=${text(entry)}`;
 }
 
 export function writeText(write: Write): string {
   const parts: string[] = [];
   if (write.snapshot !== undefined)
-    parts.push(`snapshot ${at(write.snapshot.position)}${write.snapshot.keepLog ? ' keeping the log' : ''}`);
+    parts.push(
+      `snapshot ${formatPosition(write.snapshot.position)}${write.snapshot.keepLog ? ' keeping the log' : ''}`,
+    );
   if (write.hard !== undefined) parts.push(`term=${write.hard.term} vote=${write.hard.vote}`);
   if (write.append !== undefined)
-    parts.push(`after ${write.append.after} [${write.append.entries.map(at).join(' ')}]`);
+    parts.push(`after ${write.append.after} [${write.append.entries.map(formatPosition).join(' ')}]`);
   return parts.join(', ');
 }
 

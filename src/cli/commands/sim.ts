@@ -2,11 +2,11 @@
 import { availableParallelism, cpus, platform } from 'node:os';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { BREAKABLE } from '../../sim/mutants/index.ts';
-import { type Batch, DOUBLED_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
+import { type Batch, RERUN_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
 import { openPool } from '../../cluster/thread-pool.ts';
 import { PROFILES, type ProfileName, type RunOptions } from '../../sim/fuzz/report.ts';
-import { SEEDS_MAX, type SeedRange, countSeeds, inBatches, parseSeeds } from '../../sim/fuzz/seeds.ts';
-import { NO_TOTALS, type SeedFailure, type Totals, add } from '../../sim/fuzz/totals.ts';
+import { SEEDS_MAX, type SeedRange, countSeeds, splitIntoBatches, parseSeeds } from '../../sim/fuzz/seeds.ts';
+import { NO_TOTALS, type SeedFailure, type Totals, addTotals } from '../../sim/fuzz/totals.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
@@ -55,7 +55,7 @@ export const command: CliCommand = {
     '--broken NAME': 'Break this safety rule of Raft or of a node; "list" prints all rules',
     '--omit LIST': 'With --seed: skip the faults with these numbers',
     '--trace': 'With --seed: print every event',
-    '--rerun-every N': `Run every Nth seed twice, and compare the runs (default ${DOUBLED_EVERY}, 0: none)`,
+    '--rerun-every N': `Run every Nth seed twice, and compare the runs (default ${RERUN_EVERY}, 0: none)`,
     '--results FILE': 'Append the totals to this file as one line of JSON',
     '--json': 'Print one JSON object at the end',
   },
@@ -110,7 +110,7 @@ function readCampaign(args: Args): Campaign {
     broken,
     omit,
     jobs: args.integer('jobs', { min: 1, max: 256 }, availableParallelism()),
-    doubledEvery: args.integer('rerun-every', { min: 0, max: 1_000_000 }, DOUBLED_EVERY),
+    doubledEvery: args.integer('rerun-every', { min: 0, max: 1_000_000 }, RERUN_EVERY),
   };
 }
 
@@ -179,7 +179,7 @@ async function runBatches(
     maxThreads: campaign.jobs,
   });
   const signal = context.watchSignals();
-  const batches = inBatches(campaign.seeds, BATCH[profile]);
+  const batches = splitIntoBatches(campaign.seeds, BATCH[profile]);
   const state = { totals: NO_TOTALS, isStopped: false };
   void signal.stopped.then(() => {
     state.isStopped = true;
@@ -192,7 +192,7 @@ async function runBatches(
       const batch: Batch = { profile, seeds, broken, doubledEvery, stopsAtFailure: broken !== undefined };
       const done = await pool.run(batch);
       // The totals must be read after the wait, because other threads add to them in the meantime.
-      state.totals = add(state.totals, done);
+      state.totals = addTotals(state.totals, done);
       onProgress(state.totals);
     }
   };

@@ -22,7 +22,7 @@ const RESPONSES: Readonly<Record<Request['kind'] | 'operation', Reply['kind']>> 
   compact: 'ok',
 };
 
-export class Answers {
+export class ResponseChecker {
   readonly #requests: Map<number, Request> = new Map();
   /** The response to each (session, seq), as text, until the client has acknowledged it. */
   readonly #sessions: Map<number, Map<number, string>> = new Map();
@@ -34,9 +34,9 @@ export class Answers {
     this.#requests.set(id, request);
     const session = decodeWriteOperation(request)?.session;
     if (session === undefined) return;
-    const answers = this.#sessions.get(session.id);
-    if (answers === undefined) return;
-    for (const seq of answers.keys()) if (seq < session.ackedBelow) answers.delete(seq);
+    const responses = this.#sessions.get(session.id);
+    if (responses === undefined) return;
+    for (const seq of responses.keys()) if (seq < session.ackedBelow) responses.delete(seq);
   }
 
   /** Forgets a request whose node crashed before it responded. */
@@ -59,7 +59,7 @@ export class Answers {
     if (reply.kind !== RESPONSES[kind]) fail('one response', `a ${kind} was answered with ${reply.kind}`);
     if (reply.kind !== 'done') return;
     const session = command?.session;
-    const write = session === undefined ? `request ${id}` : nameOf(session);
+    const write = session === undefined ? `request ${id}` : describeCommand(session);
     const other = this.#indexes.get(reply.index);
     if (other !== undefined && other !== write)
       fail('exactly once', `${write} was acknowledged with index ${reply.index}, like ${other} before`);
@@ -68,19 +68,19 @@ export class Answers {
   }
 
   #compare(session: CommandSession, reply: Reply): void {
-    const answers = this.#sessions.get(session.id) ?? new Map<number, string>();
-    this.#sessions.set(session.id, answers);
+    const responses = this.#sessions.get(session.id) ?? new Map<number, string>();
+    this.#sessions.set(session.id, responses);
     const text = JSON.stringify(reply, (_, value: unknown) => {
       if (typeof value === 'bigint') return String(value);
       return value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : value;
     });
-    const known = answers.get(session.seq);
-    if (known === undefined) answers.set(session.seq, text);
+    const known = responses.get(session.seq);
+    if (known === undefined) responses.set(session.seq, text);
     else if (known !== text)
-      fail('exactly once', `${nameOf(session)} was answered with ${known}, then with ${text}`);
+      fail('exactly once', `${describeCommand(session)} was answered with ${known}, then with ${text}`);
   }
 }
 
-function nameOf(session: CommandSession): string {
+function describeCommand(session: CommandSession): string {
   return `command ${session.seq} of session ${session.id}`;
 }

@@ -11,19 +11,19 @@ import { fail } from './violation.ts';
 /** The voters of a configuration. */
 export type Members = Pick<Config, 'voters' | 'outgoing'>;
 
-export class ConfigAudit {
+export class ConfigChecker {
   /** The configuration at each observed position, as text. */
   readonly #positions: Map<string, string> = new Map();
   /** The newest committed configuration. */
   committed: { readonly index: LogIndex; readonly config: Members };
   /** The configuration of the leader of the highest term, committed or not. */
-  leaders: { readonly term: number; readonly config: Members };
+  leaderConfig: { readonly term: number; readonly config: Members };
 
   /** @param voters the initial voters of the cluster */
   constructor(voters: readonly NodeId[]) {
     const config: Members = { voters, outgoing: [] };
     this.committed = { index: 0, config };
-    this.leaders = { term: 0, config };
+    this.leaderConfig = { term: 0, config };
   }
 
   /**
@@ -46,8 +46,8 @@ export class ConfigAudit {
       this.#comparePosition(raft, hash);
       if (last !== undefined) this.#compareWithLast(seen, last, commit);
     }
-    if (raft.role === 'leader' && raft.term >= this.leaders.term)
-      this.leaders = { term: raft.term, config: raft.config };
+    if (raft.role === 'leader' && raft.term >= this.leaderConfig.term)
+      this.leaderConfig = { term: raft.term, config: raft.config };
     // A node may commit one configuration and append the next in the same turn. A configuration that a snapshot replaced may
     // never have been committed.
     const isInLog = last !== undefined && isKept(last, seen) && last.raft.configIndex > seen.base.index;
@@ -59,7 +59,7 @@ export class ConfigAudit {
   #comparePosition({ id, config, configIndex }: RaftStatus, hash: number | undefined): void {
     if (hash === undefined || configIndex === 0) return;
     const position = `${configIndex}/${hash}`;
-    const text = textOf(config);
+    const text = formatConfig(config);
     const known = this.#positions.get(position);
     if (known === undefined) this.#positions.set(position, text);
     else if (known !== text)
@@ -78,10 +78,10 @@ export class ConfigAudit {
     // The transition is checked only on a leader, and only if there can be no other configuration between the two.
     const isNext = now.configIndex === before.last.index + 1 || now.commit <= before.last.index;
     const isSameLeader = now.role === 'leader' && before.role === 'leader' && now.term === before.term;
-    if (!isSameLeader || !isNext || mayFollow(before.config, now.config)) return;
+    if (!isSameLeader || !isNext || canFollow(before.config, now.config)) return;
     fail(
       'configuration safety',
-      `n${now.id} goes from the members ${textOf(before.config)} to ${textOf(now.config)} at ${now.configIndex}`,
+      `n${now.id} goes from the members ${formatConfig(before.config)} to ${formatConfig(now.config)} at ${now.configIndex}`,
     );
   }
 }
@@ -95,7 +95,7 @@ function isKept(last: Observation, { cutAfter = Infinity }: Observation): boolea
  * Whether `after` may directly follow `before`. Voters change only through a joint configuration, and a joint configuration is
  * followed by its new voters alone.
  */
-function mayFollow(before: Members, after: Members): boolean {
+function canFollow(before: Members, after: Members): boolean {
   if (before.outgoing.length > 0) return after.outgoing.length === 0 && isSame(after.voters, before.voters);
   return isSame(after.outgoing.length > 0 ? after.outgoing : after.voters, before.voters);
 }
@@ -104,7 +104,7 @@ function isSame(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id) => b.includes(id));
 }
 
-function textOf(config: Config): string {
+function formatConfig(config: Config): string {
   return [describeConfig(config), ...config.promoting.map((id) => `promoting n${id}`)].join(', ');
 }
 
@@ -123,7 +123,7 @@ function isMajority(voters: readonly NodeId[], agrees: (id: NodeId) => boolean):
 }
 
 /** Returns the configuration that results once all pending promotions are complete. */
-export function whenPromoted(config: Config): Config {
+export function applyPromotions(config: Config): Config {
   const { voters, promoting } = config;
   return { ...config, voters: [...voters, ...promoting.filter((id) => !voters.includes(id))] };
 }

@@ -9,16 +9,16 @@
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { CrashMode, DiskFault, Errno } from '../engine/disk.ts';
-import type { Disturbances } from './fault-schedule.ts';
-import { drawDuration } from './generate.ts';
+import type { FaultSchedule } from './fault-schedule.ts';
+import { generateDuration } from './generate.ts';
 import { type DiskState, HEALTHY_DISK, type Observation } from '../engine/host.ts';
-import type { Disturb, Target } from './target.ts';
+import type { InjectFault, FaultTarget } from './target.ts';
 
 /** An injected fault hits one of the next `CALLS_AHEAD` disk calls. */
 const CALLS_AHEAD = 60;
 
-type Lasting = 'wipe' | 'bitRot' | 'logRot' | 'lyingDisk';
-type Passing =
+type DataLossFault = 'wipe' | 'bitRot' | 'logRot' | 'lyingDisk';
+type TransientFault =
   | ('cutInCall' | 'cutAfterSend' | 'ioError' | 'shortWrite' | 'dropPages')
   | ('fullDisk' | 'fullDisks' | 'noDescriptors' | 'slowDisk');
 
@@ -35,9 +35,9 @@ export class DiskFaults {
   readonly damaged: Set<NodeId> = new Set();
   /** Nodes that have lost votes and acknowledged entries. They no longer count as members, and are not checked. */
   readonly wiped: Set<NodeId> = new Set();
-  readonly disturb: Readonly<Record<Lasting | Passing, Disturb>>;
-  readonly #target: Target;
-  readonly #disturbances: Disturbances;
+  readonly injectors: Readonly<Record<DataLossFault | TransientFault, InjectFault>>;
+  readonly #target: FaultTarget;
+  readonly #schedule: FaultSchedule;
   #damageKind: 'gone' | 'rotten' | undefined;
   /**
    * The damaged nodes whose damage is limited to the log. Once its log is repaired, a node counts as undamaged, and another fault
@@ -47,52 +47,52 @@ export class DiskFaults {
   /** Nodes whose disks acknowledge syncs without writing, until their power is cut. */
   readonly #lying: Map<NodeId, Random> = new Map();
   /** Nodes that run partitioned because their disk ignored syncs and then lost power. */
-  readonly #forgetful: Set<NodeId> = new Set();
+  readonly #isolated: Set<NodeId> = new Set();
 
-  constructor(target: Target, disturbances: Disturbances) {
+  constructor(target: FaultTarget, schedule: FaultSchedule) {
     this.#target = target;
-    this.#disturbances = disturbances;
-    this.disturb = { ...this.#dataLoss(), ...this.#passingFaults() };
+    this.#schedule = schedule;
+    this.injectors = { ...this.#createDataLossFaults(), ...this.#createTransientFaults() };
   }
 
   /** Ends all faults, and wipes the nodes whose disks have silently lost data. */
   end(): void {
-    for (const id of this.#forgetful) this.#target.scheduler.wipe(id, false);
-    this.#forgetful.clear();
+    for (const id of this.#isolated) this.#target.scheduler.wipe(id, false);
+    this.#isolated.clear();
   }
 
   /** Notes that a node has taken a turn, in which it may have completed the repair of its log. */
   observed(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
-    const isWhole = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
-    if (isWhole && this.#repairable.delete(id)) this.damaged.delete(id);
+    const isRepaired = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
+    if (isRepaired && this.#repairable.delete(id)) this.damaged.delete(id);
   }
 
   /** Cuts the power of a running node. A disk that did not sync loses its data now. */
   cutPower(id: NodeId, mode: CrashMode): void {
     const random = this.#lying.get(id);
     if (random === undefined) this.#target.scheduler.cutPower(id, mode);
-    else this.#endLie(id, random);
+    else this.#cutPowerOfLyingDisk(id, random);
   }
 
   /** Returns the faults that destroy data. Such a fault is skipped if the cluster could not survive it. */
-  #dataLoss(): Readonly<Record<Lasting, Disturb>> {
+  #createDataLossFaults(): Readonly<Record<DataLossFault, InjectFault>> {
     const { plan, scheduler, supervisor } = this.#target;
     return {
       wipe: (id) => {
-        if (!this.#mayDamage(id, 'gone')) return undefined;
+        if (!this.#tryMarkDamaged(id, 'gone')) return undefined;
         this.wiped.add(id);
         scheduler.wipe(id, false);
         supervisor.wentDown(id);
         return `wipe n${id}`;
       },
       bitRot: (id) => {
-        if (!this.#mayDamage(id, 'rotten')) return undefined;
+        if (!this.#tryMarkDamaged(id, 'rotten')) return undefined;
         scheduler.crash(id);
         return `rot n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flip' })}`;
       },
       logRot: (id) => {
         // A log may be damaged again while it is being repaired.
-        if (!scheduler.node(id).isUp || !(this.#repairable.has(id) || this.#mayDamage(id, 'rotten')))
+        if (!scheduler.node(id).isUp || !(this.#repairable.has(id) || this.#tryMarkDamaged(id, 'rotten')))
           return undefined;
         this.#repairable.add(id);
         scheduler.crash(id);
@@ -100,28 +100,28 @@ export class DiskFaults {
       },
       /** The disk ignores syncs until the power is cut. */
       lyingDisk: (id, random) => {
-        const durationMs = drawDuration(plan, random);
-        if (!this.#mayDamage(id, 'gone')) return undefined;
+        const durationMs = generateDuration(plan, random);
+        if (!this.#tryMarkDamaged(id, 'gone')) return undefined;
         this.#lying.set(id, random);
         scheduler.setDisk(id, { ...HEALTHY_DISK, lies: true });
-        this.#disturbances.later(durationMs, () => this.#endLie(id, random));
+        this.#schedule.later(durationMs, () => this.#cutPowerOfLyingDisk(id, random));
         return `let the disk of n${id} lie about syncs for ${Math.round(durationMs)} ms, and cut its power`;
       },
     };
   }
 
   /** Returns the faults after which the disk works again. */
-  #passingFaults(): Readonly<Record<Passing, Disturb>> {
+  #createTransientFaults(): Readonly<Record<TransientFault, InjectFault>> {
     const { plan, scheduler } = this.#target;
     const arm = (id: NodeId, fault: DiskFault): void =>
       scheduler.setDisk(id, { ...HEALTHY_DISK, faults: [fault] });
     const onDisk =
-      (disturb: (id: NodeId, how: FaultOptions, random: Random) => string): Disturb =>
+      (injectors: (id: NodeId, how: FaultOptions, random: Random) => string): InjectFault =>
       (id, random) => {
-        const durationMs = drawDuration(plan, random);
+        const durationMs = generateDuration(plan, random);
         if (this.#hasLyingDisk(id)) return undefined;
         const atCall = random.int(1, CALLS_AHEAD);
-        return disturb(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
+        return injectors(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
       };
     return {
       cutInCall: onDisk((id, { atCall }) => {
@@ -148,7 +148,7 @@ export class DiskFaults {
       fullDisk: onDisk((id, { durationMs }, random) => this.#fill(id, durationMs, random)),
       /** All disks fill up at once, as if the nodes shared one disk. */
       fullDisks: (_, random) => {
-        const durationMs = drawDuration(plan, random);
+        const durationMs = generateDuration(plan, random);
         const ids = plan.nodes.filter((id) => !this.#hasLyingDisk(id));
         return ids.map((id) => this.#fill(id, durationMs, random)).join(', ');
       },
@@ -175,7 +175,7 @@ export class DiskFaults {
   #limit(id: NodeId, state: Partial<DiskState>, durationMs: number, what: string): string {
     const { scheduler } = this.#target;
     scheduler.setDisk(id, { ...HEALTHY_DISK, ...state });
-    this.#disturbances.later(durationMs, () => {
+    this.#schedule.later(durationMs, () => {
       if (!this.#lying.has(id)) scheduler.setDisk(id, HEALTHY_DISK);
     });
     return `${what} for ${Math.round(durationMs)} ms`;
@@ -183,10 +183,10 @@ export class DiskFaults {
 
   /** Whether the node's disk acknowledges syncs without writing, or has done so. */
   #hasLyingDisk(id: NodeId): boolean {
-    return this.#lying.has(id) || this.#forgetful.has(id);
+    return this.#lying.has(id) || this.#isolated.has(id);
   }
 
-  #mayDamage(id: NodeId, kind: 'gone' | 'rotten'): boolean {
+  #tryMarkDamaged(id: NodeId, kind: 'gone' | 'rotten'): boolean {
     const { nodes, hasWarmUp } = this.#target.plan;
     const isOverBudget = this.damaged.size + 1 > Math.floor((nodes.length - 1) / 2);
     // Before the first handshakes, peers would not notice that a node has lost its directory.
@@ -198,12 +198,12 @@ export class DiskFaults {
     return true;
   }
 
-  #endLie(id: NodeId, random: Random): void {
+  #cutPowerOfLyingDisk(id: NodeId, random: Random): void {
     if (!this.#lying.delete(id)) return;
     const { plan, scheduler, supervisor } = this.#target;
     const others = plan.nodes.filter((other) => other !== id);
     this.wiped.add(id);
-    this.#forgetful.add(id);
+    this.#isolated.add(id);
     for (const other of others) {
       scheduler.network.cut(id, other);
       scheduler.network.cut(other, id);
@@ -212,11 +212,11 @@ export class DiskFaults {
     scheduler.setDisk(id, HEALTHY_DISK);
     scheduler.cutPower(id, random.pick(['any', 'any', 'worst'] as const));
     supervisor.wentDown(id);
-    this.#disturbances.later(plan.electionMs * (2 + 4 * random.ratio()), () => this.#replace(id, others));
+    this.#schedule.later(plan.electionMs * (2 + 4 * random.ratio()), () => this.#replace(id, others));
   }
 
   #replace(id: NodeId, others: readonly NodeId[]): void {
-    if (!this.#forgetful.delete(id)) return;
+    if (!this.#isolated.delete(id)) return;
     const { scheduler, supervisor } = this.#target;
     scheduler.wipe(id, false);
     supervisor.wentDown(id);

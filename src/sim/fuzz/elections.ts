@@ -15,13 +15,13 @@ interface Vote {
   readonly candidate: NodeId;
 }
 
-export class Elections {
+export class ElectionChecker {
   readonly #votes: Map<Term, Vote[]> = new Map();
   /** The leader of each term, with its boot id. */
   readonly #leaders: Map<Term, string> = new Map();
 
   /** Records a vote, including a candidate's vote for itself. */
-  voted({ id, directory }: Omit<Vote, 'candidate'>, term: Term, candidate: NodeId): void {
+  recordVote({ id, directory }: Omit<Vote, 'candidate'>, term: Term, candidate: NodeId): void {
     const votes = this.#votes.get(term) ?? [];
     if (votes.length === 0) this.#votes.set(term, votes);
     const known = votes.find((vote) => vote.id === id && vote.directory === directory);
@@ -35,8 +35,8 @@ export class Elections {
    *
    * @param configs the configurations that may have been in effect at its election
    */
-  won(
-    { id, life }: { readonly id: NodeId; readonly life: number },
+  checkWinner(
+    { id, bootId: life }: { readonly id: NodeId; readonly bootId: number },
     term: Term,
     configs: readonly Members[],
   ): void {
@@ -48,11 +48,11 @@ export class Elections {
     const voters = new Set<NodeId>();
     for (const vote of this.#votes.get(term) ?? []) if (vote.candidate === id) voters.add(vote.id);
     if (configs.some((config) => isQuorum(config, (voter) => voters.has(voter)))) return;
-    fail('election safety', `n${id} leads term ${term} with the votes of ${namesOf(voters)}`);
+    fail('election safety', `n${id} leads term ${term} with the votes of ${formatNodes(voters)}`);
   }
 }
 
 /** Formats a set of nodes as `n1 n2`, or as `nobody` if it is empty. */
-export function namesOf(nodes: ReadonlySet<NodeId>): string {
+export function formatNodes(nodes: ReadonlySet<NodeId>): string {
   return [...nodes].map((id) => `n${id}`).join(' ') || 'nobody';
 }

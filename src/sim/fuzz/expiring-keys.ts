@@ -12,26 +12,26 @@ import type { WorkloadOptions } from './workload.ts';
 /** The number of keys that are renewed and read. Older keys are no longer tracked. */
 const KEYS_MAX = 20;
 
-interface Expiring {
+interface ExpiringKey {
   readonly key: string;
   readonly ttlMs: number;
   /** The key must not expire before this time. */
   untilMs: number;
 }
 
-interface ExpiringOptions extends Pick<WorkloadOptions, 'nowMs' | 'ask'> {
+interface ExpiringOptions extends Pick<WorkloadOptions, 'nowMs' | 'send'> {
   /** How much faster than real time the clock of a node may run: 0.1 for 10 %. */
   readonly clockSpread: number;
 }
 
-type Done = Parameters<WorkloadOptions['ask']>[2];
+type Done = Parameters<WorkloadOptions['send']>[2];
 
 export class ExpiringKeys {
   readonly #random: Random;
   readonly #options: ExpiringOptions;
-  readonly #keys: Expiring[] = [];
+  readonly #keys: ExpiringKey[] = [];
   #count = 0;
-  /** The time at which {@link act} next has something to do. */
+  /** The time at which {@link tick} next has something to do. */
   deadlineMs = 0;
 
   constructor(random: Random, options: ExpiringOptions) {
@@ -44,7 +44,7 @@ export class ExpiringKeys {
    *
    * @param up the nodes that may receive the request
    */
-  act(up: readonly NodeId[]): void {
+  tick(up: readonly NodeId[]): void {
     const random = this.#random;
     const nowMs = this.#options.nowMs();
     if (nowMs < this.deadlineMs) return;
@@ -62,26 +62,26 @@ export class ExpiringKeys {
     this.#put(node, { key: `x${++this.#count}`, ttlMs, untilMs: 0 }, false);
   }
 
-  #put(node: NodeId, it: Expiring, isRenewal: boolean): void {
+  #put(node: NodeId, it: ExpiringKey, isRenewal: boolean): void {
     const sentMs = this.#options.nowMs();
     const value = isRenewal ? '' : 'v';
     const put: Put = { ...createPut(it.key, value, encodeKeyLeaseTtl(it.ttlMs)), ignoreValue: isRenewal };
-    const done: Done = (answer) => {
-      if (answer === 'lost' || answer.kind !== 'done') return;
-      if (answer.result.kind !== 'put') return;
+    const done: Done = (response) => {
+      if (response === 'lost' || response.kind !== 'done') return;
+      if (response.result.kind !== 'put') return;
       it.untilMs = Math.max(it.untilMs, sentMs + it.ttlMs / (1 + this.#options.clockSpread));
       if (!isRenewal && this.#keys.push(it) > KEYS_MAX) this.#keys.shift();
     };
-    this.#options.ask(node, createWriteRequest(put), done, { forward: true, repeat: true });
+    this.#options.send(node, createWriteRequest(put), done, { forward: true, repeat: true });
   }
 
-  #read(node: NodeId, it: Expiring): void {
-    const done: Done = (answer) => {
-      if (answer === 'lost' || answer.kind !== 'read') return;
-      if (answer.result.kind !== 'row' || answer.result.row !== undefined) return;
+  #read(node: NodeId, it: ExpiringKey): void {
+    const done: Done = (response) => {
+      if (response === 'lost' || response.kind !== 'read') return;
+      if (response.result.kind !== 'row' || response.result.row !== undefined) return;
       const earlyMs = it.untilMs - this.#options.nowMs();
       if (earlyMs > 0) fail('time to live', `${it.key} expired ${Math.ceil(earlyMs)} ms early`);
     };
-    this.#options.ask(node, { kind: 'query', query: { kind: 'row', key: it.key } }, done, { forward: true });
+    this.#options.send(node, { kind: 'query', query: { kind: 'row', key: it.key } }, done, { forward: true });
   }
 }

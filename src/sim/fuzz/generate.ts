@@ -8,7 +8,7 @@ import { type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { LsmOptions } from '../../storage/lsm/table-format.ts';
 import { computeClockSpread } from '../engine/clock.ts';
-import type { Planned } from './fault-schedule.ts';
+import type { PlannedFault } from './fault-schedule.ts';
 import type { NodePlan } from '../engine/host.ts';
 import { FAULTLESS, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
@@ -60,15 +60,15 @@ export interface RunPlan {
   /** The largest deviation of a clock's rate from 1. Leader leases must tolerate this much drift. */
   readonly clockSpread: number;
   readonly pace: NodeTiming;
-  /** The link quality outside the fault phase (`calm`) and during it (`rough`). */
-  readonly calm: LinkQuality;
-  readonly rough: LinkQuality;
+  /** The link quality outside the fault phase (`healthyLinks`) and during it (`faultyLinks`). */
+  readonly healthyLinks: LinkQuality;
+  readonly faultyLinks: LinkQuality;
   /**
    * Whether a leader is elected before the first fault. Otherwise the nodes have not completed their handshakes, so no node may
    * be wiped.
    */
   readonly hasWarmUp: boolean;
-  readonly roughMs: number;
+  readonly faultPhaseMs: number;
   /** The number of clients, from 1 to 8. With more, checking linearizability would take too long. */
   readonly clients: number;
   readonly keys: number;
@@ -78,14 +78,14 @@ export interface RunPlan {
   readonly scans: boolean;
   /** A client's request timeout. It is longer than the node's, so that the client sees the node's errors. */
   readonly clientTimeoutMs: number;
-  readonly disturbances: readonly Planned<FaultKind>[];
+  readonly faults: readonly PlannedFault<FaultKind>[];
 }
 
 /**
  * The faults that each profile excludes. No run has both lost disks and membership changes, because the membership determines how
  * many disks may be lost.
  */
-const EXCLUDED: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKind[]>> = {
+const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKind[]>> = {
   full: ['members', 'replace'],
   membership: ['wipe', 'lyingDisk', 'bitRot'],
   disk: ['members', 'replace'],
@@ -93,9 +93,15 @@ const EXCLUDED: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKin
   damage: ['members', 'replace', 'wipe', 'lyingDisk'],
 };
 /** Faults that occur only in the profiles that list them below. */
-const SPECIAL: readonly FaultKind[] = ['fullDisks', 'noDescriptors', 'depose', 'logRot', 'rotTrap'];
+const PROFILE_ONLY_FAULTS: readonly FaultKind[] = [
+  'fullDisks',
+  'noDescriptors',
+  'depose',
+  'logRot',
+  'rotTrap',
+];
 /** The faults that a profile adds to every run. A kind that is listed several times is chosen more often. */
-const FAVOURED: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
+const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
   disk: [
     'powerCut',
     'blackout',
@@ -124,9 +130,9 @@ const OPERATIONS_MIN = 100;
 const SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 
 /** Generates the plan of a run. Equal seeds give equal plans. */
-export function drawRun(profile: NodeProfile, seed: number, broken: string | undefined): RunPlan {
+export function generateRunPlan(profile: NodeProfile, seed: number, broken: string | undefined): RunPlan {
   if (profile === 'paper') {
-    const plan = drawRun(seed % 3 === 0 ? 'membership' : 'full', seed, broken);
+    const plan = generateRunPlan(seed % 3 === 0 ? 'membership' : 'full', seed, broken);
     return { ...plan, node: { ...plan.node, raft: { ...plan.node.raft, ...WITHOUT_EXTENSIONS } } };
   }
   const name = `${profile}/${seed}`;
@@ -135,25 +141,25 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
   const size = Math.max(random.pick(SIZES), profile === 'damage' ? 3 : 1);
   const electionMs = random.pick([400, 700, 1400, 1400, 2500]);
   const heartbeatMs = Math.max(2, Math.floor(electionMs / random.pick([2, 3, 5, 5, 5])));
-  const tuning = drawTuning(profile, random, { electionMs, heartbeatMs });
-  const calm: LinkQuality = {
+  const tuning = generateTuning(profile, random, { electionMs, heartbeatMs });
+  const healthyLinks: LinkQuality = {
     latencyMsMin: 0.02 + random.ratio() * 0.2,
     jitterMs: random.ratio() * Math.min(5, heartbeatMs / 4),
     ...FAULTLESS,
   };
-  const common = FAULTS.filter((kind) => !SPECIAL.includes(kind));
+  const common = FAULTS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
   const share = profile === 'damage' ? 0.15 : 0.5;
-  const kinds = common.filter((kind) => random.chance(share) && !EXCLUDED[profile].includes(kind));
+  const kinds = common.filter((kind) => random.chance(share) && !EXCLUDED_FAULTS[profile].includes(kind));
   const spares = profile === 'membership' ? random.int(1, 4) : 0;
-  const favoured = FAVOURED[profile] ?? [];
-  const roughMs = Math.min(40_000, random.int(30, 80) * electionMs);
+  const favoured = EXTRA_FAULTS[profile] ?? [];
+  const faultPhaseMs = Math.min(40_000, random.int(30, 80) * electionMs);
   const clients = random.int(1, 8);
   const hasWarmUp = random.chance(0.7);
   return {
     nodes: Array.from({ length: size + spares }, (_, i) => i + 1),
     node: {
       ...tuning,
-      ...drawStorage(profile, name),
+      ...generateStorage(profile, name),
       voters: Array.from({ length: size }, (_, i) => i + 1),
       seed: name,
       broken,
@@ -161,7 +167,7 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
     electionMs,
     heartbeatMs,
     // The word "priorities" is part of the seed. Changing it would change the run of every known seed.
-    timeoutOffsets: drawTimeoutOffsets(new Random(`${name}/priorities`), size + spares),
+    timeoutOffsets: generateTimeoutOffsets(new Random(`${name}/priorities`), size + spares),
     clockSpread: computeClockSpread(tuning.raft.leaseDrift),
     pace: {
       turnMs: 0.02 + random.ratio() * 0.1,
@@ -170,30 +176,30 @@ export function drawRun(profile: NodeProfile, seed: number, broken: string | und
       timersFirst: random.chance(0.5),
       dropsOldFrames: random.chance(0.5),
     },
-    calm,
-    rough: roughen(calm, random, electionMs),
+    healthyLinks,
+    faultyLinks: generateLinkFaults(healthyLinks, random, electionMs),
     hasWarmUp,
-    roughMs,
+    faultPhaseMs,
     clients,
     keys: random.pick([1, 2, 4, 8, 20]),
     // Few clients in a short run need short pauses.
-    thinkMsMax: Math.min(random.pick([0.2, 1, 1, 4]) * electionMs, (clients * roughMs) / OPERATIONS_MIN),
+    thinkMsMax: Math.min(random.pick([0.2, 1, 1, 4]) * electionMs, (clients * faultPhaseMs) / OPERATIONS_MIN),
     scans: random.chance(0.2),
     clientTimeoutMs: tuning.requestTimeoutMs + 2000,
-    disturbances: drawDisturbances({ roughMs, electionMs, random, kinds: [...kinds, ...favoured] }),
+    faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...favoured] }),
   };
 }
 
 /**
- * Generates the extra election delay of each node, in election timeouts from 0 to 1. With probability `alike`, all delays are 0.
+ * Generates the extra election delay of each node, in election timeouts from 0 to 1. With probability `sameChance`, all delays are 0.
  */
-export function drawTimeoutOffsets(random: Random, count: number, alike = 0.8): readonly number[] {
-  if (random.chance(alike)) return Array.from({ length: count }, () => 0);
+export function generateTimeoutOffsets(random: Random, count: number, sameChance = 0.8): readonly number[] {
+  if (random.chance(sameChance)) return Array.from({ length: count }, () => 0);
   return Array.from({ length: count }, () => (10 - random.int(0, 10)) / 10);
 }
 
 /** Generates the settings of the nodes, including unreasonable ones. */
-function drawTuning(
+function generateTuning(
   profile: NodeProfile,
   random: Random,
   { electionMs, heartbeatMs }: { readonly electionMs: number; readonly heartbeatMs: number },
@@ -225,7 +231,7 @@ type Storage = Pick<NodePlan, 'historyRevisions' | 'reserveBytes' | 'storage'>;
  * Generates the storage settings, with LSM trees so small that they flush and compact all the time. The function uses a random
  * stream of its own, so that it does not affect the rest of the plan.
  */
-function drawStorage(profile: NodeProfile, name: string): Storage {
+function generateStorage(profile: NodeProfile, name: string): Storage {
   const random = new Random(`${name}/storage`);
   const historyRevisions = random.pick([1, 10, 50, 100_000]);
   const options: LsmOptions = {
@@ -249,8 +255,8 @@ function drawStorage(profile: NodeProfile, name: string): Storage {
   };
 }
 
-/** Generates the link quality for the fault phase. In most runs, it is worse than `calm`. */
-function roughen(calm: LinkQuality, random: Random, electionMs: number): LinkQuality {
+/** Generates the link quality for the fault phase. In most runs, it is worse than `healthyLinks`. */
+function generateLinkFaults(calm: LinkQuality, random: Random, electionMs: number): LinkQuality {
   const some = (p: number, value: () => number): number => (random.chance(p) ? value() : 0);
   if (random.chance(0.3)) return calm;
   return {
@@ -266,13 +272,13 @@ function roughen(calm: LinkQuality, random: Random, electionMs: number): LinkQua
   };
 }
 
-function drawDisturbances(options: {
-  readonly roughMs: number;
+function generateFaults(options: {
+  readonly faultPhaseMs: number;
   readonly electionMs: number;
   readonly random: Random;
   readonly kinds: readonly FaultKind[];
-}): readonly Planned<FaultKind>[] {
-  const { roughMs, electionMs, random, kinds } = options;
+}): readonly PlannedFault<FaultKind>[] {
+  const { faultPhaseMs: roughMs, electionMs, random, kinds } = options;
   if (kinds.length === 0) return [];
   const count = random.int(0, Math.floor(roughMs / (electionMs * random.pick([0.5, 1, 4]))));
   const times = Array.from({ length: count }, () => random.ratio() * roughMs).toSorted((a, b) => a - b);
@@ -280,6 +286,6 @@ function drawDisturbances(options: {
 }
 
 /** Generates the duration of a fault in milliseconds, from a fraction of an election timeout up to several timeouts. */
-export function drawDuration({ electionMs }: RunPlan, random: Random): number {
+export function generateDuration({ electionMs }: RunPlan, random: Random): number {
   return electionMs * random.pick([0.3, 1, 3, 10]) * (0.5 + random.ratio());
 }

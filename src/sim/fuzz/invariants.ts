@@ -8,10 +8,10 @@
 import { assert, defined } from '../../lib/assert.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { LogPosition, RaftStatus } from '../../raft/messages.ts';
-import { ConfigAudit, isQuorum } from './config-audit.ts';
-import { Elections, namesOf } from './elections.ts';
+import { ConfigChecker, isQuorum } from './config-audit.ts';
+import { ElectionChecker, formatNodes } from './elections.ts';
 import type { SentVote, HostResult, Observation } from '../engine/host.ts';
-import { LogHashes, rolled } from './log-hashes.ts';
+import { LogHashes, extendHash } from './log-hashes.ts';
 import { fail } from './violation.ts';
 
 /** This is far more indexes than a run has, so that (term, index) fits in one exact number. */
@@ -22,11 +22,11 @@ type Down = Pick<Extract<HostResult, { readonly kind: 'down' }>, 'cause' | 'reas
 type Progress = Pick<RaftStatus, 'id' | 'term' | 'vote' | 'commit' | 'applied'>;
 
 /** The state of one node, across its restarts. */
-interface Tracked {
+interface TrackedNode {
   readonly id: NodeId;
   /** How many data directories the node had before this one. With a new directory, it is a new node to Raft. */
   readonly directory: number;
-  life: number;
+  bootId: number;
   /**
    * Whether the node counts as having all committed entries. There are two reasons for this. First, its disk may hold more than
    * was observed, because the node crashed or the disk failed in the middle of a turn. Second, the disk may have lost entries, in
@@ -53,9 +53,9 @@ interface Committed {
 
 /** Checks one run. Every event must be reported to it, in order. */
 export class Invariants {
-  readonly #configs: ConfigAudit;
-  readonly #nodes: Map<NodeId, Tracked> = new Map();
-  readonly #elections: Elections = new Elections();
+  readonly #configs: ConfigChecker;
+  readonly #nodes: Map<NodeId, TrackedNode> = new Map();
+  readonly #elections: ElectionChecker = new ElectionChecker();
   /** Maps each (term, index) that any log has ever had to the hash of the log up to that position. */
   readonly #positions: Map<number, number> = new Map([[0, 0]]);
   readonly #committed: Map<LogIndex, Committed> = new Map();
@@ -65,18 +65,18 @@ export class Invariants {
 
   /** @param options.voters the initial voters of the cluster */
   constructor(options: { readonly voters: readonly NodeId[] }) {
-    this.#configs = new ConfigAudit(options.voters);
+    this.#configs = new ConfigChecker(options.voters);
   }
 
   /** Records that the nodes start with a snapshot from before this run, as they do after a restore. */
   restored({ term, index }: LogPosition): void {
-    this.#positions.set(keyOf(term, index), rolled(0, term, index));
+    this.#positions.set(encodePosition(term, index), extendHash(0, term, index));
   }
 
   /** Records that a node has started with the given boot id. */
-  started(node: NodeId, life: number): void {
-    const tracked = this.#tracked(node);
-    tracked.life = life;
+  started(node: NodeId, bootId: number): void {
+    const tracked = this.#getTracked(node);
+    tracked.bootId = bootId;
     tracked.seen = undefined;
   }
 
@@ -86,8 +86,8 @@ export class Invariants {
    * @param inTurn whether the node went down during a turn or a start, so that the state of its disk is unknown
    */
   wentDown(node: NodeId, { cause, reason, granted }: Down, inTurn: boolean): void {
-    const tracked = this.#tracked(node);
-    for (const { term, candidate } of granted) this.#elections.voted(tracked, term, candidate);
+    const tracked = this.#getTracked(node);
+    for (const { term, candidate } of granted) this.#elections.recordVote(tracked, term, candidate);
     tracked.seen = undefined;
     tracked.mayHoldMore ||= inTurn;
     if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
@@ -95,25 +95,25 @@ export class Invariants {
 
   /** Records that the data directory of a node was deleted, with its log and votes. */
   wiped(node: NodeId): void {
-    const { directory } = this.#tracked(node);
-    this.#nodes.set(node, newcomer(node, directory + 1));
+    const { directory } = this.#getTracked(node);
+    this.#nodes.set(node, createTrackedNode(node, directory + 1));
   }
 
   /** Checks the state of a node after a turn or a start. */
   observed(node: NodeId, { seen, granted }: Pick<Up, 'seen' | 'granted'>): void {
-    const tracked = this.#tracked(node);
+    const tracked = this.#getTracked(node);
     const last = tracked.seen;
     if (last !== undefined && granted.length === 0 && isUnchanged(last, seen)) return;
     this.#checkVotes(tracked, seen.raft, granted);
     if (seen.storage === 'failed') {
-      this.#observedFailed(tracked, seen);
+      this.#handleFailedDisk(tracked, seen);
       return;
     }
     this.#checkOrder(tracked, seen);
     this.#checkMonotonic(tracked, last, seen.raft);
-    const isOldLeader = last !== undefined && isLeaderStill(last.raft, seen.raft);
+    const isOldLeader = last !== undefined && isStillLeader(last.raft, seen.raft);
     if (isOldLeader) this.#checkAppendOnly(tracked, seen);
-    if (last === undefined) this.#recovered(tracked, seen);
+    if (last === undefined) this.#checkRecoveredLog(tracked, seen);
     else this.#followLog(tracked, seen);
     if (seen.raft.role === 'leader' && !isOldLeader) this.#checkNewLeader(tracked, last, seen.raft);
     tracked.durable = Math.min(seen.raft.durable, tracked.log.last);
@@ -124,23 +124,23 @@ export class Invariants {
     this.#checkState(tracked, last, seen);
     tracked.seen = seen;
     // During resource exhaustion, the term and vote may not be durable yet. No vote has left the node, and a crash undoes both.
-    if (!isShort(seen)) {
+    if (!isExhausted(seen)) {
       tracked.hardTerm = seen.raft.term;
       tracked.hardVote = seen.raft.vote;
     }
   }
 
-  #tracked(id: NodeId): Tracked {
-    const tracked = this.#nodes.get(id) ?? newcomer(id, 0);
+  #getTracked(id: NodeId): TrackedNode {
+    const tracked = this.#nodes.get(id) ?? createTrackedNode(id, 0);
     this.#nodes.set(id, tracked);
     return tracked;
   }
 
   /** Checks that a node votes once per term, also across restarts. */
-  #checkVotes(tracked: Tracked, raft: RaftStatus, granted: readonly SentVote[]): void {
-    if (raft.role === 'leader') this.#elections.voted(tracked, raft.term, tracked.id);
+  #checkVotes(tracked: TrackedNode, raft: RaftStatus, granted: readonly SentVote[]): void {
+    if (raft.role === 'leader') this.#elections.recordVote(tracked, raft.term, tracked.id);
     for (const { term, candidate } of granted) {
-      this.#elections.voted(tracked, term, candidate);
+      this.#elections.recordVote(tracked, term, candidate);
       if (term > raft.term || (term === raft.term && raft.vote !== candidate))
         fail(
           'durable before reply',
@@ -150,7 +150,7 @@ export class Invariants {
   }
 
   /** Handles a node whose disk has failed. The contents of the disk are observed at the next start. */
-  #observedFailed(tracked: Tracked, seen: Observation): void {
+  #handleFailedDisk(tracked: TrackedNode, seen: Observation): void {
     if (seen.raft.role === 'leader')
       fail('durable before reply', `n${tracked.id} leads with a disk that failed`);
     tracked.mayHoldMore = true;
@@ -161,10 +161,10 @@ export class Invariants {
    * Checks the order of the node's indexes, each of which is a bound for the next. During resource exhaustion, an accepted
    * snapshot may not be written yet.
    */
-  #checkOrder(tracked: Tracked, seen: Observation): void {
+  #checkOrder(tracked: TrackedNode, seen: Observation): void {
     const { raft, snapshotIndex, base } = seen;
     const promised = Math.min(raft.durable, raft.first - 1);
-    const isWaiting = isShort(seen) && (promised < raft.first - 1 || promised <= tracked.durable);
+    const isWaiting = isExhausted(seen) && (promised < raft.first - 1 || promised <= tracked.durable);
     const isOrdered =
       (isWaiting || (base.index <= snapshotIndex && raft.first - 1 <= snapshotIndex)) &&
       snapshotIndex <= raft.applied &&
@@ -181,7 +181,11 @@ export class Invariants {
   }
 
   /** Checks monotonicity. The durable term and vote are also checked across restarts. */
-  #checkMonotonic({ id, hardTerm, hardVote }: Tracked, last: Observation | undefined, now: RaftStatus): void {
+  #checkMonotonic(
+    { id, hardTerm, hardVote }: TrackedNode,
+    last: Observation | undefined,
+    now: RaftStatus,
+  ): void {
     checkMonotonic({ id, term: hardTerm, vote: hardVote, commit: 0, applied: 0 }, now);
     if (last !== undefined) checkMonotonic(last.raft, now);
   }
@@ -190,23 +194,23 @@ export class Invariants {
    * Checks the first observation after a start, which contains the whole log. No committed entry that was durable on this disk
    * may be missing.
    */
-  #recovered(tracked: Tracked, seen: Observation): void {
+  #checkRecoveredLog(tracked: TrackedNode, seen: Observation): void {
     const { log } = tracked;
     const index = Math.min(this.#commit, tracked.durable);
     const held = log.at(index);
-    log.reset(seen.base.index, this.#baseHash(tracked, seen));
+    log.reset(seen.base.index, this.#checkBaseHash(tracked, seen));
     this.#append(tracked, seen);
     const isHeld = held !== undefined && held === this.#committed.get(index)?.hash;
     if (isHeld && !seen.isAbstaining && seen.base.index <= index && log.at(index) !== held)
       fail('committed is durable', `n${tracked.id} lost entry ${index}, which it had on its disk`);
   }
 
-  #followLog(tracked: Tracked, seen: Observation): void {
+  #followLog(tracked: TrackedNode, seen: Observation): void {
     const { log } = tracked;
     const { base, cutAfter } = seen;
     if (cutAfter !== undefined && cutAfter >= log.first) log.cutAfter(cutAfter);
     if (base.index !== log.first) {
-      const hash = this.#baseHash(tracked, seen);
+      const hash = this.#checkBaseHash(tracked, seen);
       // A snapshot from a peer may end at an entry that conflicts with this node's log.
       if (log.at(base.index) === hash) log.forgetBelow(base.index);
       else if (base.index < log.first || log.last <= base.index) log.reset(base.index, hash);
@@ -222,8 +226,8 @@ export class Invariants {
   /**
    * Returns the hash of the log up to the node's snapshot, and checks that the snapshot contains exactly the committed entries.
    */
-  #baseHash({ id }: Tracked, { base }: Observation): number {
-    const hash = this.#positions.get(keyOf(base.term, base.index));
+  #checkBaseHash({ id }: TrackedNode, { base }: Observation): number {
+    const hash = this.#positions.get(encodePosition(base.term, base.index));
     if (hash === undefined)
       fail('log matching', `n${id} begins its log after a position that no log ever had`);
     const known = this.#committed.get(base.index)?.hash;
@@ -236,11 +240,11 @@ export class Invariants {
   }
 
   /** Records new entries and checks Log Matching: two logs with the same term at an index are equal up to that index. */
-  #append({ id, log }: Tracked, { appended, raft }: Observation): void {
+  #append({ id, log }: TrackedNode, { appended, raft }: Observation): void {
     for (const { index, term, crc } of appended) {
-      const hash = rolled(log.end, term, crc);
+      const hash = extendHash(log.end, term, crc);
       log.push(hash);
-      const position = keyOf(term, index);
+      const position = encodePosition(term, index);
       const known = this.#positions.get(position);
       if (known === undefined) this.#positions.set(position, hash);
       else if (known !== hash)
@@ -253,16 +257,20 @@ export class Invariants {
   }
 
   /** Checks Leader Append-Only: a leader never truncates its log. */
-  #checkAppendOnly({ id, log }: Tracked, { cutAfter, raft }: Observation): void {
+  #checkAppendOnly({ id, log }: TrackedNode, { cutAfter, raft }: Observation): void {
     if (cutAfter !== undefined && cutAfter < log.last)
       fail('leader append-only', `n${id} cut its log after ${cutAfter} as leader of term ${raft.term}`);
   }
 
   /** Checks Election Safety and Leader Completeness. */
-  #checkNewLeader(tracked: Tracked, last: Observation | undefined, raft: RaftStatus): void {
+  #checkNewLeader(tracked: TrackedNode, last: Observation | undefined, raft: RaftStatus): void {
     const { id, log } = tracked;
     const { term } = raft;
-    this.#elections.won(tracked, term, last === undefined ? [raft.config] : [raft.config, last.raft.config]);
+    this.#elections.checkWinner(
+      tracked,
+      term,
+      last === undefined ? [raft.config] : [raft.config, last.raft.config],
+    );
     // A node that wins late may lack entries that later terms have committed already.
     let index = this.#commit;
     while (index > 0 && (this.#committed.get(index)?.term ?? Infinity) >= term) index -= 1;
@@ -273,13 +281,13 @@ export class Invariants {
   }
 
   /** Checks that the entries that a follower has acknowledged are on its disk, unless a later leader has changed its log. */
-  #checkMatches({ log }: Tracked, last: Observation | undefined, { id, term, peers }: RaftStatus): void {
+  #checkMatches({ log }: TrackedNode, last: Observation | undefined, { id, term, peers }: RaftStatus): void {
     for (const [i, { id: peer, match }] of peers.entries()) {
       const before = last?.raft.peers[i];
       if (match === 0 || (before?.id === peer && before.match === match)) continue;
       const follower = this.#nodes.get(peer);
       if (follower === undefined || follower.mayHoldMore || follower.directory > 0) continue;
-      if (termOf(follower) > term || match <= follower.log.first || match <= log.first) continue;
+      if (getHighestTerm(follower) > term || match <= follower.log.first || match <= log.first) continue;
       if (follower.durable >= match && follower.log.at(match) === log.at(match)) continue;
       fail(
         'durable before reply',
@@ -289,7 +297,7 @@ export class Invariants {
   }
 
   /** Checks that committed entries are the same on all nodes, and stay on the disks of a majority. */
-  #checkCommit(tracked: Tracked, last: Observation | undefined, seen: Observation): void {
+  #checkCommit(tracked: TrackedNode, last: Observation | undefined, seen: Observation): void {
     const { log, id } = tracked;
     const { commit, term } = seen.raft;
     const from = Math.max(last?.raft.commit ?? 0, log.first);
@@ -303,34 +311,34 @@ export class Invariants {
           `n${id} commits an entry ${index} that differs from the one committed before`,
         );
     }
-    const isNews = commit > this.#commit;
+    const hasAdvanced = commit > this.#commit;
     this.#commit = Math.max(this.#commit, commit);
     this.#configs.observed(seen, last, log.at(seen.raft.configIndex), this.#commit);
-    if (isNews || last === undefined || seen.cutAfter !== undefined) this.#checkDurable();
+    if (hasAdvanced || last === undefined || seen.cutAfter !== undefined) this.#checkDurable();
     if (seen.raft.role === 'leader' && last !== undefined && commit > last.raft.commit)
-      this.#checkCounted(last, seen);
+      this.#checkCommitQuorum(last, seen);
   }
 
   /** Checks that the last committed entry is on the disks of a majority. */
   #checkDurable(): void {
-    const holders = this.#holders(this.#commit);
+    const holders = this.#findHolders(this.#commit);
     if (holders === undefined) return;
     // A new configuration takes effect before it is committed, and other nodes may still use the one before.
     const isHolder = (id: NodeId): boolean => holders.has(id);
-    const { committed, leaders } = this.#configs;
+    const { committed, leaderConfig } = this.#configs;
     // A leader that has committed a joint configuration continues with the new voters in the same turn, in which it may crash unobserved.
     const isReplaced = this.#commit > committed.index;
     const settled = isReplaced ? { ...committed.config, outgoing: [] } : committed.config;
-    if (isQuorum(settled, isHolder) || isQuorum(leaders.config, isHolder)) return;
+    if (isQuorum(settled, isHolder) || isQuorum(leaderConfig.config, isHolder)) return;
     fail(
       'committed is durable',
-      `entry ${this.#commit} is committed and on the disk of ${namesOf(holders)} only`,
+      `entry ${this.#commit} is committed and on the disk of ${formatNodes(holders)} only`,
     );
   }
 
   /** Checks that the entries that a leader has just committed are on a majority of its own configuration. */
-  #checkCounted(last: Observation, { raft }: Observation): void {
-    const holders = this.#holders(raft.commit);
+  #checkCommitQuorum(last: Observation, { raft }: Observation): void {
+    const holders = this.#findHolders(raft.commit);
     if (holders === undefined) return;
     const isHolder = (id: NodeId): boolean => holders.has(id);
     if (isQuorum(raft.config, isHolder)) return;
@@ -338,21 +346,22 @@ export class Invariants {
     if (raft.configIndex !== last.raft.configIndex && isQuorum(last.raft.config, isHolder)) return;
     fail(
       'committed is durable',
-      `n${raft.id} commits entry ${raft.commit}, which is on the disk of ${namesOf(holders)} only`,
+      `n${raft.id} commits entry ${raft.commit}, which is on the disk of ${formatNodes(holders)} only`,
     );
   }
 
   /** Returns the nodes whose disks have the committed log up to `index`, or undefined if that is unknown. */
-  #holders(index: LogIndex): ReadonlySet<NodeId> | undefined {
+  #findHolders(index: LogIndex): ReadonlySet<NodeId> | undefined {
     const hash = this.#committed.get(index)?.hash;
     if (hash === undefined) return undefined;
     const holders = new Set<NodeId>();
-    for (const tracked of this.#nodes.values()) if (holds(tracked, index, hash)) holders.add(tracked.id);
+    for (const tracked of this.#nodes.values())
+      if (hasDurableEntry(tracked, index, hash)) holders.add(tracked.id);
     return holders;
   }
 
   /** Checks that state machines are equal at equal applied indexes. */
-  #checkState(tracked: Tracked, last: Observation | undefined, seen: Observation): void {
+  #checkState(tracked: TrackedNode, last: Observation | undefined, seen: Observation): void {
     const { applied } = seen.raft;
     if (last !== undefined && last.raft.applied === applied && last.stateHash === seen.stateHash) return;
     const known = this.#states.get(applied);
@@ -362,29 +371,29 @@ export class Invariants {
   }
 }
 
-function newcomer(id: NodeId, directory: number): Tracked {
+function createTrackedNode(id: NodeId, directory: number): TrackedNode {
   const log = new LogHashes();
   const known = { mayHoldMore: false, durable: 0, seen: undefined, hardTerm: 0, hardVote: 0 };
-  return { id, directory, life: 0, log, ...known };
+  return { id, directory, bootId: 0, log, ...known };
 }
 
 /** Checks that the term, commit index and applied index never decrease, and that a vote does not change within its term. */
 export function checkMonotonic(before: Progress, now: Progress): void {
-  const went = (what: string, from: number, to: number): never =>
+  const failDecrease = (what: string, from: number, to: number): never =>
     fail('monotonic state', `the ${what} of n${now.id} went from ${from} to ${to}`);
-  if (now.term < before.term) went('term', before.term, now.term);
-  if (now.commit < before.commit) went('commit index', before.commit, now.commit);
-  if (now.applied < before.applied) went('applied index', before.applied, now.applied);
+  if (now.term < before.term) failDecrease('term', before.term, now.term);
+  if (now.commit < before.commit) failDecrease('commit index', before.commit, now.commit);
+  if (now.applied < before.applied) failDecrease('applied index', before.applied, now.applied);
   if (now.term === before.term && before.vote !== 0 && now.vote !== before.vote)
-    went(`vote in term ${now.term}`, before.vote, now.vote);
+    failDecrease(`vote in term ${now.term}`, before.vote, now.vote);
 }
 
-function holds(tracked: Tracked, index: LogIndex, hash: number): boolean {
+function hasDurableEntry(tracked: TrackedNode, index: LogIndex, hash: number): boolean {
   if (tracked.mayHoldMore || tracked.log.first > index) return true;
   return tracked.durable >= index && tracked.log.at(index) === hash;
 }
 
-function isLeaderStill(before: RaftStatus, now: RaftStatus): boolean {
+function isStillLeader(before: RaftStatus, now: RaftStatus): boolean {
   return before.role === 'leader' && now.role === 'leader' && before.term === now.term;
 }
 
@@ -414,15 +423,15 @@ function isUnchanged(last: Observation, seen: Observation): boolean {
 }
 
 /** Returns the highest term in which a node was observed. */
-function termOf({ seen, hardTerm }: Tracked): Term {
+function getHighestTerm({ seen, hardTerm }: TrackedNode): Term {
   return seen === undefined ? hardTerm : Math.max(seen.raft.term, hardTerm);
 }
 
 /** Whether a lack of disk space, file descriptors or memory may delay the node's writes. */
-function isShort({ storage }: Observation): boolean {
+function isExhausted({ storage }: Observation): boolean {
   return storage === 'full' || storage === 'short';
 }
 
-function keyOf(term: Term, index: LogIndex): number {
+function encodePosition(term: Term, index: LogIndex): number {
   return term * INDEXES + index;
 }

@@ -12,7 +12,7 @@ import type { NodeId } from '../../raft/entry.ts';
 import { type Config, listMembers } from '../../raft/membership.ts';
 import { HEALTHY_DISK } from '../engine/host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
-import { Availability } from './service.ts';
+import { AvailabilityChecker } from './service.ts';
 import type { RunState } from './run-state.ts';
 import { fail } from './violation.ts';
 import { createPut } from '../../kv/operation.ts';
@@ -36,12 +36,12 @@ const CATCH_UP_MS = 30_000;
 export function recover(run: RunState): void {
   const random = new Random(`${run.plan.node.seed}/recovery`);
   run.supervisor.hold();
-  if (run.plan.nodes.length > run.plan.node.voters.length) endChanges(run);
-  const healthy = healMajority(run, drawMajority(run, random), random);
-  elect(run, healthy);
+  if (run.plan.nodes.length > run.plan.node.voters.length) finishMemberChanges(run);
+  const healthy = healMajority(run, pickMajority(run, random), random);
+  awaitElection(run, healthy);
   run.traffic.begin(run.scheduler.nowMs);
-  operate(run, healthy, random);
-  bringBack(run);
+  checkWrites(run, healthy, random);
+  healAll(run);
   run.traffic.check(run.scheduler.nowMs);
 }
 
@@ -52,16 +52,16 @@ export function recover(run: RunState): void {
 const MINORITY_FAULTS = ['dead', 'away', 'deaf', 'dumb', 'slow'] as const;
 
 /** The healthy nodes, and the nodes with slow disks, which may also become leader. */
-interface Healthy {
+interface HealthyNodes {
   readonly core: readonly NodeId[];
   readonly slow: readonly NodeId[];
 }
 
 /** Lets all nodes complete pending membership changes. Until then, it is unknown which majority counts. */
-function endChanges(run: RunState): void {
+function finishMemberChanges(run: RunState): void {
   const { scheduler, plan } = run;
   scheduler.annotate('let membership changes finish');
-  scheduler.network.heal(plan.calm);
+  scheduler.network.heal(plan.healthyLinks);
   for (const { id, isUp } of scheduler.nodes) {
     scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
@@ -74,7 +74,7 @@ function endChanges(run: RunState): void {
  * Picks a random majority of the voters. During a membership change several configurations may count, so it returns all undamaged
  * nodes.
  */
-function drawMajority(run: RunState, random: Random): readonly NodeId[] {
+function pickMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
   const known = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
   const [first] = known.filter(({ voters }) => voters.length > 0);
@@ -84,11 +84,11 @@ function drawMajority(run: RunState, random: Random): readonly NodeId[] {
     ({ id, config }) =>
       !members.includes(id) || (config !== undefined && first !== undefined && areEqual(config, first)),
   );
-  const whole = run.sound.filter((id) => !nemesis.disks.damaged.has(id));
+  const undamaged = run.intact.filter((id) => !nemesis.disks.damaged.has(id));
   if (first === undefined || !isAgreed || first.outgoing.length > 0 || first.promoting.length > 0)
-    return whole;
+    return undamaged;
   const majority = Math.floor(first.voters.length / 2) + 1;
-  const voters = whole.filter((id) => first.voters.includes(id));
+  const voters = undamaged.filter((id) => first.voters.includes(id));
   return random.toShuffled(voters).slice(0, majority);
 }
 
@@ -96,43 +96,43 @@ function areEqual(a: Config, b: Config): boolean {
   return String([a.voters, a.outgoing, a.promoting]) === String([b.voters, b.outgoing, b.promoting]);
 }
 
-function healMajority(run: RunState, core: readonly NodeId[], random: Random): Healthy {
+function healMajority(run: RunState, core: readonly NodeId[], random: Random): HealthyNodes {
   const { scheduler, plan } = run;
-  scheduler.network.heal(plan.calm);
+  scheduler.network.heal(plan.healthyLinks);
   const slow: NodeId[] = [];
-  const fates: string[] = [];
+  const faults: string[] = [];
   for (const { id, isUp } of scheduler.nodes) {
     scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
     if (core.includes(id)) revive(run, id, random.ratio() * 20);
     else {
-      const drawn = random.pick(MINORITY_FAULTS);
+      const picked = random.pick(MINORITY_FAULTS);
       // Without pre-vote and check-quorum, a node that can send but not receive blocks the majority forever (thesis §6.2, §9.6).
-      const fate = drawn === 'deaf' && plan.node.raft.preVote === false ? 'away' : drawn;
-      injectFault(run, id, fate, random);
-      if (fate === 'slow') slow.push(id);
-      fates.push(`n${id} ${fate}`);
+      const fault = picked === 'deaf' && plan.node.raft.preVote === false ? 'away' : picked;
+      injectFault(run, id, fault, random);
+      if (fault === 'slow') slow.push(id);
+      faults.push(`n${id} ${fault}`);
     }
   }
   run.serve(core);
-  run.act();
+  run.driveClients();
   const names = core.map((id) => `n${id}`).join(' ');
-  scheduler.annotate(`leave ${names} in peace; ${fates.join(', ') || 'nobody else is there'}`);
+  scheduler.annotate(`leave ${names} in peace; ${faults.join(', ') || 'nobody else is there'}`);
   return { core, slow };
 }
 
 function injectFault(
   run: RunState,
   id: NodeId,
-  fate: (typeof MINORITY_FAULTS)[number],
+  fault: (typeof MINORITY_FAULTS)[number],
   random: Random,
 ): void {
   const { scheduler, plan } = run;
   const { network } = scheduler;
   const others = plan.nodes.filter((other) => other !== id);
   const isUp = scheduler.node(id).isUp;
-  if (fate !== 'dead') revive(run, id, 0);
-  switch (fate) {
+  if (fault !== 'dead') revive(run, id, 0);
+  switch (fault) {
     case 'dead':
       if (isUp) scheduler.crash(id);
       return;
@@ -140,15 +140,15 @@ function injectFault(
     case 'deaf':
     case 'dumb':
       for (const other of others) {
-        if (fate !== 'dumb') network.cut(other, id);
-        if (fate !== 'deaf') network.cut(id, other);
+        if (fault !== 'dumb') network.cut(other, id);
+        if (fault !== 'deaf') network.cut(id, other);
       }
       return;
     case 'slow':
       // A leader that sends one entry at a time must still keep up with its clients.
       return scheduler.setDisk(id, { ...HEALTHY_DISK, syncMs: (random.ratio() * plan.electionMs) / 5 });
     default:
-      return unreachable(fate);
+      return unreachable(fault);
   }
 }
 
@@ -156,14 +156,14 @@ function injectFault(
  * Returns the leader among these nodes, followed by the members of its configuration that are in `core`. Returns undefined if
  * there is no leader.
  */
-function membersIn(
+function findLeaderAndMembers(
   run: RunState,
   core: readonly NodeId[],
   slow: readonly NodeId[] = [],
 ): readonly ScheduledNode[] | undefined {
   const nodes = core.map((id) => run.scheduler.node(id));
-  const able = [...nodes, ...slow.map((id) => run.scheduler.node(id))];
-  const leaders = able.filter(({ observation }) => observation?.raft.role === 'leader');
+  const available = [...nodes, ...slow.map((id) => run.scheduler.node(id))];
+  const leaders = available.filter(({ observation }) => observation?.raft.role === 'leader');
   const [leader] = leaders.toSorted(
     (a, b) => (b.observation?.raft.term ?? 0) - (a.observation?.raft.term ?? 0),
   );
@@ -179,7 +179,7 @@ function revive(run: RunState, id: NodeId, delayMs: number): void {
   if (!node.isUp) run.supervisor.startAfter(id, delayMs);
 }
 
-function elect(run: RunState, { core, slow }: Healthy): void {
+function awaitElection(run: RunState, { core, slow }: HealthyNodes): void {
   const { scheduler, plan } = run;
   const withinMs = ELECTIONS * 2 * plan.electionMs + 100;
   // Requests wake a quiescent cluster, which would not elect a leader otherwise.
@@ -189,23 +189,23 @@ function elect(run: RunState, { core, slow }: Healthy): void {
       () => void scheduler.submit(id, { kind: 'query', query: { kind: 'row', key: 'live' } }),
     );
   const isDone = (): boolean => {
-    const members = membersIn(run, core, slow);
+    const members = findLeaderAndMembers(run, core, slow);
     const raft = members?.[0]?.observation?.raft;
-    return raft !== undefined && members?.every((node) => follows(node, raft.id, raft.term)) === true;
+    return raft !== undefined && members?.every((node) => isFollowing(node, raft.id, raft.term)) === true;
   };
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
   const nodes = core.map((id) => scheduler.node(id));
   fail('liveness', `a healthy majority has no leader after ${withinMs} ms: ${describe(nodes)}`);
 }
 
-function follows({ observation }: ScheduledNode, leader: NodeId, term: number): boolean {
+function isFollowing({ observation }: ScheduledNode, leader: NodeId, term: number): boolean {
   return observation !== undefined && observation.raft.leader === leader && observation.raft.term === term;
 }
 
 /** Runs a few clients that write one value after another, and retry failed writes. */
-function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
+function checkWrites(run: RunState, { core, slow }: HealthyNodes, random: Random): void {
   const { scheduler, plan } = run;
-  const watch = new Availability(GAP_ELECTIONS * 2 * plan.electionMs, scheduler.nowMs);
+  const watch = new AvailabilityChecker(GAP_ELECTIONS * 2 * plan.electionMs, scheduler.nowMs);
   let begun = 0;
   let done = 0;
   let asked = 0;
@@ -213,11 +213,11 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
     if (begun < OPERATIONS) write(begun++);
   };
   const write = (i: number): void => {
-    const able = membersIn(run, core, slow)?.map(({ id }) => id) ?? core;
+    const available = findLeaderAndMembers(run, core, slow)?.map(({ id }) => id) ?? core;
     const value = `value ${String((asked += 1)).padStart(4, '0')}`;
     const request = createWriteRequest(createPut(`live${i}`, value));
-    scheduler.submit(random.pick(able), request, (answer) => {
-      const isDone = answer !== 'lost' && answer.kind === 'done';
+    scheduler.submit(random.pick(available), request, (response) => {
+      const isDone = response !== 'lost' && response.kind === 'done';
       if (!isDone) return scheduler.after(RETRY_MS, () => write(i));
       done += 1;
       watch.acknowledged(scheduler.nowMs);
@@ -234,7 +234,7 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
   // Meanwhile, requests time out and are retried. So it also counts as progress if the leader commits faster than its log grows.
   let backlogMin = Infinity;
   const isDone = (): boolean => {
-    const raft = membersIn(run, core, slow)?.[0]?.observation?.raft;
+    const raft = findLeaderAndMembers(run, core, slow)?.[0]?.observation?.raft;
     if (raft !== undefined && raft.commit > committed) {
       const backlog = raft.last.index - raft.commit;
       if (committed < left || backlog < backlogMin) watch.acknowledged(scheduler.nowMs);
@@ -254,42 +254,43 @@ function operate(run: RunState, { core, slow }: Healthy, random: Random): void {
   );
 }
 
-function bringBack(run: RunState): void {
+function healAll(run: RunState): void {
   const { scheduler, supervisor, plan, workload } = run;
   scheduler.annotate('recover all nodes');
   // Damage may be detected only now, and then the node must be restarted.
   supervisor.release();
-  scheduler.network.heal(plan.calm);
-  for (const id of run.sound) {
+  scheduler.network.heal(plan.healthyLinks);
+  for (const id of run.intact) {
     scheduler.healDisk(id);
     revive(run, id, 0);
   }
-  run.serve(run.sound);
-  run.act();
-  const members = settle(run, 'the nodes do not converge');
+  run.serve(run.intact);
+  run.driveClients();
+  const members = awaitConvergence(run, 'the nodes do not converge');
   run.serve(members.map(({ id }) => id));
-  workload.finalReads();
-  run.act();
+  workload.beginFinalReads();
+  run.driveClients();
   const hashes = new Set(
-    settle(run, 'clients get no response').map(({ observation }) => observation?.stateHash),
+    awaitConvergence(run, 'clients get no response').map(({ observation }) => observation?.stateHash),
   );
   if (hashes.size > 1) fail('equal states', `after the recovery, the states are ${[...hashes].join(', ')}`);
 }
 
 /** Runs until all members have applied the same log, and no membership change or request is pending. Returns the members. */
-function settle(run: RunState, complaint: string): readonly ScheduledNode[] {
+function awaitConvergence(run: RunState, failureMessage: string): readonly ScheduledNode[] {
   const { scheduler, workload, plan } = run;
   const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;
   const isSettled = (): boolean => {
     if (!workload.isIdle || scheduler.nodes.some(({ unanswered }) => unanswered.size > 0)) return false;
-    const members = membersIn(run, run.sound);
+    const members = findLeaderAndMembers(run, run.intact);
     const last = members?.[0]?.observation?.raft.last.index;
     return members !== undefined && members.every((node) => isUpToDate(node, last));
   };
   const isDone = scheduler.run(untilMs, isSettled);
-  const members = membersIn(run, run.sound);
+  const members = findLeaderAndMembers(run, run.intact);
   const why = workload.isIdle ? '' : '; clients wait';
-  if (!isDone || members === undefined) fail('liveness', `${complaint}: ${describe(scheduler.nodes)}${why}`);
+  if (!isDone || members === undefined)
+    fail('liveness', `${failureMessage}: ${describe(scheduler.nodes)}${why}`);
   return members;
 }
 

@@ -8,10 +8,10 @@ import type { LogIndex, Term } from '../../raft/entry.ts';
 /**
  * Returns the hash of a log after one more entry.
  *
- * @param what a hash of the entry's content
+ * @param contentHash a hash of the entry's content
  */
-export function rolled(before: number, term: Term, what: number): number {
-  let h = Math.imul(before ^ what, 0x85ebca6b);
+export function extendHash(before: number, term: Term, contentHash: number): number {
+  let h = Math.imul(before ^ contentHash, 0x85ebca6b);
   h = Math.imul(h ^ (h >>> 13) ^ term, 0xc2b2ae35);
   return (h ^ (h >>> 16)) >>> 0;
 }

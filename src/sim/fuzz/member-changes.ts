@@ -5,7 +5,7 @@ import type { NodeId } from '../../raft/entry.ts';
 import { type Config, type MemberChange, listMembers } from '../../raft/membership.ts';
 
 /** Generates one to three changes that take effect together. */
-export function drawChanges(
+export function generateChanges(
   config: Config,
   nodes: readonly NodeId[],
   random: Random,
@@ -28,6 +28,6 @@ export function drawChanges(
 }
 
 /** Formats changes as `add n4, remove n1`. */
-export function changesText(changes: readonly MemberChange[]): string {
+export function formatChanges(changes: readonly MemberChange[]): string {
   return changes.map(({ kind, node }) => `${kind} n${node}`).join(', ');
 }

@@ -12,11 +12,11 @@ import { generateClockRate } from '../engine/clock.ts';
 import type { CrashMode } from '../engine/disk.ts';
 import type { Observation } from '../engine/host.ts';
 import { DiskFaults } from './disk-faults.ts';
-import { Disturbances } from './fault-schedule.ts';
-import { type FaultKind, drawDuration } from './generate.ts';
-import { changesText, drawChanges } from './member-changes.ts';
+import { FaultSchedule } from './fault-schedule.ts';
+import { type FaultKind, generateDuration } from './generate.ts';
+import { formatChanges, generateChanges } from './member-changes.ts';
 import { PARTITIONS, type Pair, generatePartition } from '../engine/network.ts';
-import type { Target, Disturb } from './target.ts';
+import type { FaultTarget, InjectFault } from './target.ts';
 
 /**
  * To replace a machine, the nemesis polls until the member is removed, and then requests that the new one be added. These are the
@@ -31,25 +31,30 @@ const DEPOSED_WRITES_MAX = 30;
 
 export class Nemesis {
   readonly disks: DiskFaults;
-  readonly disturbances: Disturbances;
-  readonly #target: Target;
+  readonly schedule: FaultSchedule;
+  readonly #target: FaultTarget;
   /** Callbacks that wait for a node to truncate its log. Each truncation triggers one of them. */
   readonly #traps: ((id: NodeId) => void)[] = [];
-  readonly #disturb: Readonly<Record<FaultKind, Disturb>>;
+  readonly #injectors: Readonly<Record<FaultKind, InjectFault>>;
 
-  constructor(target: Target) {
+  constructor(target: FaultTarget) {
     this.#target = target;
-    this.disturbances = new Disturbances(target.scheduler);
-    this.disks = new DiskFaults(target, this.disturbances);
-    this.#disturb = { ...this.#ofLinks(), ...this.#ofNodes(), ...this.#ofMembers(), ...this.disks.disturb };
+    this.schedule = new FaultSchedule(target.scheduler);
+    this.disks = new DiskFaults(target, this.schedule);
+    this.#injectors = {
+      ...this.#createLinkFaults(),
+      ...this.#createNodeFaults(),
+      ...this.#createMemberFaults(),
+      ...this.disks.injectors,
+    };
   }
 
   /** Schedules all faults except those in `omit`. Their times are relative to the current time. */
   begin(omit: ReadonlySet<number> | undefined): void {
     const { plan, scheduler } = this.#target;
-    this.disturbances.begin(plan.disturbances, omit, ({ number, kind }) => {
+    this.schedule.begin(plan.faults, omit, ({ number, kind }) => {
       const random = new Random(`${plan.node.seed}/disturbance/${number}`);
-      const text = this.#disturb[kind](this.#pickNode(random), random);
+      const text = this.#injectors[kind](this.#pickNode(random), random);
       if (text !== undefined) scheduler.annotate(text);
       return text;
     });
@@ -57,27 +62,27 @@ export class Nemesis {
 
   /** Stops fault injection. From now on, no fault begins or ends by itself. */
   stop(): void {
-    this.disturbances.end();
+    this.schedule.end();
     this.disks.end();
   }
 
   /** Must be called after each turn of a node. */
   observed(id: NodeId, seen: Observation): void {
     this.disks.observed(id, seen);
-    if (seen.cutAfter !== undefined && !this.disturbances.isOver) this.#traps.pop()?.(id);
+    if (seen.cutAfter !== undefined && !this.schedule.isOver) this.#traps.pop()?.(id);
   }
 
   /** Damages the log of a node that has just replaced entries. If that record is lost, the replaced entries come back. */
-  #rotSoon(id: NodeId, random: Random): void {
+  #corruptLogSoon(id: NodeId, random: Random): void {
     const { plan, scheduler } = this.#target;
-    this.disturbances.later(random.ratio() * random.ratio() * plan.electionMs, () => {
-      const text = this.disks.disturb.logRot(id, random);
+    this.schedule.later(random.ratio() * random.ratio() * plan.electionMs, () => {
+      const text = this.disks.injectors.logRot(id, random);
       if (text !== undefined) scheduler.annotate(text);
     });
   }
 
   #crashSoon(id: NodeId, random: Random): void {
-    this.disturbances.later(random.ratio() * random.ratio() * 20, () => {
+    this.schedule.later(random.ratio() * random.ratio() * 20, () => {
       if (!this.#target.scheduler.node(id).isUp) return;
       if (random.chance(0.5)) this.#target.scheduler.crash(id);
       else this.disks.cutPower(id, 'any');
@@ -91,13 +96,13 @@ export class Nemesis {
     return random.chance(0.4) && scheduler.leader !== 0 ? scheduler.leader : anyone;
   }
 
-  #ofLinks(): Readonly<
-    Record<'partition' | 'flap' | 'noise' | 'clog' | 'reconnect' | 'hunt' | 'depose', Disturb>
+  #createLinkFaults(): Readonly<
+    Record<'partition' | 'flap' | 'noise' | 'clog' | 'reconnect' | 'hunt' | 'depose', InjectFault>
   > {
     const { plan, scheduler } = this.#target;
     const { network } = scheduler;
-    const draw = (id: NodeId, random: Random) => {
-      const durationMs = drawDuration(plan, random);
+    const generate = (id: NodeId, random: Random) => {
+      const durationMs = generateDuration(plan, random);
       const how = random.pick(PARTITIONS);
       const pairs = generatePartition(how, plan.nodes, id, random);
       const other = random.pick(plan.nodes);
@@ -105,9 +110,9 @@ export class Nemesis {
       return { id, pairs, where: `(${how}) around n${id}`, other, durationMs, forMs };
     };
     const around =
-      (disturb: (links: ReturnType<typeof draw>, random: Random) => string | undefined): Disturb =>
+      (inject: (links: ReturnType<typeof generate>, random: Random) => string | undefined): InjectFault =>
       (id, random) =>
-        plan.nodes.length < 2 ? undefined : disturb(draw(id, random), random);
+        plan.nodes.length < 2 ? undefined : inject(generate(id, random), random);
     return {
       partition: around(({ pairs, where, durationMs, forMs }) => {
         this.#cut(pairs, durationMs);
@@ -121,9 +126,14 @@ export class Nemesis {
         const loss = random.ratio() * 0.3;
         const jitterMs = random.ratio() * plan.electionMs;
         for (const [from, to] of pairs)
-          network.setQuality(from, to, { ...plan.rough, loss, jitterMs, duplicate: random.ratio() * 0.3 });
-        this.disturbances.later(durationMs, () => {
-          for (const [from, to] of pairs) network.setQuality(from, to, plan.rough);
+          network.setQuality(from, to, {
+            ...plan.faultyLinks,
+            loss,
+            jitterMs,
+            duplicate: random.ratio() * 0.3,
+          });
+        this.schedule.later(durationMs, () => {
+          for (const [from, to] of pairs) network.setQuality(from, to, plan.faultyLinks);
         });
         return `make links ${where} lose ${Math.round(loss * 100)} % and take up to ${Math.round(jitterMs)} ms ${forMs}`;
       }),
@@ -138,7 +148,7 @@ export class Nemesis {
       }),
       hunt: (_, random) => {
         const times = random.int(2, 8);
-        this.#hunt(times, random);
+        this.#failSuccessiveLeaders(times, random);
         return `hunt ${times} leaders, one after the other`;
       },
       depose: (_, random) => this.#depose(random),
@@ -155,7 +165,7 @@ export class Nemesis {
     this.#cut(generatePartition('isolate', plan.nodes, leader, random), durationMs);
     for (let i = 0; i < writes; i++) {
       const request = createWriteRequest(createPut('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
-      this.disturbances.later((random.ratio() * plan.electionMs) / 4, () => {
+      this.schedule.later((random.ratio() * plan.electionMs) / 4, () => {
         if (scheduler.node(leader).isUp) scheduler.submit(leader, request);
       });
     }
@@ -166,7 +176,7 @@ export class Nemesis {
   #cut(pairs: readonly Pair[], durationMs: number, then: () => void = () => undefined): void {
     const { network } = this.#target.scheduler;
     for (const [from, to] of pairs) network.cut(from, to);
-    this.disturbances.later(durationMs, () => {
+    this.schedule.later(durationMs, () => {
       for (const [from, to] of pairs) network.restore(from, to);
       then();
     });
@@ -174,7 +184,7 @@ export class Nemesis {
 
   #flap(pairs: readonly Pair[], times: number, everyMs: number): void {
     this.#cut(pairs, everyMs, () => {
-      if (times > 1) this.disturbances.later(everyMs, () => this.#flap(pairs, times - 1, everyMs));
+      if (times > 1) this.schedule.later(everyMs, () => this.#flap(pairs, times - 1, everyMs));
     });
   }
 
@@ -182,7 +192,7 @@ export class Nemesis {
    * Partitions or crashes one leader after another, and lets each recover in between. As a result, logs end in entries of many
    * terms that only a few nodes have (Figure 8 of the paper).
    */
-  #hunt(times: number, random: Random): void {
+  #failSuccessiveLeaders(times: number, random: Random): void {
     const { plan, scheduler } = this.#target;
     const { leader } = scheduler;
     const { nodes, electionMs } = plan;
@@ -192,16 +202,18 @@ export class Nemesis {
       this.#cut(pairs, electionMs * (0.5 + 2 * random.ratio()));
     }
     if (times > 1)
-      this.disturbances.later(electionMs * (0.5 + 2.5 * random.ratio()), () => this.#hunt(times - 1, random));
+      this.schedule.later(electionMs * (0.5 + 2.5 * random.ratio()), () =>
+        this.#failSuccessiveLeaders(times - 1, random),
+      );
   }
 
-  #ofNodes(): Readonly<
-    Record<'pause' | 'drift' | 'trap' | 'rotTrap' | 'crash' | 'powerCut' | 'blackout', Disturb>
+  #createNodeFaults(): Readonly<
+    Record<'pause' | 'drift' | 'trap' | 'rotTrap' | 'crash' | 'powerCut' | 'blackout', InjectFault>
   > {
     const { plan, scheduler } = this.#target;
     return {
       pause: (id, random) => {
-        const durationMs = drawDuration(plan, random) / 2;
+        const durationMs = generateDuration(plan, random) / 2;
         const isWithinTurn = random.chance(0.5);
         if (isWithinTurn) scheduler.stall(id, durationMs);
         else scheduler.pause(id, durationMs);
@@ -217,7 +229,7 @@ export class Nemesis {
         return 'crash the next node that truncates its log';
       },
       rotTrap: (_, random) => {
-        this.#traps.push((id) => this.#rotSoon(id, random));
+        this.#traps.push((id) => this.#corruptLogSoon(id, random));
         return 'corrupt the log of the next node that truncates it';
       },
       crash: (id) => {
@@ -227,26 +239,26 @@ export class Nemesis {
       },
       powerCut: (id, random) => {
         if (!scheduler.node(id).isUp) return undefined;
-        this.disks.cutPower(id, drawMode(random));
+        this.disks.cutPower(id, pickCrashMode(random));
         return `cut the power of n${id}`;
       },
       blackout: (_, random) => {
-        const mode = drawMode(random);
+        const mode = pickCrashMode(random);
         for (const { id } of scheduler.up) this.disks.cutPower(id, mode);
         return 'cut the power of all nodes';
       },
     };
   }
 
-  #ofMembers(): Readonly<Record<'members' | 'replace' | 'transfer', Disturb>> {
+  #createMemberFaults(): Readonly<Record<'members' | 'replace' | 'transfer', InjectFault>> {
     const { plan, scheduler } = this.#target;
     return {
       members: (_, random) => {
         const { config } = scheduler;
         if (config === undefined) return undefined;
-        const changes = drawChanges(config, plan.nodes, random);
+        const changes = generateChanges(config, plan.nodes, random);
         this.#request({ kind: 'changeMembers', changes }, random);
-        return `change members: ${changesText(changes)}`;
+        return `change members: ${formatChanges(changes)}`;
       },
       replace: (id, random) => {
         const members = scheduler.config === undefined ? [] : listMembers(scheduler.config);
@@ -272,10 +284,11 @@ export class Nemesis {
    * Replaces a machine like an operator: removes the member, deletes its directory once all nodes know of the removal, and adds a new
    * machine with an empty directory and the same id.
    */
-  #awaitRemoval(id: NodeId, random: Random, looks: number): void {
+  #awaitRemoval(id: NodeId, random: Random, checksLeft: number): void {
     const { plan, scheduler, supervisor, replaced } = this.#target;
-    this.disturbances.later(plan.electionMs * CHECK_EVERY, () => {
-      if (!this.#isGone(id)) return looks > 1 ? this.#awaitRemoval(id, random, looks - 1) : undefined;
+    this.schedule.later(plan.electionMs * CHECK_EVERY, () => {
+      if (!this.#isRemoved(id))
+        return checksLeft > 1 ? this.#awaitRemoval(id, random, checksLeft - 1) : undefined;
       scheduler.annotate(`n${id} is removed: replace its machine`);
       replaced(id);
       scheduler.wipe(id, true);
@@ -285,7 +298,7 @@ export class Nemesis {
   }
 
   /** Whether the removal of a node is committed, and no node, running or not, still has it in its configuration. */
-  #isGone(id: NodeId): boolean {
+  #isRemoved(id: NodeId): boolean {
     const { scheduler } = this.#target;
     const { leader } = scheduler;
     const raft = leader === 0 ? undefined : scheduler.node(leader).observation?.raft;
@@ -297,17 +310,17 @@ export class Nemesis {
     );
   }
 
-  #add(id: NodeId, random: Random, asks: number): void {
+  #add(id: NodeId, random: Random, requestsLeft: number): void {
     const { plan, scheduler } = this.#target;
-    this.disturbances.later(plan.electionMs * REQUEST_EVERY, () => {
+    this.schedule.later(plan.electionMs * REQUEST_EVERY, () => {
       const { config } = scheduler;
       if (config === undefined || listMembers(config).includes(id)) return;
       this.#request({ kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] }, random);
-      if (asks > 1) this.#add(id, random, asks - 1);
+      if (requestsLeft > 1) this.#add(id, random, requestsLeft - 1);
     });
   }
 }
 
-function drawMode(random: Random): CrashMode {
+function pickCrashMode(random: Random): CrashMode {
   return random.chance(0.5) ? 'any' : random.chance(0.7) ? 'worst' : 'best';
 }

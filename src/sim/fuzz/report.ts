@@ -4,7 +4,7 @@
  */
 
 import { getErrorMessage } from '../../lib/errors.ts';
-import type { Disturbances, Disturbance } from './fault-schedule.ts';
+import type { FaultSchedule, InjectedFault } from './fault-schedule.ts';
 import type { MutantRegistry } from '../engine/host.ts';
 import type { RunHash } from '../engine/run-hash.ts';
 import { InvariantViolation } from './violation.ts';
@@ -53,7 +53,7 @@ export interface RunReport {
   readonly operations: { readonly ok: number; readonly failed: number; readonly unknown: number };
   /** How often each kind of fault happened. */
   readonly faults: Readonly<Record<string, number>>;
-  /** See {@link Paths}. */
+  /** See {@link PathCoverage}. */
   readonly paths: readonly string[];
   /** Whether the run proves nothing, because too few operations succeeded or its history could not be checked. */
   readonly isVacuous: boolean;
@@ -63,7 +63,7 @@ export interface RunReport {
  * The rare paths that a run has covered. A path is identified by the text of an event, without its numbers. A fuzz run that never
  * covers a path proves nothing about it.
  */
-export class Paths {
+export class PathCoverage {
   readonly #texts: Set<string> = new Set();
   /** Hashes of the texts without digits, blanks and the `n` of node names. Most texts are known already, so this must be fast. */
   readonly #hashes: Set<number> = new Set();
@@ -93,7 +93,7 @@ export interface RunFailure {
   readonly atMs: number;
   readonly event: number;
   /** All faults that were injected before the violation, in order. */
-  readonly script: readonly Disturbance[];
+  readonly script: readonly InjectedFault[];
 }
 
 export interface RunResult {
@@ -108,25 +108,25 @@ const OPERATIONS_MIN = 20;
 /**
  * Executes a run, and returns its result.
  *
- * @param run the counters of the run, which `go` updates
- * @param go executes the run. It throws on a violation, and returns false if the history could not be checked.
+ * @param run the counters of the run, which `execute` updates
+ * @param execute executes the run. It throws on a violation, and returns false if the history could not be checked.
  */
-export function resultOf(
+export function executeRun(
   run: {
     readonly profile: ProfileName;
     readonly seed: number;
     readonly time: { readonly nowMs: number; readonly events: number; readonly hash: RunHash };
     readonly operations: RunReport['operations'];
-    readonly disturbances: Disturbances;
-    readonly paths: Paths;
+    readonly disturbances: FaultSchedule;
+    readonly paths: PathCoverage;
   },
-  go: () => boolean,
+  execute: () => boolean,
 ): RunResult {
   const { profile, seed, time, disturbances, paths } = run;
   let failure: RunFailure | undefined;
-  let isJudged = true;
+  let isChecked = true;
   try {
-    isJudged = go();
+    isChecked = execute();
   } catch (error) {
     const invariant = error instanceof InvariantViolation ? error.invariant : 'assertion';
     const { nowMs: atMs, events: event } = time;
@@ -142,7 +142,7 @@ export function resultOf(
     operations: { ok, failed, unknown },
     faults: disturbances.counts,
     paths: paths.all,
-    isVacuous: ok < OPERATIONS_MIN || !isJudged,
+    isVacuous: ok < OPERATIONS_MIN || !isChecked,
   };
   return { report, failure };
 }

@@ -2,13 +2,13 @@
 import { runCore, runLog, runPaperCore } from './core/run.ts';
 import type { ProfileName, RunFailure, RunOptions, RunResult } from './report.ts';
 import type { SeedRange } from './seeds.ts';
-import { type Shrunk, shrink } from './shrink.ts';
-import { runNodes } from './simulation.ts';
-import { NO_TOTALS, type Totals, add, totalsOf } from './totals.ts';
+import { type ShrinkResult, shrink } from './shrink.ts';
+import { createNodeRunner } from './simulation.ts';
+import { NO_TOTALS, type Totals, addTotals, createTotals } from './totals.ts';
 import { breaker } from '../mutants/index.ts';
 
 /** One in this many seeds runs twice, and both runs must have the same events. */
-export const DOUBLED_EVERY = 20;
+export const RERUN_EVERY = 20;
 
 /** A batch of seeds for one thread. */
 export interface Batch {
@@ -25,7 +25,7 @@ export function simulate(profile: ProfileName, options: RunOptions): RunResult {
   if (profile === 'core') return runCore(options, breaker);
   if (profile === 'log') return runLog(options, breaker);
   if (profile === 'paper-core') return runPaperCore(options, breaker);
-  return runNodes(profile)(options, breaker);
+  return createNodeRunner(profile)(options, breaker);
 }
 
 /** Runs a batch. Some seeds run twice, to check that runs are deterministic. */
@@ -35,9 +35,9 @@ export function runBatch(batch: Batch): Totals {
   for (let seed = seeds.from; seed <= seeds.to; seed++) {
     const options: RunOptions = broken === undefined ? { seed } : { seed, broken };
     const first = simulate(profile, options);
-    const isDoubled = doubledEvery > 0 && seed % doubledEvery === 0;
-    const result = isDoubled ? compare(first, simulate(profile, options)) : first;
-    totals = add(totals, totalsOf(result, isDoubled));
+    const isRerun = doubledEvery > 0 && seed % doubledEvery === 0;
+    const result = isRerun ? compare(first, simulate(profile, options)) : first;
+    totals = addTotals(totals, createTotals(result, isRerun));
     if (stopsAtFailure && result.failure !== undefined) break;
   }
   return totals;
@@ -49,7 +49,7 @@ export function shrinkFailure(
   options: RunOptions,
   failure: RunFailure,
   runsMax: number,
-): Shrunk {
+): ShrinkResult {
   return shrink((shorter) => simulate(profile, shorter), options, failure, runsMax);
 }
 

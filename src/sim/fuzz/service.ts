@@ -29,7 +29,7 @@ export class TrafficMeter {
   }
 
   /** Counts the messages that a node has sent and the entries that it has appended in a turn. */
-  worked(node: NodeId, messages: number, copies: number): void {
+  recordTurn(node: NodeId, messages: number, copies: number): void {
     this.#messages += messages;
     if (!this.#fresh.delete(node)) this.#copies += copies;
   }
@@ -64,7 +64,7 @@ export class TrafficMeter {
 }
 
 /** Checks that writes are acknowledged without a long gap while only a minority has faults. */
-export class Availability {
+export class AvailabilityChecker {
   readonly #gapMsMax: number;
   #lastMs: number;
 

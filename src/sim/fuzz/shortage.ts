@@ -14,8 +14,8 @@ import { createWriteRequest } from '../../net/request-kinds.ts';
 
 const NAME = 'availability';
 /** How long a resource stays exhausted, and the time limit for each response, in election timeouts. */
-const SHORTAGE_ELECTIONS = 12;
-const ANSWER_ELECTIONS = 4;
+const EXHAUSTION_ELECTIONS = 12;
+const RESPONSE_ELECTIONS = 4;
 /** The time limit for an election after the resource is back, in election timeouts. */
 const ELECTIONS = 20;
 /** The number of requests while a resource is exhausted, and the number of writes that must succeed afterwards. */
@@ -25,54 +25,54 @@ const KEY = 'short';
 const READ: Request = { kind: 'query', query: { kind: 'row', key: KEY } };
 
 /** Exhausts first the disk space and then the file descriptors of a healthy cluster. Throws if an invariant is violated. */
-export function checkShortages(run: RunState): void {
+export function checkResourceExhaustion(run: RunState): void {
   const { plan } = run;
   const random = new Random(`${plan.node.seed}/shortage`);
-  checkShortage(run, random, {
+  checkExhaustion(run, random, {
     what: 'fill all disks at once',
     disk: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.node.reserveBytes - 1) }),
     keepsLeader: true,
   });
   // The leader may change, because the nodes reach the point where they need a new file, and so stop writing, at different times.
   const disk = { ...HEALTHY_DISK, noDescriptors: true };
-  checkShortage(run, random, { what: 'let no node open a file', disk: () => disk, keepsLeader: false });
+  checkExhaustion(run, random, { what: 'let no node open a file', disk: () => disk, keepsLeader: false });
 }
 
-function checkShortage(
+function checkExhaustion(
   run: RunState,
   random: Random,
-  shortage: { readonly what: string; readonly disk: () => DiskState; readonly keepsLeader: boolean },
+  exhaustion: { readonly what: string; readonly disk: () => DiskState; readonly keepsLeader: boolean },
 ): void {
-  const { scheduler, plan, sound } = run;
-  const nodes = sound.map((id) => scheduler.node(id));
+  const { scheduler, plan, intact } = run;
+  const nodes = intact.map((id) => scheduler.node(id));
   // A snapshot that is being written would free space later, and its node would have an advantage over the others.
   scheduler.run(scheduler.nowMs + plan.electionMs);
-  const watch = new Watch(run, nodes, shortage.keepsLeader);
-  scheduler.annotate(shortage.what);
-  for (const { id } of nodes) scheduler.setDisk(id, shortage.disk());
-  const shortageMs = SHORTAGE_ELECTIONS * plan.electionMs;
+  const monitor = new ExhaustionMonitor(run, nodes, exhaustion.keepsLeader);
+  scheduler.annotate(exhaustion.what);
+  for (const { id } of nodes) scheduler.setDisk(id, exhaustion.disk());
+  const exhaustionMs = EXHAUSTION_ELECTIONS * plan.electionMs;
   for (let i = 0; i < REQUESTS; i++) {
     const isRead = random.chance(0.5);
     const { id } = random.pick(nodes);
-    scheduler.after(random.ratio() * shortageMs, () => {
-      if (isRead) watch.ask(id, READ, shortage.keepsLeader ? 'read' : undefined);
-      else watch.ask(id, createWriteRequest(createPut(KEY, `${i}`)), undefined);
+    scheduler.after(random.ratio() * exhaustionMs, () => {
+      if (isRead) monitor.send(id, READ, exhaustion.keepsLeader ? 'read' : undefined);
+      else monitor.send(id, createWriteRequest(createPut(KEY, `${i}`)), undefined);
     });
   }
-  watch.run(shortageMs + ANSWER_ELECTIONS * plan.electionMs, true);
+  monitor.run(exhaustionMs + RESPONSE_ELECTIONS * plan.electionMs, true);
   scheduler.annotate('resources are available again');
   for (const { id } of nodes) scheduler.healDisk(id);
   // Each node notices by itself that the resource is back, and tells the leader in its next heartbeat response.
-  watch.run((shortage.keepsLeader ? ANSWER_ELECTIONS : ELECTIONS) * plan.electionMs, false);
+  monitor.run((exhaustion.keepsLeader ? RESPONSE_ELECTIONS : ELECTIONS) * plan.electionMs, false);
   for (let i = 0; i < WRITES_AFTER; i++) {
     const { id } = random.pick(nodes);
-    watch.ask(id, createWriteRequest(createPut(KEY, `after ${i}`)), 'done');
+    monitor.send(id, createWriteRequest(createPut(KEY, `after ${i}`)), 'done');
   }
-  watch.run(ANSWER_ELECTIONS * plan.electionMs, false);
+  monitor.run(RESPONSE_ELECTIONS * plan.electionMs, false);
 }
 
 /** Sends requests, and checks that every node runs and the leader stays. */
-class Watch {
+class ExhaustionMonitor {
   readonly #run: RunState;
   readonly #nodes: readonly ScheduledNode[];
   /** The leader that must stay, and its term; undefined when it may change. */
@@ -97,25 +97,25 @@ class Watch {
    *
    * @param expected the kind that the response must have, or undefined to accept any
    */
-  ask(node: number, request: Request, expected: 'read' | 'done' | undefined): void {
+  send(node: number, request: Request, expected: 'read' | 'done' | undefined): void {
     const { scheduler } = this.#run;
     const what = `${request.kind} at n${node}`;
-    const id = scheduler.submit(node, request, (answer) => {
+    const id = scheduler.submit(node, request, (response) => {
       this.#open.delete(id);
-      if (answer === 'lost') fail(NAME, `n${node} went down during a ${what}`);
-      if (expected === undefined || answer.kind === expected) return;
-      const why = answer.kind === 'error' ? `${answer.code}, ${answer.message}` : answer.kind;
+      if (response === 'lost') fail(NAME, `n${node} went down during a ${what}`);
+      if (expected === undefined || response.kind === expected) return;
+      const why = response.kind === 'error' ? `${response.code}, ${response.message}` : response.kind;
       fail(NAME, `a ${what} is answered with ${why}`);
     });
     this.#open.set(id, { what, sinceMs: scheduler.nowMs });
   }
 
-  run(forMs: number, isDuringShortage: boolean): void {
+  run(forMs: number, isExhausted: boolean): void {
     const { scheduler } = this.#run;
     scheduler.run(scheduler.nowMs + forMs, () => {
       this.#hasBegun ||= this.#nodes.every(({ observation }) => observation?.storage !== 'ok');
       // A node that has freed space by compaction can write again, and may become leader.
-      if (isDuringShortage && this.#nodes.some((node) => this.#hasFreedSpace(node))) this.#leader = undefined;
+      if (isExhausted && this.#nodes.some((node) => this.#hasFreedSpace(node))) this.#leader = undefined;
       this.#check(scheduler.nowMs);
       return false;
     });
@@ -140,7 +140,7 @@ class Watch {
     const raft = node.observation?.raft;
     if (raft?.role !== 'leader' || raft.term !== term)
       fail(NAME, `n${node.id} no longer leads term ${term}, although no other node can write`);
-    const withinMs = ANSWER_ELECTIONS * this.#run.plan.electionMs;
+    const withinMs = RESPONSE_ELECTIONS * this.#run.plan.electionMs;
     for (const { what, sinceMs } of this.#open.values())
       if (nowMs - sinceMs > withinMs) fail(NAME, `a ${what} has no answer after ${Math.round(withinMs)} ms`);
   }

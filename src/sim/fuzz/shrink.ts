@@ -6,7 +6,7 @@
 import type { RunFailure, RunOptions, RunResult } from './report.ts';
 
 /** The shortest failing run that was found. */
-export interface Shrunk {
+export interface ShrinkResult {
   /** The numbers of the faults to omit, sorted. */
   readonly omit: readonly number[];
   readonly failure: RunFailure;
@@ -20,10 +20,10 @@ export function shrink(
   options: RunOptions,
   failing: RunFailure,
   runsMax: number,
-): Shrunk {
+): ShrinkResult {
   let best = failing;
   let runs = 0;
-  const all = failing.script.map((disturbance) => disturbance.number);
+  const all = failing.script.map((fault) => fault.number);
   let kept: readonly number[] = all;
   const allBut = (numbers: readonly number[]): readonly number[] => [
     ...(options.omit ?? []),
@@ -39,8 +39,8 @@ export function shrink(
     return true;
   };
   let pieces = 2;
-  const mayGoOn = (): boolean => kept.length > 0 && runs < runsMax;
-  while (mayGoOn()) {
+  const canContinue = (): boolean => kept.length > 0 && runs < runsMax;
+  while (canContinue()) {
     const size = Math.ceil(kept.length / pieces);
     const before = kept;
     let isShorter = false;

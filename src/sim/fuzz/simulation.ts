@@ -8,28 +8,28 @@ import { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { listMembers } from '../../raft/membership.ts';
-import { Answers } from './answers.ts';
-import { type RunPlan, drawRun } from './generate.ts';
+import { ResponseChecker } from './answers.ts';
+import { type RunPlan, generateRunPlan } from './generate.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
 import type { HostResult, NodeHost, NodePlan } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import { Invariants } from './invariants.ts';
-import { Leadership } from './leadership.ts';
+import { LeaderChecker } from './leadership.ts';
 import { recover } from './liveness.ts';
 import { Nemesis } from './nemesis.ts';
 import {
-  Paths,
+  PathCoverage,
   type NodeProfile,
   type RunOptions,
   type RunResult,
   type RunSeed,
-  resultOf,
+  executeRun,
 } from './report.ts';
 import { type ClientResponse, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
 import { TrafficMeter } from './service.ts';
-import { checkShortages } from './shortage.ts';
+import { checkResourceExhaustion } from './shortage.ts';
 import { Supervisor } from './supervisor.ts';
-import { rotDeposedLeader, tamper } from './tampering.ts';
+import { corruptDeposedLeader, tamper } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';
 import { Workload, type WorkloadOptions } from './workload.ts';
 import type { RunState } from './run-state.ts';
@@ -38,7 +38,7 @@ import type { RunState } from './run-state.ts';
 const IDLE_MS = 1;
 
 /** Maps the kinds of node events that prove a violation to the violated invariant. */
-const PROOFS: ReadonlyMap<string, InvariantName> = new Map([
+const VIOLATION_EVENTS: ReadonlyMap<string, InvariantName> = new Map([
   ['logLoss', 'durable before reply'],
   ['corruption', 'committed is immutable'],
   ['corruptionCheck', 'equal states'],
@@ -48,9 +48,9 @@ type Up = Extract<HostResult, { readonly kind: 'up' }>;
 type Down = Extract<HostResult, { readonly kind: 'down' }>;
 
 /** Returns the function that runs a seed of this profile. */
-export function runNodes(profile: NodeProfile): RunSeed {
+export function createNodeRunner(profile: NodeProfile): RunSeed {
   return (options, breaker) => {
-    const plan = drawRun(profile, options.seed, options.broken);
+    const plan = generateRunPlan(profile, options.seed, options.broken);
     const host = new InProcessHost({ seed: plan.node.seed, breaker });
     return new Simulation(profile, options, plan, host).run();
   };
@@ -68,16 +68,16 @@ class Simulation implements RunState, SchedulerObserver {
   readonly profile: NodeProfile;
   readonly options: RunOptions;
   readonly #invariants: Invariants;
-  readonly #answers: Answers = new Answers();
-  readonly #leadership: Leadership;
-  readonly #paths: Paths = new Paths();
+  readonly #responses: ResponseChecker = new ResponseChecker();
+  readonly #leadership: LeaderChecker;
+  readonly #paths: PathCoverage = new PathCoverage();
   /** Nodes to which clients send requests. */
   #served: readonly NodeId[];
   #mayBegin = true;
-  readonly distrusted: Set<NodeId> = new Set();
+  readonly unchecked: Set<NodeId> = new Set();
   /** Whether a disk has lost durable data. If so, a node that reports a loss violates no invariant. */
   #hasLostData = false;
-  #actAtMs = Infinity;
+  #wakeAtMs = Infinity;
 
   constructor(profile: NodeProfile, options: RunOptions, plan: RunPlan, host: NodeHost) {
     this.profile = profile;
@@ -85,9 +85,9 @@ class Simulation implements RunState, SchedulerObserver {
     this.plan = plan;
     this.#served = plan.nodes;
     this.#invariants = new Invariants({ voters: plan.node.voters });
-    this.#leadership = new Leadership({ storageStallMs: plan.node.raft.storageStallMs });
+    this.#leadership = new LeaderChecker({ storageStallMs: plan.node.raft.storageStallMs });
     this.traffic = new TrafficMeter({ members: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
-    const { node, calm: quality, electionMs } = plan;
+    const { node, healthyLinks: quality, electionMs } = plan;
     const { seed } = node;
     const tuneNode = (id: NodeId): NodePlan['raft'] => ({
       timeoutOffset: at(plan.timeoutOffsets, plan.nodes.indexOf(id)),
@@ -105,14 +105,14 @@ class Simulation implements RunState, SchedulerObserver {
     this.supervisor = new Supervisor(scheduler, { seed, electionMs });
     const replaced = (id: NodeId): void => this.#invariants.wiped(id);
     this.nemesis = new Nemesis({ scheduler, supervisor: this.supervisor, plan, replaced });
-    const wire: Pick<WorkloadOptions, 'nowMs' | 'ask'> = {
+    const wire: Pick<WorkloadOptions, 'nowMs' | 'send'> = {
       nowMs: () => scheduler.nowMs,
-      ask: (to, request, done, manner) => {
-        const answered = (answer: ClientResponse): void => {
-          done(answer);
-          this.act();
+      send: (to, request, done, submitOptions) => {
+        const onResponse = (response: ClientResponse): void => {
+          done(response);
+          this.driveClients();
         };
-        scheduler.submit(to, request, answered, manner);
+        scheduler.submit(to, request, onResponse, submitOptions);
       },
     };
     this.workload = new Workload({ ...plan, seed, ...wire });
@@ -122,35 +122,42 @@ class Simulation implements RunState, SchedulerObserver {
   run(): RunResult {
     const { profile, options, scheduler: time, workload, nemesis } = this;
     const { seed } = options;
-    const { disturbances } = nemesis;
-    const counters = { profile, seed, time, operations: workload.counts, disturbances, paths: this.#paths };
-    return resultOf(counters, () => {
+    const { schedule } = nemesis;
+    const counters = {
+      profile,
+      seed,
+      time,
+      operations: workload.counts,
+      disturbances: schedule,
+      paths: this.#paths,
+    };
+    return executeRun(counters, () => {
       this.#begin();
-      this.#disturb();
+      this.#runFaultPhase();
       recover(this);
       if (profile === 'disk') {
-        checkShortages(this);
+        checkResourceExhaustion(this);
         tamper(this);
       }
-      if (profile === 'damage') rotDeposedLeader(this);
-      return workload.judge();
+      if (profile === 'damage') corruptDeposedLeader(this);
+      return workload.checkLinearizable();
     });
   }
 
-  get sound(): readonly NodeId[] {
+  get intact(): readonly NodeId[] {
     return this.plan.nodes.filter(
-      (id) => !this.nemesis.disks.wiped.has(id) && !this.supervisor.givenUp.has(id),
+      (id) => !this.nemesis.disks.wiped.has(id) && !this.supervisor.abandoned.has(id),
     );
   }
 
-  lostData(id: NodeId): void {
+  recordDataLoss(id: NodeId): void {
     this.#hasLostData = true;
     this.#invariants.wiped(id);
   }
 
   /** Whether the invariants apply to this node. */
-  #counts(id: NodeId): boolean {
-    return !this.nemesis.disks.wiped.has(id) && !this.distrusted.has(id);
+  #isChecked(id: NodeId): boolean {
+    return !this.nemesis.disks.wiped.has(id) && !this.unchecked.has(id);
   }
 
   serve(nodes: readonly NodeId[]): void {
@@ -158,48 +165,48 @@ class Simulation implements RunState, SchedulerObserver {
     this.#mayBegin = false;
   }
 
-  act(): void {
+  driveClients(): void {
     const { workload, scheduler } = this;
-    const up = this.#served.filter((id) => scheduler.node(id).isUp && this.#belongs(id));
-    workload.act(up, this.#mayBegin);
-    if (this.#mayBegin) this.#expiring.act(up);
+    const up = this.#served.filter((id) => scheduler.node(id).isUp && this.#isMember(id));
+    workload.tick(up, this.#mayBegin);
+    if (this.#mayBegin) this.#expiring.tick(up);
     else if (workload.isIdle) return;
     const expiringMs = this.#mayBegin ? this.#expiring.deadlineMs : Infinity;
     const waitMs = Math.min(workload.deadlineMs, expiringMs) - scheduler.nowMs;
     const atMs = scheduler.nowMs + (waitMs > 0 ? waitMs : IDLE_MS);
-    if (atMs >= this.#actAtMs) return;
-    this.#actAtMs = atMs;
+    if (atMs >= this.#wakeAtMs) return;
+    this.#wakeAtMs = atMs;
     scheduler.after(atMs - scheduler.nowMs, () => {
-      if (this.#actAtMs !== atMs) return;
-      this.#actAtMs = Infinity;
-      this.act();
+      if (this.#wakeAtMs !== atMs) return;
+      this.#wakeAtMs = Infinity;
+      this.driveClients();
     });
   }
 
   /** Whether clients may use this node, which they may only while it is a member. */
-  #belongs(id: NodeId): boolean {
+  #isMember(id: NodeId): boolean {
     if (this.plan.nodes.length === this.plan.node.voters.length) return true;
     const { config } = this.scheduler;
     return config === undefined || listMembers(config).includes(id);
   }
 
-  started(node: NodeId, life: number): void {
+  started(node: NodeId, bootId: number): void {
     this.traffic.started(node);
-    if (this.#counts(node)) this.#invariants.started(node, life);
+    if (this.#isChecked(node)) this.#invariants.started(node, bootId);
   }
 
   observed(node: NodeId, result: Up): void {
-    this.traffic.worked(node, result.messages, result.seen.appended.length);
-    if (this.#counts(node)) this.#judgeTurn(node, result);
+    this.traffic.recordTurn(node, result.messages, result.seen.appended.length);
+    if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
     if (result.seen.storage === 'failed') this.supervisor.diskFailed(node);
     this.nemesis.observed(node, result.seen);
   }
 
-  #judgeTurn(node: NodeId, result: Up): void {
+  #checkTurn(node: NodeId, result: Up): void {
     this.#invariants.observed(node, result);
     for (const { kind, text } of result.events) {
-      const broken = PROOFS.get(kind);
+      const broken = VIOLATION_EVENTS.get(kind);
       if (broken === undefined || (kind === 'logLoss' && this.#hasLostData)) continue;
       fail(broken, `n${node} ${text}`);
     }
@@ -214,25 +221,25 @@ class Simulation implements RunState, SchedulerObserver {
     const isDamaged = this.nemesis.disks.damaged.has(node);
     if (cause === 'corruption' && !isDamaged)
       fail('durability', `n${node} reports corruption on an undamaged disk: ${reason}`);
-    if (this.#counts(node)) this.#invariants.wentDown(node, result, inTurn);
+    if (this.#isChecked(node)) this.#invariants.wentDown(node, result, inTurn);
     else if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
     this.#paths.add(`is down: ${cause}${inTurn ? ' in a turn' : ''}`);
-    if (cause === 'corruption') this.supervisor.givenUp.add(node);
+    if (cause === 'corruption') this.supervisor.abandoned.add(node);
     else this.supervisor.wentDown(node);
   }
 
   submitted(id: number, _node: NodeId, request: Request): void {
-    this.#answers.submitted(id, request);
+    this.#responses.submitted(id, request);
     if (request.kind === 'query') this.traffic.readReceived();
   }
 
   replied(id: number, reply: Reply): void {
-    this.#answers.replied(id, reply);
+    this.#responses.replied(id, reply);
     this.#paths.add(`answers ${reply.kind === 'error' ? reply.code : reply.kind}`);
   }
 
   lost(id: number): void {
-    this.#answers.lost(id);
+    this.#responses.lost(id);
   }
 
   #begin(): void {
@@ -240,18 +247,19 @@ class Simulation implements RunState, SchedulerObserver {
     for (const [i, id] of plan.nodes.entries()) this.supervisor.startAfter(id, i);
     if (!plan.hasWarmUp) return;
     const untilMs = 40 * plan.electionMs + 1000;
-    const founders = plan.node.voters.map((id) => scheduler.node(id));
-    const isReady = (): boolean => founders.every(({ observation }) => (observation?.raft.applied ?? 0) >= 1);
+    const initialMembers = plan.node.voters.map((id) => scheduler.node(id));
+    const isReady = (): boolean =>
+      initialMembers.every(({ observation }) => (observation?.raft.applied ?? 0) >= 1);
     if (!scheduler.run(untilMs, isReady))
       fail('liveness', `no leader in the first ${untilMs} ms, although there were no faults`);
   }
 
-  #disturb(): void {
+  #runFaultPhase(): void {
     const { plan, scheduler } = this;
-    scheduler.network.heal(plan.rough);
+    scheduler.network.heal(plan.faultyLinks);
     this.nemesis.begin(this.options.omit);
-    this.act();
-    scheduler.run(scheduler.nowMs + plan.roughMs);
+    this.driveClients();
+    scheduler.run(scheduler.nowMs + plan.faultPhaseMs);
     this.nemesis.stop();
   }
 }

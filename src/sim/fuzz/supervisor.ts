@@ -15,7 +15,7 @@ export class Supervisor {
   /** Nodes with a scheduled start. */
   readonly #waiting: Set<NodeId> = new Set();
   /** Nodes that will never be started again. */
-  readonly givenUp: Set<NodeId> = new Set();
+  readonly abandoned: Set<NodeId> = new Set();
   /** Starts that were scheduled before the last {@link hold} are cancelled. */
   #epoch = 0;
   #isHeld = false;
@@ -42,10 +42,10 @@ export class Supervisor {
   diskFailed(id: NodeId): void {
     const random = this.#randoms.get(id);
     if (random === undefined || this.#waiting.has(id)) return;
-    const life = this.#scheduler.node(id).bootId;
+    const bootId = this.#scheduler.node(id).bootId;
     this.#scheduler.after(10 + random.ratio() * 500, () => {
       const node = this.#scheduler.node(id);
-      if (node.isUp && node.bootId === life) this.#scheduler.crash(id);
+      if (node.isUp && node.bootId === bootId) this.#scheduler.crash(id);
     });
   }
 
@@ -55,7 +55,7 @@ export class Supervisor {
     this.#scheduler.after(delayMs, () => {
       if (epoch !== this.#epoch) return;
       this.#waiting.delete(id);
-      if (!this.#scheduler.node(id).isUp && !this.givenUp.has(id)) this.#scheduler.start(id);
+      if (!this.#scheduler.node(id).isUp && !this.abandoned.has(id)) this.#scheduler.start(id);
     });
   }
 

@@ -19,10 +19,10 @@ const ELECTIONS_MAX = 20;
 
 /** Tampers with the disk of one node, in some runs. Throws if an invariant is violated. */
 export function tamper(run: RunState): void {
-  const { plan, scheduler, nemesis, sound } = run;
+  const { plan, scheduler, nemesis, intact } = run;
   const random = new Random(`${plan.node.seed}/tampering`);
-  const isWhole = nemesis.disks.damaged.size === 0 && sound.length === plan.nodes.length;
-  if (!isWhole || plan.node.voters.length < 3 || random.chance(0.5)) return;
+  const isUndamaged = nemesis.disks.damaged.size === 0 && intact.length === plan.nodes.length;
+  if (!isUndamaged || plan.node.voters.length < 3 || random.chance(0.5)) return;
   run.supervisor.hold();
   const followers = plan.nodes.filter((id) => id !== scheduler.leader);
   const id = random.pick(followers);
@@ -31,11 +31,11 @@ export function tamper(run: RunState): void {
 }
 
 /** Deposes the leader, and damages its log after it has replaced its last entries. Throws if an invariant is violated. */
-export function rotDeposedLeader(run: RunState): void {
+export function corruptDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
   if (nemesis.disks.damaged.size > 0) return;
   supervisor.hold();
-  const { id } = leaderOf(run).raft;
+  const { id } = observeLeader(run).raft;
   scheduler.annotate(`depose n${id}, and then corrupt its log`);
   const others = plan.nodes.filter((other) => other !== id);
   for (const other of others) {
@@ -49,13 +49,15 @@ export function rotDeposedLeader(run: RunState): void {
   const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
     fail('liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
-  scheduler.network.heal(plan.calm);
+  scheduler.network.heal(plan.healthyLinks);
   write(run);
   awaitConvergence(run, `n${id} was deposed`);
-  scheduler.annotate(nemesis.disks.disturb.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot');
+  scheduler.annotate(
+    nemesis.disks.injectors.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot',
+  );
   scheduler.start(id);
   // A node that does not know how far its log went abstains until the next term, but it must catch up all the same.
-  const { commit } = leaderOf(run).raft;
+  const { commit } = observeLeader(run).raft;
   const hasCaughtUp = (): boolean => (scheduler.node(id).observation?.raft.applied ?? 0) >= commit;
   if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp))
     fail('liveness', `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`);
@@ -69,34 +71,34 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   scheduler.start(id);
   awaitConvergence(run, `n${id} has started again`);
   write(run);
-  const acknowledged = matchOf(run, id);
+  const acknowledged = getMatchIndex(run, id);
   scheduler.crash(id);
   scheduler.tamper(id, { kind: 'swap' });
-  run.distrusted.add(id);
+  run.unchecked.add(id);
   scheduler.start(id);
   write(run);
   // The old copy must still be rejected after another restart.
   scheduler.crash(id);
   scheduler.start(id);
   write(run);
-  if (matchOf(run, id) !== acknowledged)
+  if (getMatchIndex(run, id) !== acknowledged)
     fail('durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
   scheduler.crash(id);
   scheduler.tamper(id, { kind: 'swap' });
-  run.distrusted.delete(id);
+  run.unchecked.delete(id);
   scheduler.start(id);
   awaitConvergence(run, `n${id} is on its own disk again`);
 }
 
 function cutLog(run: RunState, id: NodeId, random: Random): void {
   const { scheduler, plan } = run;
-  const leader = leaderOf(run);
+  const leader = observeLeader(run);
   scheduler.crash(id);
-  run.lostData(id);
+  run.recordDataLoss(id);
   scheduler.annotate(`${scheduler.tamper(id, { kind: 'damage', how: 'cut' })} of n${id}`);
   scheduler.start(id);
   awaitConvergence(run, `n${id} has lost the end of its log`);
-  if (leaderOf(run).raft.term !== leader.raft.term)
+  if (observeLeader(run).raft.term !== leader.raft.term)
     fail('availability', `n${id} lost the end of its log, and that caused a new election`);
   const others = random.toShuffled(plan.nodes.filter((other) => other !== id));
   const spare = Math.floor((plan.nodes.length - 1) / 2);
@@ -130,8 +132,8 @@ function write({ scheduler, plan }: RunState): void {
     const [first] = scheduler.up;
     const to = scheduler.leader === 0 ? defined(first, 'a node that runs').id : scheduler.leader;
     const value = String(scheduler.events).padStart(10, '0');
-    scheduler.submit(to, createWriteRequest(createPut('tampered', value)), (answer) => {
-      if (answer !== 'lost' && answer.kind === 'done') done += 1;
+    scheduler.submit(to, createWriteRequest(createPut('tampered', value)), (response) => {
+      if (response !== 'lost' && response.kind === 'done') done += 1;
       if (done < WRITES) scheduler.after(plan.electionMs / 4, next);
     });
   };
@@ -141,12 +143,12 @@ function write({ scheduler, plan }: RunState): void {
     fail('liveness', `only ${done} of ${WRITES} writes were answered in ${withinMs} ms`);
 }
 
-function leaderOf({ scheduler }: RunState): NonNullable<ScheduledNode['observation']> {
+function observeLeader({ scheduler }: RunState): NonNullable<ScheduledNode['observation']> {
   assert(scheduler.leader !== 0, 'A healthy cluster has a leader');
   return defined(scheduler.node(scheduler.leader).observation, 'a leader that runs');
 }
 
 /** Returns the leader's match index for this node. */
-function matchOf(run: RunState, id: NodeId): number | undefined {
-  return leaderOf(run).raft.peers.find((peer) => peer.id === id)?.match;
+function getMatchIndex(run: RunState, id: NodeId): number | undefined {
+  return observeLeader(run).raft.peers.find((peer) => peer.id === id)?.match;
 }

@@ -6,7 +6,7 @@ import type { Scheduler } from '../engine/scheduler.ts';
 import type { Supervisor } from './supervisor.ts';
 
 /** The cluster into which faults are injected. */
-export interface Target {
+export interface FaultTarget {
   readonly scheduler: Scheduler;
   readonly supervisor: Supervisor;
   readonly plan: RunPlan;
@@ -15,4 +15,4 @@ export interface Target {
 }
 
 /** Injects a fault at a node. Returns its description, or undefined if the fault was not possible. */
-export type Disturb = (id: NodeId, random: Random) => string | undefined;
+export type InjectFault = (id: NodeId, random: Random) => string | undefined;

@@ -35,7 +35,7 @@ export const NO_TOTALS: Totals = {
 };
 
 /** Returns the totals of a single run. */
-export function totalsOf(result: RunResult, wasDoubled: boolean): Totals {
+export function createTotals(result: RunResult, wasRerun: boolean): Totals {
   const { report, failure } = result;
   return {
     seeds: 1,
@@ -43,14 +43,14 @@ export function totalsOf(result: RunResult, wasDoubled: boolean): Totals {
     events: report.events,
     ...report.operations,
     vacuous: report.isVacuous ? 1 : 0,
-    doubled: wasDoubled ? 1 : 0,
+    doubled: wasRerun ? 1 : 0,
     faults: new Map(Object.entries(report.faults)),
     paths: new Map(report.paths.map((name) => [name, 1])),
     failures: failure === undefined ? [] : [{ seed: report.seed, failure }],
   };
 }
 
-export function add(a: Totals, b: Totals): Totals {
+export function addTotals(a: Totals, b: Totals): Totals {
   let sum: Totals = {
     ...a,
     faults: addCounts(a.faults, b.faults),

@@ -23,7 +23,12 @@ export interface ClientContext {
   /** The time of the last call or response. */
   readonly nowMs: number;
   /** Sends a request to a node. `done` is called at most once. */
-  ask(node: NodeId, request: Request, done: (answer: ClientResponse) => void, manner: SubmitOptions): void;
+  send(
+    node: NodeId,
+    request: Request,
+    done: (response: ClientResponse) => void,
+    submitOptions: SubmitOptions,
+  ): void;
   /** Returns a unique time stamp for the history. */
   stamp(): bigint;
   /** Returns an unused process number for the history. */
@@ -31,7 +36,7 @@ export interface ClientContext {
   /** Returns a value that was never written. */
   newValue(): string;
   /** Records an operation that has ended. */
-  ended(operation: Operation): void;
+  record(operation: Operation): void;
 }
 
 /** The maximum number of attempts at one operation. */
@@ -65,7 +70,7 @@ export class WorkloadClient {
   /** The leader that the last error reported. */
   #hint: NodeId = 0;
   #lastSeen: Map<string, string | undefined> = new Map();
-  /** The time at which {@link act} next has something to do: a timeout, a retry or a new operation. */
+  /** The time at which {@link tick} next has something to do: a timeout, a retry or a new operation. */
   wakeMs: number = 0;
 
   constructor(workload: ClientContext, random: Random, usesSession: boolean) {
@@ -85,42 +90,42 @@ export class WorkloadClient {
    * @param up the nodes that may receive a request
    * @param mayBegin whether the client may begin a new operation
    */
-  act(up: readonly NodeId[], mayBegin: boolean): void {
+  tick(up: readonly NodeId[], mayBegin: boolean): void {
     if (this.#workload.nowMs < this.wakeMs) return;
-    const task = this.#task ?? (mayBegin ? this.#begin(this.#plan(), false) : undefined);
+    const task = this.#task ?? (mayBegin ? this.#begin(this.#generateOperation(), false) : undefined);
     if (task === undefined) return;
     if (this.#inFlight === undefined) this.#attempt(task, up);
-    else this.#answered(task, 'lost');
+    else this.#handleResponse(task, 'lost');
   }
 
   /** Reads one key, and retries until it succeeds. The client must be idle. */
-  readFinally(key: string): void {
+  beginFinalRead(key: string): void {
     this.#begin({ kind: 'get', key, value: undefined }, true);
     this.wakeMs = this.#workload.nowMs;
   }
 
-  #plan(): Plan {
+  #generateOperation(): Plan {
     if (this.#usesSession && this.#session === undefined) return { kind: 'openSession' };
     const random = this.#random;
     const { keys, options } = this.#workload;
     const key = random.pick(keys);
-    const draw = random.int(0, 99);
-    if (draw < 30) return { kind: 'get', key, value: undefined };
-    if (draw < 36 && options.scans) return scanOf(keys, new Map());
-    if (draw < 46) return { kind: 'delete', key, existed: undefined };
+    const roll = random.int(0, 99);
+    if (roll < 30) return { kind: 'get', key, value: undefined };
+    if (roll < 36 && options.scans) return createScan(keys, new Map());
+    if (roll < 46) return { kind: 'delete', key, existed: undefined };
     const value = this.#workload.newValue();
-    if (draw < 66) return { kind: 'cas', key, value, expected: this.#lastSeen.get(key), swapped: undefined };
+    if (roll < 66) return { kind: 'cas', key, value, expected: this.#lastSeen.get(key), swapped: undefined };
     return { kind: 'set', key, value };
   }
 
   #begin(plan: Plan, isFinal: boolean): Task {
-    const request = this.#request(plan);
+    const request = this.#buildRequest(plan);
     const start = this.#workload.stamp();
     this.#task = { plan, request, start, isFinal, attempts: 0, mayHaveHappened: false };
     return this.#task;
   }
 
-  #request(plan: Plan): Request {
+  #buildRequest(plan: Plan): Request {
     switch (plan.kind) {
       case 'openSession':
         return OPEN_SESSION;
@@ -129,20 +134,23 @@ export class WorkloadClient {
       case 'get':
         return { kind: 'query', query: { kind: 'row', key: textToLatin1(plan.key) } };
       case 'delete':
-        return createWriteRequest(createDelete(textToLatin1(plan.key)), this.#tag());
+        return createWriteRequest(createDelete(textToLatin1(plan.key)), this.#nextSessionTag());
       case 'set':
-        return createWriteRequest(createPut(textToLatin1(plan.key), textToLatin1(plan.value)), this.#tag());
+        return createWriteRequest(
+          createPut(textToLatin1(plan.key), textToLatin1(plan.value)),
+          this.#nextSessionTag(),
+        );
       case 'cas': {
         const expected = plan.expected === undefined ? undefined : textToLatin1(plan.expected);
         const put = createCas(textToLatin1(plan.key), expected, textToLatin1(plan.value));
-        return createWriteRequest({ ...put, prevKv: true }, this.#tag());
+        return createWriteRequest({ ...put, prevKv: true }, this.#nextSessionTag());
       }
       default:
         return unreachable(plan);
     }
   }
 
-  #tag(): CommandSession | undefined {
+  #nextSessionTag(): CommandSession | undefined {
     const session = this.#session;
     if (session === undefined) return undefined;
     const seq = session.nextSeq++;
@@ -162,34 +170,34 @@ export class WorkloadClient {
     this.wakeMs = nowMs + options.clientTimeoutMs;
     const request = Symbol('request');
     this.#inFlight = request;
-    const done = (answer: ClientResponse): void => {
-      if (this.#inFlight === request) this.#answered(task, answer);
+    const done = (response: ClientResponse): void => {
+      if (this.#inFlight === request) this.#handleResponse(task, response);
     };
-    this.#workload.ask(node, task.request, done, { forward: this.#random.chance(0.7), repeat: true });
+    this.#workload.send(node, task.request, done, { forward: this.#random.chance(0.7), repeat: true });
   }
 
   /** Handles a response. `lost` means that the node crashed, or that the client timed out. */
-  #answered(task: Task, answer: ClientResponse): void {
+  #handleResponse(task: Task, response: ClientResponse): void {
     this.#inFlight = undefined;
-    if (answer === 'lost') {
+    if (response === 'lost') {
       task.mayHaveHappened = true;
-      this.#again(task);
-    } else if (answer.kind === 'error') this.#refused(task, answer);
-    else this.#succeeded(task, answer);
+      this.#retry(task);
+    } else if (response.kind === 'error') this.#handleError(task, response);
+    else this.#handleSuccess(task, response);
   }
 
-  #refused(task: Task, reply: Extract<Reply, { kind: 'error' }>): void {
+  #handleError(task: Task, reply: Extract<Reply, { kind: 'error' }>): void {
     if (reply.code === 'unknown') task.mayHaveHappened = true;
     if (reply.code === 'session_expired') {
       this.#session = undefined;
       return this.#giveUp(task);
     }
     this.#hint = reply.leader?.id ?? 0;
-    this.#again(task);
+    this.#retry(task);
   }
 
   /** Retries the operation if that is safe, and otherwise ends it. */
-  #again(task: Task): void {
+  #retry(task: Task): void {
     const isHarmless =
       !isWrite(task.plan) ||
       !task.mayHaveHappened ||
@@ -199,23 +207,26 @@ export class WorkloadClient {
     else this.#giveUp(task);
   }
 
-  #succeeded(task: Task, reply: Reply): void {
+  #handleSuccess(task: Task, reply: Reply): void {
     const { plan } = task;
     if (plan.kind === 'openSession') {
       if (reply.kind === 'session') this.#session = { id: reply.id, nextSeq: 1 };
-      return this.#rest();
+      return this.#pause();
     }
     const result = reply.kind === 'read' || reply.kind === 'done' ? reply.result : undefined;
     if (plan.kind === 'txn' && result?.kind === 'page') {
       const values = new Map(
-        result.rows.map((row) => [decodeUtf8Lossy(fromLatin1(row.key)), decodeUtf8Lossy(row.value)]),
+        result.rows.map((keyValue) => [
+          decodeUtf8Lossy(fromLatin1(keyValue.key)),
+          decodeUtf8Lossy(keyValue.value),
+        ]),
       );
-      return this.#end(task, scanOf(this.#workload.keys, values));
+      return this.#end(task, createScan(this.#workload.keys, values));
     }
-    if (plan.kind === 'get' && result?.kind === 'row') return this.#saw(task, plan.key, result.row);
+    if (plan.kind === 'get' && result?.kind === 'row') return this.#endRead(task, plan.key, result.row);
     if (plan.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
       // A compare-and-set whose comparison fails is a read of the current value.
-      this.#saw(task, plan.key, result.previous);
+      this.#endRead(task, plan.key, result.previous);
       if (this.#lastSeen.get(plan.key) !== plan.expected) return;
       fail(
         'state machine safety',
@@ -235,16 +246,16 @@ export class WorkloadClient {
   }
 
   /** Ends an operation that has read a key. */
-  #saw(task: Task, key: string, row: KeyValue | undefined): void {
-    const value = row && decodeUtf8Lossy(row.value);
+  #endRead(task: Task, key: string, keyValue: KeyValue | undefined): void {
+    const value = keyValue && decodeUtf8Lossy(keyValue.value);
     this.#lastSeen.set(key, value);
     this.#end(task, { kind: 'get', key, value });
   }
 
   #end({ start }: Task, action: Action): void {
     const end = this.#workload.stamp();
-    this.#workload.ended({ process: this.#process, action, start, end, outcome: 'ok' });
-    this.#rest();
+    this.#workload.record({ process: this.#process, action, start, end, outcome: 'ok' });
+    this.#pause();
   }
 
   /** Ends an operation without success. */
@@ -252,14 +263,14 @@ export class WorkloadClient {
     if (plan.kind !== 'openSession') {
       const outcome: Outcome = mayHaveHappened && isWrite(plan) ? 'unknown' : 'fail';
       const end = outcome === 'fail' ? this.#workload.stamp() : undefined;
-      this.#workload.ended({ process: this.#process, action: plan, start, end, outcome });
+      this.#workload.record({ process: this.#process, action: plan, start, end, outcome });
     }
     // The operation may still take effect, so the old process never continues in the history.
     if (mayHaveHappened) this.#process = this.#workload.newProcess();
-    this.#rest();
+    this.#pause();
   }
 
-  #rest(): void {
+  #pause(): void {
     this.#task = undefined;
     const { nowMs, options } = this.#workload;
     this.wakeMs = nowMs + this.#random.int(0, options.thinkMsMax);
@@ -271,6 +282,6 @@ export function isWrite({ kind }: Plan): boolean {
 }
 
 /** Creates an atomic read of all keys. */
-function scanOf(keys: readonly string[], values: ReadonlyMap<string, string>): Action {
+function createScan(keys: readonly string[], values: ReadonlyMap<string, string>): Action {
   return { kind: 'txn', steps: keys.map((key) => ({ kind: 'get', key, value: values.get(key) })) };
 }

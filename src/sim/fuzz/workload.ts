@@ -19,11 +19,11 @@ export interface WorkloadOptions extends Pick<
   readonly seed: string;
   readonly nowMs: () => number;
   /** Sends a request to a node. `done` is called at most once. */
-  readonly ask: (
+  readonly send: (
     node: NodeId,
     request: Request,
-    done: (answer: ClientResponse) => void,
-    manner: SubmitOptions,
+    done: (response: ClientResponse) => void,
+    submitOptions: SubmitOptions,
   ) => void;
 }
 
@@ -41,7 +41,7 @@ export class Workload implements ClientContext {
   nowMs = 0;
   #processes = 0;
   #values = 0;
-  /** The keys that are left for the final reads. Undefined until {@link finalReads} is called. */
+  /** The keys that are left for the final reads. Undefined until {@link beginFinalReads} is called. */
   #finalKeys: string[] | undefined;
 
   constructor(options: WorkloadOptions) {
@@ -59,7 +59,7 @@ export class Workload implements ClientContext {
     return (this.#finalKeys ?? []).length === 0 && this.#clients.every((client) => client.isIdle);
   }
 
-  /** The time at which {@link act} next has something to do. */
+  /** The time at which {@link tick} next has something to do. */
   get deadlineMs(): number {
     return Math.min(...this.#clients.map(({ wakeMs }) => wakeMs));
   }
@@ -70,22 +70,22 @@ export class Workload implements ClientContext {
    * @param up the nodes that clients may use
    * @param mayBegin whether clients may begin new operations
    */
-  act(up: readonly NodeId[], mayBegin: boolean): void {
+  tick(up: readonly NodeId[], mayBegin: boolean): void {
     this.nowMs = this.options.nowMs();
     for (const client of this.#clients) {
       const key = client.isIdle ? this.#finalKeys?.pop() : undefined;
-      if (key !== undefined) client.readFinally(key);
-      client.act(up, mayBegin && this.#finalKeys === undefined);
+      if (key !== undefined) client.beginFinalRead(key);
+      client.tick(up, mayBegin && this.#finalKeys === undefined);
     }
   }
 
   /** Begins no new operations, and reads every key once more, so that lost writes are found. */
-  finalReads(): void {
+  beginFinalReads(): void {
     this.#finalKeys ??= this.keys.toReversed();
   }
 
   /** Checks that the history is linearizable, and throws if it is not. Returns false if the check takes too long to decide. */
-  judge(): boolean {
+  checkLinearizable(): boolean {
     const verdict = judgeHistory(this.history);
     if (verdict.kind !== 'violation') return verdict.kind === 'linearizable';
     const { lines, reason } = verdict.explanation;
@@ -93,12 +93,17 @@ export class Workload implements ClientContext {
   }
 
   /** Sends a request of a client. Only a reply updates {@link nowMs}. */
-  ask(node: NodeId, request: Request, done: (answer: ClientResponse) => void, manner: SubmitOptions): void {
-    const answered = (answer: ClientResponse): void => {
-      if (answer !== 'lost') this.nowMs = this.options.nowMs();
-      done(answer);
+  send(
+    node: NodeId,
+    request: Request,
+    done: (response: ClientResponse) => void,
+    submitOptions: SubmitOptions,
+  ): void {
+    const onResponse = (response: ClientResponse): void => {
+      if (response !== 'lost') this.nowMs = this.options.nowMs();
+      done(response);
     };
-    this.options.ask(node, request, answered, manner);
+    this.options.send(node, request, onResponse, submitOptions);
   }
 
   stamp(): bigint {
@@ -113,7 +118,7 @@ export class Workload implements ClientContext {
     return `v${++this.#values}`;
   }
 
-  ended(operation: Operation): void {
+  record(operation: Operation): void {
     const { action, outcome } = operation;
     this.counts[outcome === 'fail' ? 'failed' : outcome] += 1;
     // A read without a response does not matter to the check.

@@ -6,7 +6,7 @@ import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
-import { Answers } from '../../../src/sim/fuzz/answers.ts';
+import { ResponseChecker } from '../../../src/sim/fuzz/answers.ts';
 import { expectViolation } from './story.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
@@ -23,8 +23,8 @@ function saw(text: string): Reply {
 }
 
 /** Creates a checker that has seen these requests and responses in order, with ids counted from 1. */
-function judgeOf(...exchanges: readonly (readonly [Request, Reply])[]): Answers {
-  const judge = new Answers();
+function judgeOf(...exchanges: readonly (readonly [Request, Reply])[]): ResponseChecker {
+  const judge = new ResponseChecker();
   for (const [i, [request, reply]] of exchanges.entries()) {
     judge.submitted(i + 1, request);
     judge.replied(i + 1, reply);

@@ -38,9 +38,9 @@ function run(part: number): ReadonlyMap<string, number> {
   const keys = new ExpiringKeys(new Random('expiring'), {
     clockSpread: 0.1,
     nowMs: () => nowMs,
-    ask: (_node, request, done) => done(answer(request)),
+    send: (_node, request, done) => done(answer(request)),
   });
-  for (; nowMs < 600_000; nowMs = keys.deadlineMs) keys.act([1, 2, 3]);
+  for (; nowMs < 600_000; nowMs = keys.deadlineMs) keys.tick([1, 2, 3]);
   return counts;
 }
 

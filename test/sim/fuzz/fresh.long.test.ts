@@ -7,7 +7,7 @@ const FRESH = Math.floor(Math.random() * 2 ** 32);
 
 /** Whether the members change all the time in this run of the core. */
 function isTurnover(seed: number): boolean {
-  return planCore(seed).disturbances.some(({ kind }) => kind === 'turnover');
+  return planCore(seed).faults.some(({ kind }) => kind === 'turnover');
 }
 
 test.each([

@@ -2,7 +2,7 @@
 import { describe, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
-import { Leadership } from '../../../src/sim/fuzz/leadership.ts';
+import { LeaderChecker } from '../../../src/sim/fuzz/leadership.ts';
 import { ScheduledNode } from '../../../src/sim/engine/scheduled-node.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 import { expectViolation } from './story.ts';
@@ -38,11 +38,16 @@ function leader(
 
 describe('a lease of an earlier term', () => {
   test('must have expired when a later leader is elected', () => {
-    const judge = new Leadership({ storageStallMs: 100 });
+    const judge = new LeaderChecker({ storageStallMs: 100 });
     const winner = leader(2, 5);
     judge.observed(winner, NOTHING, [leader(1, 4, 1000), winner], 1000);
     expectViolation('linearizable read', () =>
-      new Leadership({ storageStallMs: 100 }).observed(winner, NOTHING, [leader(1, 4, 1001), winner], 1000),
+      new LeaderChecker({ storageStallMs: 100 }).observed(
+        winner,
+        NOTHING,
+        [leader(1, 4, 1001), winner],
+        1000,
+      ),
     );
   });
 
@@ -51,13 +56,13 @@ describe('a lease of an earlier term', () => {
     const old = leader(1, 4, 1000);
     old.clock.setRate(0.5, 0);
     expectViolation('linearizable read', () =>
-      new Leadership({ storageStallMs: 100 }).observed(winner, NOTHING, [old], 1999),
+      new LeaderChecker({ storageStallMs: 100 }).observed(winner, NOTHING, [old], 1999),
     );
-    new Leadership({ storageStallMs: 100 }).observed(winner, NOTHING, [old], 2000);
+    new LeaderChecker({ storageStallMs: 100 }).observed(winner, NOTHING, [old], 2000);
   });
 
   test('is compared once for each election, and not with later terms', () => {
-    const judge = new Leadership({ storageStallMs: 100 });
+    const judge = new LeaderChecker({ storageStallMs: 100 });
     judge.observed(leader(2, 5), NOTHING, [leader(1, 6, 9000)], 0);
     judge.observed(leader(2, 5), NOTHING, [leader(1, 4, 9000)], 0);
   });
@@ -67,7 +72,7 @@ describe('a disk that is too slow for a leader', () => {
   const slow = { diskMs: 101, appended: 1 };
 
   function afterTurn(syncMs: number, turn: typeof slow, voters?: readonly number[]): () => void {
-    const judge = new Leadership({ storageStallMs: 100 });
+    const judge = new LeaderChecker({ storageStallMs: 100 });
     const node = leader(1, 3, 0, voters);
     node.syncMs = syncMs;
     // A node may write in the turn in which it wins, because only then does it learn that its disk is slow.

@@ -1,6 +1,6 @@
 /** Tests parsing lists of seeds, and splitting them into batches. */
 import { describe, expect, it } from 'vitest';
-import { countSeeds, inBatches, parseSeeds } from '../../../src/sim/fuzz/seeds.ts';
+import { countSeeds, splitIntoBatches, parseSeeds } from '../../../src/sim/fuzz/seeds.ts';
 
 describe('parseSeeds()', () => {
   it.each([
@@ -26,13 +26,13 @@ describe('parseSeeds()', () => {
   );
 });
 
-describe('inBatches()', () => {
+describe('splitIntoBatches()', () => {
   it('yields every seed once, in order', () => {
     const ranges = [
       { from: 1, to: 7 },
       { from: 20, to: 20 },
     ];
-    const batches = [...inBatches(ranges, 3)];
+    const batches = [...splitIntoBatches(ranges, 3)];
     expect(batches).toEqual([
       { from: 1, to: 3 },
       { from: 4, to: 6 },

@@ -1,12 +1,12 @@
 /** Tests the checks for bounded traffic and for gaps between acknowledged writes. */
 import { describe, test } from 'vitest';
-import { Availability, TrafficMeter } from '../../../src/sim/fuzz/service.ts';
+import { AvailabilityChecker, TrafficMeter } from '../../../src/sim/fuzz/service.ts';
 import { expectViolation } from './story.ts';
 
 /** Creates a meter for three nodes that has counted the given messages and appended entries. */
 function meterOf(messages: number, copies = 30): TrafficMeter {
   const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
-  meter.worked(1, messages, copies);
+  meter.recordTurn(1, messages, copies);
   return meter;
 }
 
@@ -20,16 +20,16 @@ describe('bounded traffic', () => {
 
   test('counts only the messages since the meter was reset', () => {
     const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
-    meter.worked(1, 5000, 0);
+    meter.recordTurn(1, 5000, 0);
     meter.begin(1000);
-    meter.worked(1, 40, 0);
+    meter.recordTurn(1, 40, 0);
     meter.check(1000);
-    meter.worked(1, 1, 0);
+    meter.recordTurn(1, 1, 0);
     expectViolation('bounded traffic', () => meter.check(1000));
     meter.check(1050);
-    meter.worked(1, 40, 1);
+    meter.recordTurn(1, 40, 1);
     meter.check(1050);
-    meter.worked(1, 40, 0);
+    meter.recordTurn(1, 40, 0);
     expectViolation('bounded traffic', () => meter.check(1050));
     meter.readReceived();
     meter.check(1050);
@@ -39,16 +39,16 @@ describe('bounded traffic', () => {
     const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
     meter.begin(0);
     meter.started(2);
-    meter.worked(2, 41, 100);
+    meter.recordTurn(2, 41, 100);
     expectViolation('bounded traffic', () => meter.check(0));
-    meter.worked(2, 0, 100);
+    meter.recordTurn(2, 0, 100);
     meter.check(0);
   });
 });
 
 describe('availability', () => {
   test('accepts steady writes, and detects a long gap', () => {
-    const watch = new Availability(100, 0);
+    const watch = new AvailabilityChecker(100, 0);
     for (let t = 50; t <= 500; t += 50) watch.acknowledged(t);
     watch.check(600);
     expectViolation('availability', () => watch.check(601));

@@ -1,7 +1,7 @@
 /** Tests adding up the totals of many runs. */
 import { describe, expect, it } from 'vitest';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
-import { NO_TOTALS, add, totalsOf } from '../../../src/sim/fuzz/totals.ts';
+import { NO_TOTALS, addTotals, createTotals } from '../../../src/sim/fuzz/totals.ts';
 
 function result(seed: number, invariant?: string): RunResult {
   const report = {
@@ -23,12 +23,12 @@ function result(seed: number, invariant?: string): RunResult {
 describe('add()', () => {
   it('gives the same sum in any order and grouping', () => {
     const [a, b, c] = [
-      totalsOf(result(1), false),
-      totalsOf(result(2, 'election safety'), true),
-      totalsOf(result(3, 'one vote per term'), false),
+      createTotals(result(1), false),
+      createTotals(result(2, 'election safety'), true),
+      createTotals(result(3, 'one vote per term'), false),
     ];
-    const sum = add(add(add(NO_TOTALS, a), b), c);
-    expect(add(c, add(b, a))).toEqual({ ...sum, faults: sum.faults, paths: sum.paths });
+    const sum = addTotals(addTotals(addTotals(NO_TOTALS, a), b), c);
+    expect(addTotals(c, addTotals(b, a))).toEqual({ ...sum, faults: sum.faults, paths: sum.paths });
     expect(sum).toMatchObject({
       seeds: 3,
       simulatedMs: 3000,
@@ -49,7 +49,8 @@ describe('add()', () => {
 
   it('keeps a bounded number of failures', () => {
     let sum = NO_TOTALS;
-    for (let seed = 1; seed <= 300; seed++) sum = add(sum, totalsOf(result(seed, 'election safety'), false));
+    for (let seed = 1; seed <= 300; seed++)
+      sum = addTotals(sum, createTotals(result(seed, 'election safety'), false));
     expect(sum.seeds).toBe(300);
     expect(sum.failures.length).toBe(100);
   });

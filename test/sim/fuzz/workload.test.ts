@@ -90,7 +90,7 @@ class Bench {
       thinkMsMax: 10,
       scans: true,
       nowMs: () => this.nowMs,
-      ask: (node, request, done) => {
+      send: (node, request, done) => {
         this.asks.push({ node, request, done });
         this.all.push({ node, request, done });
       },
@@ -99,7 +99,7 @@ class Bench {
   }
 
   act(mayBegin = true): void {
-    this.workload.act([1, 2, 3], mayBegin);
+    this.workload.tick([1, 2, 3], mayBegin);
   }
 
   /** Advances the time, and passes every request to `answer`. If that returns undefined, the request gets no response. */
@@ -176,10 +176,10 @@ function broken(wrong: (bench: Bench, ask: Ask) => Reply): () => void {
     bench.run(1000, ({ request }) => bench.store.answer(request));
     bench.run(5000, (ask) => wrong(bench, ask));
     bench.settle();
-    bench.workload.finalReads();
+    bench.workload.beginFinalReads();
     bench.act(false);
     bench.settle();
-    bench.workload.judge();
+    bench.workload.checkLinearizable();
   };
 }
 
@@ -200,7 +200,7 @@ describe('Workload', () => {
     expect([failed, unknown]).toEqual([0, 0]);
     const keys = new Set(bench.workload.history.flatMap(({ action }) => stepsOf(action).map((s) => s.key)));
     expect([...keys].toSorted()).toEqual(['k0', 'k1', 'k2']);
-    expect(bench.workload.judge()).toBe(true);
+    expect(bench.workload.checkLinearizable()).toBe(true);
   });
 
   test('is deterministic for a seed', () => {
@@ -219,10 +219,10 @@ describe('Workload', () => {
       const bench = new Bench({ seed: `${seed}`, scans: seed % 2 === 0 });
       bench.run(1500, moody(bench.store, new Random(`mood ${seed}`)));
       bench.settle();
-      bench.workload.finalReads();
+      bench.workload.beginFinalReads();
       bench.act(false);
       bench.settle();
-      expect(bench.workload.judge()).toBe(true);
+      expect(bench.workload.checkLinearizable()).toBe(true);
       const { ok, failed, unknown } = bench.workload.counts;
       expect(Math.min(ok, failed, unknown)).toBeGreaterThan(0);
       expect(bench.workload.history.length).toBeLessThanOrEqual(ok + failed + unknown);
@@ -301,7 +301,7 @@ describe('Workload', () => {
   test('waits while no node is available', () => {
     const bench = new Bench();
     bench.nowMs = 1;
-    bench.workload.act([], true);
+    bench.workload.tick([], true);
     expect(bench.all).toEqual([]);
     expect(bench.workload.deadlineMs).toBeGreaterThan(1);
     bench.nowMs = 500;

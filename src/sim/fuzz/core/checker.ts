@@ -8,9 +8,9 @@ import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
 import { type Config, decodeConfig, describeConfig } from '../../../raft/membership.ts';
 import type { Message, RaftStatus, Write } from '../../../raft/messages.ts';
 import { isQuorum } from '../config-audit.ts';
-import { Elections } from '../elections.ts';
+import { ElectionChecker } from '../elections.ts';
 import { checkMonotonic } from '../invariants.ts';
-import { type ModelSnapshot, hashAfter, proposalOf } from './model-log.ts';
+import { type ModelSnapshot, hashAfter, decodeProposalId } from './model-log.ts';
 import type { Replica } from './replica.ts';
 import { fail } from '../violation.ts';
 
@@ -18,23 +18,23 @@ import { fail } from '../violation.ts';
 const INDEX_LIMIT = 16_384;
 
 /** A log up to an index, with the term in which it was observed. */
-interface Known {
+interface LogPrefix {
   readonly term: Term;
   readonly index: LogIndex;
   readonly hash: number;
 }
 
 /** The last observation of a node. */
-interface Seen {
-  life: number;
+interface ObservedNode {
+  bootId: number;
   status: RaftStatus | undefined;
   /** For a leader, its term and the end of its log. */
-  led: Known | undefined;
+  led: LogPrefix | undefined;
   /** For a leader, the match index of each peer. */
   readonly matches: Map<NodeId, { readonly match: LogIndex; readonly since: LogIndex }>;
   durableTerm: Term;
   /** The log that the node last acknowledged. Its disk must keep that log while it follows the same leader. */
-  acked: Known | undefined;
+  acked: LogPrefix | undefined;
 }
 
 interface Committed {
@@ -49,8 +49,8 @@ interface Committed {
 
 export class CoreChecker {
   readonly #nodes: readonly Replica[];
-  readonly #seen: readonly Seen[];
-  readonly #elections: Elections = new Elections();
+  readonly #seen: readonly ObservedNode[];
+  readonly #elections: ElectionChecker = new ElectionChecker();
   /** The hash of the log up to each position that any log ever had. */
   readonly #hashes: Map<number, number> = new Map();
   /** The committed log, by index. */
@@ -82,7 +82,7 @@ export class CoreChecker {
 
   /** Records that a node has a new disk. The votes and acknowledgements of the old disk no longer bind it. */
   wiped(node: Replica): void {
-    Object.assign(this.#seenOf(node), { durableTerm: 0, acked: undefined });
+    Object.assign(this.#getObserved(node), { durableTerm: 0, acked: undefined });
   }
 
   /** Returns the proposal committed at `index`, 0 if the entry is not a proposal, or undefined if `index` is not committed. */
@@ -96,30 +96,30 @@ export class CoreChecker {
   }
 
   /** Returns the hash of the log up to a position, or undefined if no log ever had that position. */
-  hashOf(index: LogIndex, term: Term): number | undefined {
-    return index === 0 ? 0 : this.#hashes.get(key(index, term));
+  getHash(index: LogIndex, term: Term): number | undefined {
+    return index === 0 ? 0 : this.#hashes.get(encodePosition(index, term));
   }
 
   /**
    * Checks a message that a node has sent. The state on which the message depends must be durable, and a node votes once per
    * term.
    */
-  sent(node: Replica, message: Message): void {
-    if (message.kind === 'appendReply') this.#acknowledged(node, message);
+  checkMessage(node: Replica, message: Message): void {
+    if (message.kind === 'appendReply') this.#checkAck(node, message);
     else if (message.kind === 'voteReply' && message.granted && !message.pre)
-      this.#voted(node, message.term, message.to);
-    else if (message.kind === 'vote' && !message.pre) this.#voted(node, message.term, node.id);
+      this.#checkVote(node, message.term, message.to);
+    else if (message.kind === 'vote' && !message.pre) this.#checkVote(node, message.term, node.id);
   }
 
   /**
    * Checks a node that has won an election. No other node may lead the term (Election Safety), and the winner's log must have all
    * entries committed in earlier terms (Leader Completeness). A node may win late, when later terms have begun.
    */
-  won(node: Replica, term: Term): void {
+  checkWinner(node: Replica, term: Term): void {
     const { hard } = node.disk;
     // Record the node's vote for itself, which appears in no message if it has no peers.
-    if (hard.term === term && hard.vote === node.id) this.#voted(node, term, node.id);
-    this.#elections.won(node, term, [node.memory.config]);
+    if (hard.term === term && hard.vote === node.id) this.#checkVote(node, term, node.id);
+    this.#elections.checkWinner(node, term, [node.memory.config]);
     const { memory } = node;
     let last = this.committedIndex;
     while (at(this.#committed, last).inTerm >= term) last -= 1;
@@ -128,10 +128,10 @@ export class CoreChecker {
   }
 
   /** Checks a write that a core has output. Logs with the same term at an index must be equal up to that index (Log Matching). */
-  wrote(node: Replica, write: Write): void {
+  checkWrite(node: Replica, write: Write): void {
     for (const { index, term, kind } of write.append?.entries ?? []) {
       const hash = defined(node.memory.hashAt(index), 'hash of a new entry');
-      const position = key(index, term);
+      const position = encodePosition(index, term);
       const known = this.#hashes.get(position);
       if (known === undefined) this.#hashes.set(position, hash);
       else if (known !== hash)
@@ -158,20 +158,20 @@ export class CoreChecker {
     for (let i = before + 1; i <= index; i++) {
       const entry = defined(node.memory.entryAt(i), 'a committed entry');
       const hash = defined(node.memory.hashAt(i), 'hash of a committed entry');
-      const proposal = entry.kind === 'command' ? proposalOf(entry) : 0;
+      const proposal = entry.kind === 'command' ? decodeProposalId(entry) : 0;
       const inTerm = Math.max(node.term, at(this.#committed, i - 1).inTerm);
       this.#committed.push({ hash, term: entry.term, proposal, inTerm });
       if (proposal !== 0) onNew(proposal, i);
     }
     this.#compareCommitted(node, index);
     if (this.committedIndex === before) return;
-    this.#config = node.effective;
+    this.#config = node.effectiveConfig;
     this.#checkDurable();
     this.#checkElectable();
   }
 
   /** Checks that the entries that a core wants applied are committed, and the same on all nodes. */
-  toApply(node: Replica, entries: readonly Entry[]): void {
+  checkToApply(node: Replica, entries: readonly Entry[]): void {
     for (const { index } of entries) this.#compareCommitted(node, index);
   }
 
@@ -205,7 +205,7 @@ export class CoreChecker {
    * @param kept the last index of the log that the write left unchanged
    */
   persisted(node: Replica, kept: LogIndex): void {
-    const seen = this.#seenOf(node);
+    const seen = this.#getObserved(node);
     const { hard, log } = node.disk;
     if (hard.term < log.lastTerm)
       fail('index order', `the disk of n${node.id} has an entry of term ${log.lastTerm} before that term`);
@@ -227,7 +227,7 @@ export class CoreChecker {
   }
 
   /** Checks a node after a turn that may have changed its state. */
-  turned(node: Replica, status: RaftStatus): void {
+  checkTurn(node: Replica, status: RaftStatus): void {
     const { commit, applied, last } = status;
     const base = status.first - 1;
     if (base > commit || applied > commit || commit > last.index)
@@ -245,9 +245,9 @@ export class CoreChecker {
     if (last.index !== node.memory.lastIndex && !node.hasFailed)
       fail('index order', `the writes of n${node.id} do not describe its log`);
     node.commit = commit;
-    const seen = this.#seenOf(node);
-    if (seen.life === node.life && seen.status !== undefined) checkMonotonic(seen.status, status);
-    seen.life = node.life;
+    const seen = this.#getObserved(node);
+    if (seen.bootId === node.bootId && seen.status !== undefined) checkMonotonic(seen.status, status);
+    seen.bootId = node.bootId;
     seen.status = status;
     if (status.role === 'leader') this.#checkLeader(node, seen, status);
     else seen.led = undefined;
@@ -280,8 +280,8 @@ export class CoreChecker {
     fail('committed is immutable', `n${node.id} commits ${index}, ${why}`);
   }
 
-  #voted(node: Replica, term: Term, candidate: NodeId): void {
-    this.#elections.voted({ id: node.id, directory: node.disk.since }, term, candidate);
+  #checkVote(node: Replica, term: Term, candidate: NodeId): void {
+    this.#elections.recordVote({ id: node.id, directory: node.disk.since }, term, candidate);
     const { hard } = node.disk;
     if (hard.term > term || (hard.term === term && hard.vote === candidate)) return;
     fail(
@@ -290,7 +290,7 @@ export class CoreChecker {
     );
   }
 
-  #acknowledged(node: Replica, message: Extract<Message, { readonly kind: 'appendReply' }>): void {
+  #checkAck(node: Replica, message: Extract<Message, { readonly kind: 'appendReply' }>): void {
     const { hard, log } = node.disk;
     const { match, term } = message;
     const durable = log.hashAt(match);
@@ -307,13 +307,13 @@ export class CoreChecker {
     const theirs = leader.role === 'leader' && leader.term === term ? leader.memory.hashAt(match) : undefined;
     if (!isOld && theirs !== undefined && theirs !== durable)
       fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, and holds another log`);
-    const seen = this.#seenOf(node);
+    const seen = this.#getObserved(node);
     if (durable === undefined || (seen.acked?.term === term && seen.acked.index >= match)) return;
     seen.acked = { term, index: match, hash: durable };
   }
 
   /** Checks that a leader only appends to its log (Leader Append-Only), and that its match indexes are correct. */
-  #checkLeader(node: Replica, seen: Seen, status: RaftStatus): void {
+  #checkLeader(node: Replica, seen: ObservedNode, status: RaftStatus): void {
     const { memory } = node;
     const { term } = status;
     const { led } = seen;
@@ -388,11 +388,11 @@ export class CoreChecker {
     }
   }
 
-  #seenOf(node: Replica): Seen {
+  #getObserved(node: Replica): ObservedNode {
     return at(this.#seen, node.id - 1);
   }
 }
 
-function key(index: LogIndex, term: Term): number {
+function encodePosition(index: LogIndex, term: Term): number {
   return term * INDEX_LIMIT + index;
 }

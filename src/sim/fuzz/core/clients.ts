@@ -13,15 +13,15 @@ const REQUESTS_MAX = 800;
 
 export class Clients implements Watcher {
   readonly #cluster: CoreCluster;
-  readonly #eager: Random;
+  readonly #newLeaderRandom: Random;
   #isOpen = true;
 
   constructor(cluster: CoreCluster) {
     this.#cluster = cluster;
-    const { name, clients, eagerness } = cluster.plan;
-    this.#eager = new Random(`${name}/eager`);
+    const { name, clients, newLeaderRequestChance } = cluster.plan;
+    this.#newLeaderRandom = new Random(`${name}/eager`);
     for (let i = 1; i <= clients; i++) this.#requestLater(new Random(`${name}/client${i}`));
-    if (eagerness > 0) cluster.watchers.add(this);
+    if (newLeaderRequestChance > 0) cluster.watchers.add(this);
   }
 
   /** Stops sending requests. */
@@ -33,8 +33,8 @@ export class Clients implements Watcher {
   /** Sometimes sends a request to a new leader right after its election. */
   event(node: Replica, event: Event): boolean {
     if (event.kind !== 'role' || event.to !== 'leader') return false;
-    const random = this.#eager;
-    if (!random.chance(this.#cluster.plan.eagerness)) return false;
+    const random = this.#newLeaderRandom;
+    if (!random.chance(this.#cluster.plan.newLeaderRequestChance)) return false;
     const kind = random.chance(0.6) ? 'read' : 'propose';
     this.#cluster.time.after(random.ratio() * random.ratio() * 5, () => this.#request(node, kind, 1, random));
     return false;
@@ -60,7 +60,7 @@ export class Clients implements Watcher {
   #choose(random: Random): Replica {
     const { nodes, leader, plan } = this.#cluster;
     if (random.chance(0.1)) return random.pick(nodes);
-    if (leader !== undefined && !random.chance(plan.stubbornness)) return leader;
+    if (leader !== undefined && !random.chance(plan.staleLeaderChance)) return leader;
     const believed = nodes.filter((node) => node.role === 'leader');
     return believed.length === 0 ? random.pick(nodes) : random.pick(believed);
   }

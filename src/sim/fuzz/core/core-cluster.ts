@@ -11,20 +11,20 @@ import { Raft } from '../../../raft/raft.ts';
 import { describeEvent } from '../../../node/events.ts';
 import type { MutantRegistry } from '../../engine/host.ts';
 import { CoreChecker } from './checker.ts';
-import { commandOf } from './model-log.ts';
-import { Replica, refuses } from './replica.ts';
+import { encodeCommand } from './model-log.ts';
+import { Replica, shouldReject } from './replica.ts';
 import type { CorePlan } from './plan.ts';
 import { CoreNetwork } from './links.ts';
 import type { ScriptHooks, Watcher } from './observers.ts';
-import { type Request, Requests } from './requests.ts';
-import { Stability } from './stability.ts';
+import { type TrackedRequest, RequestTracker } from './requests.ts';
+import { StabilityChecker } from './stability.ts';
 import { ModelDisk } from './disk.ts';
 import { RealLog } from './real-log.ts';
 import { compareLogs, adoptLog } from './survivors.ts';
 import { Timeline } from './timeline.ts';
 import { Transfers } from './transfers.ts';
-import { messageLine, outcomeText } from './trace.ts';
-import { Paths } from '../report.ts';
+import { formatMessageLine, formatOutcome } from './trace.ts';
+import { PathCoverage } from '../report.ts';
 import { checkLease } from '../leadership.ts';
 import { fail } from '../violation.ts';
 
@@ -34,8 +34,8 @@ export class CoreCluster {
   readonly network: CoreNetwork;
   readonly time: Timeline;
   readonly checker: CoreChecker;
-  readonly paths: Paths = new Paths();
-  readonly requests: Requests = new Requests();
+  readonly paths: PathCoverage = new PathCoverage();
+  readonly requests: RequestTracker = new RequestTracker();
   readonly transfers: Transfers;
   readonly watchers: Set<Watcher> = new Set();
   readonly trace: ((line: string) => void) | undefined;
@@ -45,7 +45,7 @@ export class CoreCluster {
   reportLateness = 0;
   readonly #code: ReturnType<MutantRegistry>;
   readonly #hooks: ScriptHooks | undefined;
-  readonly #stability: Stability;
+  readonly #stability: StabilityChecker;
   readonly #random: Random;
 
   /**
@@ -65,24 +65,24 @@ export class CoreCluster {
     this.#random = new Random(`${plan.name}/world`);
     this.time = new Timeline(this.#random.fork('order'));
     const voters = Array.from({ length: plan.voters }, (_, i) => i + 1);
-    const founders = bootstrapConfig(voters);
-    const nobody = bootstrapConfig([]);
+    const initialConfig = bootstrapConfig(voters);
+    const emptyConfig = bootstrapConfig([]);
     this.nodes = Array.from(
       { length: plan.nodes },
-      (_, i) => new Replica(i + 1, i < plan.voters ? founders : nobody),
+      (_, i) => new Replica(i + 1, i < plan.voters ? initialConfig : emptyConfig),
     );
     this.checker = new CoreChecker(this.nodes);
     this.network = new CoreNetwork(plan, this.nodes, this.time, (message) => {
       const [from, to] = [this.node(message.from), this.node(message.to)];
-      if (!refuses(from, to) && !refuses(to, from)) this.#arrive(to, { kind: 'message', message });
+      if (!shouldReject(from, to) && !shouldReject(to, from)) this.#deliver(to, { kind: 'message', message });
     });
     this.transfers = new Transfers(plan, this.network, this.time, (node, input, delayMs) =>
-      this.give(node, input, delayMs),
+      this.enqueueInput(node, input, delayMs),
     );
-    this.#stability = new Stability(plan.nodes);
+    this.#stability = new StabilityChecker(plan.nodes);
     for (const node of this.nodes) {
       node.sync = plan.sync;
-      node.disk.real = this.#newLog(node);
+      node.disk.real = this.#createLog(node);
       hooks?.prepare(node);
       this.start(node);
     }
@@ -109,9 +109,9 @@ export class CoreCluster {
   }
 
   /** Gives a core an input, after a delay or in the next turn, unless the node crashes first. */
-  give(node: Replica, input: Input, delayMs = 0): void {
-    if (delayMs > 0) this.#later(node, delayMs, () => this.#arrive(node, input));
-    else this.#arrive(node, input);
+  enqueueInput(node: Replica, input: Input, delayMs = 0): void {
+    if (delayMs > 0) this.#later(node, delayMs, () => this.#deliver(node, input));
+    else this.#deliver(node, input);
   }
 
   /** Starts a node from its disk. */
@@ -120,15 +120,15 @@ export class CoreCluster {
     const { disk } = node;
     const { position, hash, config } = disk.snapshot;
     disk.log.compact(position.index);
-    node.life += 1;
+    node.bootId += 1;
     node.memory = disk.log.copy();
-    node.effective = node.memory.config;
+    node.effectiveConfig = node.memory.config;
     node.term = disk.hard.term;
     node.commit = position.index;
     node.hasFailed = false;
     const nowMs = node.clock.read(this.time.nowMs);
     this.traceLine(() => `n${node.id} starts in term ${node.term}, its log ends at ${disk.log.lastIndex}`);
-    const random = new Random(`${this.plan.name}/n${node.id}/${node.life}`);
+    const random = new Random(`${this.plan.name}/n${node.id}/${node.bootId}`);
     node.raft = new Raft({
       id: node.id,
       voters: config.voters,
@@ -152,7 +152,7 @@ export class CoreCluster {
     const replayed = disk.log.entries.filter((entry) => entry.index <= applied);
     for (const entry of replayed) this.checker.applied(node, entry);
     if (replayed.length > 0) this.#hooks?.applied(node, replayed);
-    this.#settleTurn(node, true);
+    this.#finishTurn(node, true);
   }
 
   /** Crashes a node. The oldest `kept` of its pending writes become durable, the others are lost. */
@@ -161,13 +161,13 @@ export class CoreCluster {
     if (node.raft === undefined) return;
     const { real } = disk;
     if (real === undefined)
-      for (let left = Math.min(kept, disk.outstanding); left > 0; left--) this.#writeOldest(node);
+      for (let left = Math.min(kept, disk.pendingCount); left > 0; left--) this.#writeOldest(node);
     else {
-      real.cutPower(disk.givenUpTo(Infinity));
+      real.cutPower(disk.listPendingUpTo(Infinity));
       this.checker.persisted(node, adoptLog(node, real, this.checker));
     }
-    this.traceLine(() => `n${node.id} crashes, ${disk.outstanding} writes are lost`);
-    disk.lose();
+    this.traceLine(() => `n${node.id} crashes, ${disk.pendingCount} writes are lost`);
+    disk.dropPending();
     node.die();
     // Clients learn that their connections broke.
     for (const id of node.pendingRequests) this.requests.end(id, 'unknown');
@@ -187,7 +187,7 @@ export class CoreCluster {
     this.crash(node, 0);
     this.traceLine(() => `n${node.id} gets an empty disk`);
     node.disk = new ModelDisk(bootstrapConfig([]), checker.end);
-    node.disk.real = this.#newLog(node);
+    node.disk.real = this.#createLog(node);
     checker.wiped(node);
     this.network.forget();
     // A real node handles messages before requests, and accepts no message from a newly added member before their handshake.
@@ -207,13 +207,13 @@ export class CoreCluster {
     if (node.raft === undefined || !node.isPaused) return;
     node.isPaused = false;
     const nowMs = node.clock.read(this.time.nowMs);
-    this.#stability.excused(node, nowMs);
+    this.#stability.resetDeadlines(node, nowMs);
     if (timersFirst) node.core.step(nowMs, { kind: 'tick' });
     this.#turn(node);
     if (node.raft === undefined) return;
     if (!timersFirst) node.core.step(nowMs, { kind: 'tick' });
     // This is needed even without input, because the timer may have produced output.
-    this.#settleTurn(node, false);
+    this.#finishTurn(node, false);
   }
 
   /** Sends `count` requests of a client in one input. A node that is down refuses the connection. */
@@ -223,25 +223,25 @@ export class CoreCluster {
     this.traceLine(() => `a client sends n${node.id}: ${kind} ${ids.join(' ')}`);
     if (kind === 'read') {
       const mode = this.plan.raft.leaseReads === true && count === 1 ? 'lease' : 'index';
-      return this.#arrive(node, { kind: 'read', ids, mode });
+      return this.#deliver(node, { kind: 'read', ids, mode });
     }
     const proposals = ids.map((id) => ({
       id,
-      payload: commandOf(id, new Uint8Array(Math.max(0, payloadBytes - 4))),
+      payload: encodeCommand(id, new Uint8Array(Math.max(0, payloadBytes - 4))),
     }));
-    this.#arrive(node, { kind: 'propose', proposals });
+    this.#deliver(node, { kind: 'propose', proposals });
   }
 
   /** Sends an operator's request for a membership change to `node`. */
   change(node: Replica, changes: readonly MemberChange[]): void {
     if (node.raft === undefined) return;
-    this.#arrive(node, { kind: 'changeMembers', id: this.begin('change', node), changes });
+    this.#deliver(node, { kind: 'changeMembers', id: this.begin('change', node), changes });
   }
 
   /** Asks `node` to transfer its leadership to `to`, or to any voter if `to` is 0. */
   transfer(node: Replica, to: NodeId): void {
     if (node.raft === undefined) return;
-    this.#arrive(node, { kind: 'transfer', id: this.begin('transfer', node), to });
+    this.#deliver(node, { kind: 'transfer', id: this.begin('transfer', node), to });
   }
 
   /** Takes a snapshot of the applied state, and compacts the log, except for the last `keeps` entries before it. */
@@ -254,7 +254,7 @@ export class CoreCluster {
     const { disk } = node;
     const term = disk.log.termAt(index);
     // While the disk is full, a newer snapshot may be waiting for space.
-    if (node.raft === undefined || node.hasFailed || node.isShort) return;
+    if (node.raft === undefined || node.hasFailed || node.isDiskFull) return;
     if (index <= disk.snapshot.position.index || term === undefined || index < node.memory.baseIndex) return;
     const hash = defined(disk.log.hashAt(index), 'hash of the applied log');
     const config = index === node.applied ? node.config : node.core.log.configAt(index);
@@ -267,18 +267,18 @@ export class CoreCluster {
   }
 
   /** Gives inputs to a core in one turn. */
-  hand(node: Replica, inputs: readonly Input[]): void {
+  runTurn(node: Replica, inputs: readonly Input[]): void {
     for (const input of inputs) this.#step(node, input, inputs.length === 1);
-    this.#settleTurn(node, false);
+    this.#finishTurn(node, false);
   }
 
   /** Makes the oldest `count` writes of a disk durable. */
   persist(node: Replica, count: number): void {
-    const { oldest, outstanding } = node.disk;
-    const done = Math.min(count, outstanding);
+    const { oldest, pendingCount } = node.disk;
+    const done = Math.min(count, pendingCount);
     if (oldest === undefined || done === 0) return;
     for (let left = done; left > 0; left--) this.#writeOldest(node);
-    this.hand(node, [{ kind: 'persisted', seq: oldest.seq + done - 1 }]);
+    this.runTurn(node, [{ kind: 'persisted', seq: oldest.seq + done - 1 }]);
   }
 
   /** Lets the timer of a node fire again. */
@@ -291,11 +291,11 @@ export class CoreCluster {
   sync(node: Replica): void {
     const { disk, sync } = node;
     const isIdle = !node.isSyncing && !node.isStuck && !node.hasFailed;
-    if (node.raft === undefined || !isIdle || disk.outstanding === 0) return;
+    if (node.raft === undefined || !isIdle || disk.pendingCount === 0) return;
     node.isSyncing = true;
     const delayMs = sync.minMs + sync.spanMs * this.#random.ratio();
-    const { givenSeq } = disk;
-    this.#later(node, delayMs, () => this.#synced(node, givenSeq));
+    const { submittedSeq } = disk;
+    this.#later(node, delayMs, () => this.#finishSync(node, submittedSeq));
   }
 
   /** Lets the syncs of a disk complete again. */
@@ -305,29 +305,29 @@ export class CoreCluster {
   }
 
   /** Registers a request and returns its id. */
-  begin(kind: Request['kind'], node: Replica): number {
+  begin(kind: TrackedRequest['kind'], node: Replica): number {
     const { id } = this.requests.begin(kind, node.id, this.checker.committedIndex);
     node.pendingRequests.add(id);
     return id;
   }
 
   /** Creates the real log for a new disk, if the plan uses real logs. */
-  #newLog(node: Replica): RealLog | undefined {
+  #createLog(node: Replica): RealLog | undefined {
     const { name, segmentBytesMax } = this.plan;
     if (segmentBytesMax === undefined) return undefined;
-    const random = new Random(`${name}/log${node.id}/${node.life}`);
+    const random = new Random(`${name}/log${node.id}/${node.bootId}`);
     return new RealLog({ segmentBytesMax, safetyHooks: this.#code.safetyHooks, random });
   }
 
-  /** Calls `act` after a delay, unless the node crashes first. Returns the time at which the call is due. */
-  #later(node: Replica, delayMs: number, act: () => void): number {
-    const { life } = node;
+  /** Calls `callback` after a delay, unless the node crashes first. Returns the time at which the call is due. */
+  #later(node: Replica, delayMs: number, callback: () => void): number {
+    const { bootId } = node;
     return this.time.after(delayMs, () => {
-      if (node.raft !== undefined && node.life === life) act();
+      if (node.raft !== undefined && node.bootId === bootId) callback();
     });
   }
 
-  #arrive(node: Replica, input: Input): void {
+  #deliver(node: Replica, input: Input): void {
     if (node.raft === undefined) return;
     if (node.isPaused || this.plan.turnMs > 0) {
       node.inbox.push(input);
@@ -340,24 +340,24 @@ export class CoreCluster {
       return;
     }
     this.#step(node, input, true);
-    this.#settleTurn(node, false);
+    this.#finishTurn(node, false);
   }
 
   #turn(node: Replica): void {
     const { inbox } = node;
     if (inbox.length === 0) return;
     node.inbox = [];
-    this.hand(node, inbox);
+    this.runTurn(node, inbox);
   }
 
   #step(node: Replica, input: Input, isAlone: boolean): void {
     const nowMs = node.clock.read(this.time.nowMs);
     if (input.kind === 'message') {
       const { message } = input;
-      if (this.trace !== undefined) this.traceLine(() => messageLine(message, '→'));
+      if (this.trace !== undefined) this.traceLine(() => formatMessageLine(message, '→'));
       // This message may change a leader's match index without producing output.
-      if (message.kind === 'appendReply') node.hasNews = true;
-      this.#stability.arrives(node, message, nowMs, isAlone, this.plan.raft.electionMs);
+      if (message.kind === 'appendReply') node.mayHaveChanged = true;
+      this.#stability.recordMessage(node, message, nowMs, isAlone, this.plan.raft.electionMs);
     } else if (input.kind === 'persisted') {
       node.persistedSeq = Math.max(node.persistedSeq, input.seq);
       this.#stability.persisted(node, input.seq);
@@ -376,8 +376,8 @@ export class CoreCluster {
     // The conversion between clocks has rounding errors.
     if (nowMs + 1e-6 < deadlineMs) return this.#schedule(node);
     node.core.step(Math.max(nowMs, deadlineMs), { kind: 'tick' });
-    this.#settleTurn(node, false);
-    if (node.raft !== undefined) this.#stability.ticked(node, nowMs, this.plan.raft, this.timerLateMs);
+    this.#finishTurn(node, false);
+    if (node.raft !== undefined) this.#stability.checkTick(node, nowMs, this.plan.raft, this.timerLateMs);
   }
 
   /** Schedules the timer of a node. */
@@ -391,15 +391,15 @@ export class CoreCluster {
   }
 
   /** Executes all output of a core, and checks its state if it may have changed. */
-  #settleTurn(node: Replica, isFirst: boolean): void {
+  #finishTurn(node: Replica, isFirst: boolean): void {
     const raft = node.core;
-    let isChanged = isFirst || node.hasNews;
-    node.hasNews = false;
+    let isChanged = isFirst || node.mayHaveChanged;
+    node.mayHaveChanged = false;
     for (let output = raft.drain(); output !== undefined; output = raft.drain()) {
       isChanged ||= output.write !== undefined || output.events.length > 0 || output.apply.length > 0;
       if (!this.#execute(node, output)) return;
     }
-    if (isChanged) this.checker.turned(node, raft.status);
+    if (isChanged) this.checker.checkTurn(node, raft.status);
     this.#schedule(node);
   }
 
@@ -407,15 +407,15 @@ export class CoreCluster {
   #execute(node: Replica, output: Output): boolean {
     const { write } = output;
     let crashes = false;
-    if (write !== undefined) this.#given(node, write);
+    if (write !== undefined) this.#submitWrite(node, write);
     const installed = write?.snapshot?.position.index;
-    for (const event of output.events) crashes = this.#noted(node, event, installed) || crashes;
+    for (const event of output.events) crashes = this.#handleEvent(node, event, installed) || crashes;
     if (output.apply.length > 0) {
-      this.checker.toApply(node, output.apply);
-      node.waiting.push({ seq: node.disk.givenSeq, entries: output.apply, snapshot: undefined });
+      this.checker.checkToApply(node, output.apply);
+      node.waiting.push({ seq: node.disk.submittedSeq, entries: output.apply, snapshot: undefined });
     }
     for (const message of output.send) {
-      this.checker.sent(node, message);
+      this.checker.checkMessage(node, message);
       if (this.#hooks === undefined) this.network.send(message);
       else this.#hooks.send(message);
       for (const watcher of this.watchers) crashes = watcher.sent?.(node, message) === true || crashes;
@@ -428,23 +428,23 @@ export class CoreCluster {
     for (const to of output.snapshotTo)
       if (this.#hooks === undefined) this.transfers.send(node, this.node(to));
       else this.#hooks.sendSnapshot(node, to);
-    for (const outcome of output.outcomes) this.#settle(node, outcome);
+    for (const outcome of output.outcomes) this.#handleOutcome(node, outcome);
     if (write !== undefined) this.#persist(node);
-    if (node.persistedSeq >= node.disk.givenSeq) this.#applyUpTo(node, node.disk.givenSeq);
+    if (node.persistedSeq >= node.disk.submittedSeq) this.#applyUpTo(node, node.disk.submittedSeq);
     return true;
   }
 
   /** Gives a write to the disk, and updates the checker's copy of the core's log. */
-  #given(node: Replica, write: Write): void {
-    const snapshot = this.transfers.installedBy(write);
-    node.disk.give(write, snapshot);
-    if (node.isStuck) this.#hooks?.writing(node, write);
+  #submitWrite(node: Replica, write: Write): void {
+    const snapshot = this.transfers.findInstalled(write);
+    node.disk.submit(write, snapshot);
+    if (node.isStuck) this.#hooks?.onStuckWrite(node, write);
     this.#stability.wrote(node, write.seq, node.clock.read(this.time.nowMs));
     node.memory.write(write, snapshot);
-    if (snapshot !== undefined) node.effective = node.memory.config;
+    if (snapshot !== undefined) node.effectiveConfig = node.memory.config;
     node.term = write.hard?.term ?? node.term;
     if (snapshot !== undefined) node.waiting.push({ seq: write.seq, entries: [], snapshot });
-    this.checker.wrote(node, write);
+    this.checker.checkWrite(node, write);
   }
 
   /**
@@ -452,10 +452,10 @@ export class CoreCluster {
    *
    * @param installed the last index of a snapshot that the same output installs
    */
-  #noted(node: Replica, event: Event, installed: LogIndex | undefined): boolean {
+  #handleEvent(node: Replica, event: Event, installed: LogIndex | undefined): boolean {
     const text = describeEvent(event, node.role === 'leader');
     this.traceLine(() => `n${node.id} ${text}`);
-    this.paths.add(node.disk.outstanding > 0 ? `${text}, its disk behind` : text);
+    this.paths.add(node.disk.pendingCount > 0 ? `${text}, its disk behind` : text);
     this.#hooks?.event(node, event, text);
     this.#stability.event(node, event, node.clock.read(this.time.nowMs));
     if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.why}`);
@@ -468,7 +468,7 @@ export class CoreCluster {
       node.role = event.to;
       node.term = Math.max(node.term, event.term);
       if (event.to === 'leader') {
-        this.checker.won(node, event.term);
+        this.checker.checkWinner(node, event.term);
         const won = { winner: node.id, term: event.term };
         for (const { raft, clock } of this.running)
           if (raft !== node.raft) checkLease(won, raft?.status, clock.read(this.time.nowMs));
@@ -479,12 +479,12 @@ export class CoreCluster {
     return crashes;
   }
 
-  #settle(node: Replica, outcome: RequestOutcome): void {
-    const text = outcomeText(outcome);
+  #handleOutcome(node: Replica, outcome: RequestOutcome): void {
+    const text = formatOutcome(outcome);
     this.traceLine(() => `n${node.id} answers: ${text}`);
     this.paths.add(text);
     node.pendingRequests.delete(outcome.id);
-    this.#hooks?.settled(node, outcome);
+    this.#hooks?.onOutcome(node, outcome);
     this.requests.settle(node.id, outcome, (index) => this.checker.proposalAt(index));
   }
 
@@ -493,27 +493,28 @@ export class CoreCluster {
     const isInstant = node.sync.minMs + node.sync.spanMs === 0;
     if (!isInstant || node.isSyncing || node.isStuck || node.failsNextSync || node.isPaused)
       return this.sync(node);
-    for (const report of this.#flush(node, node.disk.givenSeq)) this.#step(node, report, true);
+    for (const report of this.#flush(node, node.disk.submittedSeq)) this.#step(node, report, true);
   }
 
   /** Completes a sync of all writes up to `seq`. */
-  #synced(node: Replica, seq: number): void {
+  #finishSync(node: Replica, seq: number): void {
     node.isSyncing = false;
     if (node.isStuck) return;
     if (node.failsNextSync) {
       node.hasFailed = true;
       node.failsNextSync = false;
-      node.disk.real?.failSync(node.disk.givenUpTo(seq));
+      node.disk.real?.failSync(node.disk.listPendingUpTo(seq));
       this.traceLine(() => `the disk of n${node.id} fails`);
-      return this.#arrive(node, { kind: 'persistFailed' });
+      return this.#deliver(node, { kind: 'persistFailed' });
     }
     const reports = this.#flush(node, seq);
     this.sync(node);
     // A delayed report arrives with the next one, or alone after a while.
     const isLate = this.reportLateness > 0 && this.#random.chance(this.reportLateness);
     for (const report of reports)
-      if (report.kind !== 'persisted' || !isLate) this.#arrive(node, report);
-      else if (!node.isSyncing) this.give(node, report, 1 + this.#random.ratio() * this.plan.raft.electionMs);
+      if (report.kind !== 'persisted' || !isLate) this.#deliver(node, report);
+      else if (!node.isSyncing)
+        this.enqueueInput(node, report, 1 + this.#random.ratio() * this.plan.raft.electionMs);
   }
 
   /**
@@ -522,19 +523,20 @@ export class CoreCluster {
    */
   #flush(node: Replica, seq: number): readonly Input[] {
     const { disk } = node;
-    const wasShort = node.isShort;
-    node.isShort = disk.real?.write(disk.givenUpTo(seq)) === false;
-    if (node.isShort || wasShort) this.#stability.excused(node, node.clock.read(this.time.nowMs));
-    if (node.isShort) {
+    const wasDiskFull = node.isDiskFull;
+    node.isDiskFull = disk.real?.write(disk.listPendingUpTo(seq)) === false;
+    if (node.isDiskFull || wasDiskFull)
+      this.#stability.resetDeadlines(node, node.clock.read(this.time.nowMs));
+    if (node.isDiskFull) {
       node.isSyncing = true;
-      this.#later(node, this.plan.raft.electionMs / 4, () => this.#synced(node, disk.givenSeq));
+      this.#later(node, this.plan.raft.electionMs / 4, () => this.#finishSync(node, disk.submittedSeq));
       return [{ kind: 'shortage', isShort: true }];
     }
     for (let write = disk.oldest; write !== undefined && write.seq <= seq; write = disk.oldest)
       this.#writeOldest(node);
     if (disk.real?.shouldTryRestart === true) compareLogs(node, disk.real.tryRestart());
     const persisted: Input = { kind: 'persisted', seq };
-    return wasShort ? [{ kind: 'shortage', isShort: false }, persisted] : [persisted];
+    return wasDiskFull ? [{ kind: 'shortage', isShort: false }, persisted] : [persisted];
   }
 
   #writeOldest(node: Replica): void {

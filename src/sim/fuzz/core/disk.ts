@@ -10,7 +10,7 @@ import type { RealLog } from './real-log.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
 
 /** A write that is not durable yet. */
-interface Given {
+interface PendingWrite {
   readonly write: Write;
   /** The snapshot that the write installs, if any. */
   readonly snapshot: ModelSnapshot | undefined;
@@ -24,12 +24,12 @@ export class ModelDisk {
   /** The real log, in runs that use one. It then decides what survives a power cut. */
   real: RealLog | undefined;
   /** The sequence number of the newest write. */
-  givenSeq = 0;
+  submittedSeq = 0;
   /** The entries that the disk has lost, as reported to the core at its next start. Undefined while the loss is unnoticed. */
   lost: LostLog | undefined;
   /** The entries that the disk has lost, whether noticed or not, with the previous end of the log. */
   #damage: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
-  #given: Given[] = [];
+  #pending: PendingWrite[] = [];
   /** If the node was added as a member before this index, it had a different disk at that time. */
   readonly since: LogIndex;
 
@@ -45,34 +45,34 @@ export class ModelDisk {
     if (before !== undefined) this.#damage = { ...before, last: before.index, term: Infinity };
   }
 
-  get outstanding(): number {
-    return this.#given.length;
+  get pendingCount(): number {
+    return this.#pending.length;
   }
 
   /** The writes that are not durable, oldest first. */
-  get pending(): readonly Given[] {
-    return this.#given;
+  get pending(): readonly PendingWrite[] {
+    return this.#pending;
   }
 
   /** Returns the pending writes up to `seq`. */
-  givenUpTo(seq: number): readonly Write[] {
-    return this.#given.filter(({ write }) => write.seq <= seq).map(({ write }) => write);
+  listPendingUpTo(seq: number): readonly Write[] {
+    return this.#pending.filter(({ write }) => write.seq <= seq).map(({ write }) => write);
   }
 
   /** The oldest write that is not durable. */
   get oldest(): Write | undefined {
-    return this.#given[0]?.write;
+    return this.#pending[0]?.write;
   }
 
-  give(write: Write, snapshot: ModelSnapshot | undefined): void {
-    assert(write.seq === this.givenSeq + 1, 'Writes are numbered without gaps');
-    this.givenSeq = write.seq;
-    this.#given.push({ write, snapshot });
+  submit(write: Write, snapshot: ModelSnapshot | undefined): void {
+    assert(write.seq === this.submittedSeq + 1, 'Writes are numbered without gaps');
+    this.submittedSeq = write.seq;
+    this.#pending.push({ write, snapshot });
   }
 
   /** Makes the oldest write durable. Returns the last index of the log that the write left unchanged. */
   sync(): LogIndex {
-    const { write, snapshot } = defined(this.#given.shift(), 'a write');
+    const { write, snapshot } = defined(this.#pending.shift(), 'a write');
     const kept = this.log.write(write, snapshot);
     if (snapshot !== undefined) this.snapshot = snapshot;
     this.hard = write.hard ?? this.hard;
@@ -81,9 +81,9 @@ export class ModelDisk {
   }
 
   /** Discards the pending writes, as a power cut does. */
-  lose(): void {
-    this.#given = [];
-    this.givenSeq = 0;
+  dropPending(): void {
+    this.#pending = [];
+    this.submittedSeq = 0;
   }
 
   /**

@@ -1,23 +1,23 @@
 /** The context of a fault: its random stream, the cluster, and functions to undo its effects later. */
 import type { Random } from '../../../lib/random.ts';
-import type { Disturbances } from '../fault-schedule.ts';
+import type { FaultSchedule } from '../fault-schedule.ts';
 import type { CoreLink } from './links.ts';
 import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
 
 /** Injects a fault. Returns its description, or undefined if the fault was not possible. */
-export type Disturb = (fault: FaultContext) => string | undefined;
+export type InjectFault = (fault: FaultContext) => string | undefined;
 
 /** The context of one fault. Its scheduled callbacks no longer run once healing has begun. */
 export class FaultContext {
   readonly cluster: CoreCluster;
   readonly random: Random;
-  readonly #disturbances: Disturbances;
+  readonly #schedule: FaultSchedule;
 
-  constructor(cluster: CoreCluster, random: Random, disturbances: Disturbances) {
+  constructor(cluster: CoreCluster, random: Random, schedule: FaultSchedule) {
     this.cluster = cluster;
     this.random = random;
-    this.#disturbances = disturbances;
+    this.#schedule = schedule;
   }
 
   /** The unit of time of a run: its election timeout. */
@@ -26,30 +26,34 @@ export class FaultContext {
   }
 
   /** Returns a random duration in milliseconds of up to `units` election timeouts. Short durations are more likely. */
-  span(units: number): number {
+  pickDurationMs(units: number): number {
     const r = this.random.ratio();
     return this.unitMs * units * r * r;
   }
 
-  /** Calls `act` later, unless healing has begun by then. */
-  later(delayMs: number, act: () => void): void {
-    this.#disturbances.later(delayMs, act);
+  /** Calls `callback` later, unless healing has begun by then. */
+  later(delayMs: number, callback: () => void): void {
+    this.#schedule.later(delayMs, callback);
   }
 
   /** Picks a random node, with a preference for the leader. */
-  victim(): Replica {
+  pickVictim(): Replica {
     const { leader, nodes } = this.cluster;
     return leader !== undefined && this.random.chance(0.4) ? leader : this.random.pick(nodes);
   }
 
   /** Picks each node with probability `p`, and at least one node. */
-  some(p: number): readonly Replica[] {
+  pickNodes(p: number): readonly Replica[] {
     const chosen = this.cluster.nodes.filter(() => this.random.chance(p));
     return chosen.length > 0 ? chosen : [this.random.pick(this.cluster.nodes)];
   }
 
   /** Changes links, and undoes the change after `forMs`. Returns that time in whole milliseconds. */
-  onLinks(links: readonly CoreLink[], forMs: number, change: (link: CoreLink, by: 1 | -1) => void): number {
+  changeLinks(
+    links: readonly CoreLink[],
+    forMs: number,
+    change: (link: CoreLink, by: 1 | -1) => void,
+  ): number {
     for (const link of links) change(link, 1);
     this.later(forMs, () => {
       for (const link of links) change(link, -1);
@@ -58,9 +62,9 @@ export class FaultContext {
   }
 
   /** Picks all links, the links of one node in both directions or in one, or a single link. */
-  someLinks(): { readonly links: readonly CoreLink[]; readonly where: string } {
+  pickLinks(): { readonly links: readonly CoreLink[]; readonly where: string } {
     const all = this.cluster.network.links;
-    const { id } = this.victim();
+    const { id } = this.pickVictim();
     switch (this.random.int(0, 4)) {
       case 0:
         return { links: all, where: 'all links' };
@@ -82,6 +86,6 @@ export class FaultContext {
 }
 
 /** Formats nodes as `n1 n3`. */
-export function names(nodes: readonly { readonly id: number }[]): string {
+export function formatNodes(nodes: readonly { readonly id: number }[]): string {
   return nodes.map(({ id }) => `n${id}`).join(' ');
 }

@@ -4,7 +4,7 @@
  */
 import { Random } from '../../../lib/random.ts';
 import { listMembers } from '../../../raft/membership.ts';
-import { isQuorum, whenPromoted } from '../config-audit.ts';
+import { isQuorum, applyPromotions } from '../config-audit.ts';
 import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import { fail } from '../violation.ts';
@@ -27,13 +27,13 @@ const ENTRY_MS = 5;
 export function heal(cluster: CoreCluster): void {
   const random = new Random(`${cluster.plan.name}/healing`);
   repair(cluster, random);
-  const dead = random.chance(0.5) ? drawMinority(cluster, random) : [];
-  for (const node of dead) cluster.crash(node, random.int(0, node.disk.outstanding));
+  const dead = random.chance(0.5) ? pickMinority(cluster, random) : [];
+  for (const node of dead) cluster.crash(node, random.int(0, node.disk.pendingCount));
   for (const node of cluster.nodes) if (node.raft === undefined && !dead.includes(node)) cluster.start(node);
-  elect(cluster, random);
-  operate(cluster);
+  awaitElection(cluster, random);
+  checkRequests(cluster);
   for (const node of dead) cluster.start(node);
-  converge(cluster);
+  awaitConvergence(cluster);
 }
 
 function repair(cluster: CoreCluster, random: Random): void {
@@ -46,19 +46,19 @@ function repair(cluster: CoreCluster, random: Random): void {
     node.sync = SYNC;
     node.isStuck = false;
     node.failsNextSync = false;
-    node.disk.real?.setRoom(Infinity);
+    node.disk.real?.setFreeSpace(Infinity);
     cluster.resume(node, false);
-    if (node.hasFailed) cluster.crash(node, random.int(0, node.disk.outstanding));
+    if (node.hasFailed) cluster.crash(node, random.int(0, node.disk.pendingCount));
     cluster.sync(node);
   }
 }
 
 /** Picks the nodes that stay down. The remaining nodes are a majority in every configuration that any node has. */
-function drawMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
+function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
   const { nodes } = cluster;
   const configs = nodes.flatMap(({ memory, disk }) => [memory.config, disk.log.config]);
   // A learner may become a voter by an acknowledgement that it sent just before it crashed.
-  const known = [...configs, ...configs.map(whenPromoted)].filter(({ voters }) => voters.length > 0);
+  const known = [...configs, ...configs.map(applyPromotions)].filter(({ voters }) => voters.length > 0);
   const dead = new Set<Replica>();
   for (let tries = nodes.length; tries > 0; tries--) {
     const node = random.pick(nodes);
@@ -73,44 +73,44 @@ function drawMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
  * Returns the time limit for an election. The limit allows for nodes that let others campaign first, because of a slow disk or a
  * timeout offset.
  */
-function electionsMs({ plan }: CoreCluster): number {
+function computeElectionLimitMs({ plan }: CoreCluster): number {
   const { raft, timeoutOffsets } = plan;
   const patience = timeoutOffsets.some((offset) => offset > 0) ? 3 : 2;
   return ELECTIONS_MAX * (2 + patience) * raft.electionMs;
 }
 
-function elect(cluster: CoreCluster, random: Random): void {
+function awaitElection(cluster: CoreCluster, random: Random): void {
   wait(
     cluster,
-    electionsMs(cluster),
+    computeElectionLimitMs(cluster),
     () => 'no leader',
     () => {
-      if (followed(cluster) !== undefined) return true;
+      if (findAgreedLeader(cluster) !== undefined) return true;
       // Only a request wakes a quiescent node.
-      const asleep = cluster.running.filter(({ core }) => core.deadlineMs === Infinity);
-      if (asleep.length > 0) cluster.request(random.pick(asleep), 'read', 1, 0);
+      const quiesced = cluster.running.filter(({ core }) => core.deadlineMs === Infinity);
+      if (quiesced.length > 0) cluster.request(random.pick(quiesced), 'read', 1, 0);
       return false;
     },
   );
 }
 
 /** Returns the leader if every running member follows it. */
-function followed({ leader, running }: CoreCluster): Replica | undefined {
+function findAgreedLeader({ leader, running }: CoreCluster): Replica | undefined {
   if (leader === undefined) return undefined;
   const members = listMembers(leader.memory.config);
   const isLost = running.some(({ id, core }) => members.includes(id) && core.leader !== leader.id);
   return isLost ? undefined : leader;
 }
 
-function operate(cluster: CoreCluster): void {
+function checkRequests(cluster: CoreCluster): void {
   const { counts } = cluster.requests;
   const wanted = counts.ok + OPERATIONS;
   const limitMs =
-    electionsMs(cluster) + (cluster.checker.committedIndex + counts.open + OPERATIONS) * ENTRY_MS;
-  const complaint = (): string => `${wanted - counts.ok} of ${OPERATIONS} requests unanswered`;
-  wait(cluster, limitMs, complaint, () => {
+    computeElectionLimitMs(cluster) + (cluster.checker.committedIndex + counts.open + OPERATIONS) * ENTRY_MS;
+  const describeFailure = (): string => `${wanted - counts.ok} of ${OPERATIONS} requests unanswered`;
+  wait(cluster, limitMs, describeFailure, () => {
     const missing = wanted - counts.ok;
-    const leader = followed(cluster);
+    const leader = findAgreedLeader(cluster);
     if (missing > 0 && leader !== undefined && leader.pendingRequests.size === 0) {
       cluster.request(leader, 'propose', Math.min(4, missing), 8);
       cluster.request(leader, 'read', 1, 0);
@@ -119,15 +119,15 @@ function operate(cluster: CoreCluster): void {
   });
 }
 
-function converge(cluster: CoreCluster): void {
+function awaitConvergence(cluster: CoreCluster): void {
   const entries = cluster.nodes.reduce((most, node) => Math.max(most, node.memory.lastIndex), 0);
-  const limitMs = electionsMs(cluster) + entries * ENTRY_MS + cluster.plan.transferMs * 4;
+  const limitMs = computeElectionLimitMs(cluster) + entries * ENTRY_MS + cluster.plan.transferMs * 4;
   wait(
     cluster,
     limitMs,
     () => 'the logs stay different',
     () => {
-      const leader = followed(cluster);
+      const leader = findAgreedLeader(cluster);
       if (leader === undefined || cluster.requests.counts.open > 0) return false;
       const { lastHash, lastIndex, config } = leader.memory;
       if (config.outgoing.length > 0 || config.promoting.length > 0) return false;
@@ -144,12 +144,20 @@ function converge(cluster: CoreCluster): void {
 }
 
 /** Runs until `isDone` holds, or throws after the limit. */
-function wait(cluster: CoreCluster, limitMs: number, complaint: () => string, isDone: () => boolean): void {
+function wait(
+  cluster: CoreCluster,
+  limitMs: number,
+  describeFailure: () => string,
+  isDone: () => boolean,
+): void {
   const endMs = cluster.time.nowMs + limitMs;
   const stepMs = cluster.plan.raft.electionMs / 10;
   while (!isDone()) {
     if (cluster.time.nowMs >= endMs)
-      fail('liveness', `${complaint()} for ${Math.round(limitMs)} ms after the repair: ${describe(cluster)}`);
+      fail(
+        'liveness',
+        `${describeFailure()} for ${Math.round(limitMs)} ms after the repair: ${describe(cluster)}`,
+      );
     const untilMs = cluster.time.nowMs + stepMs;
     while (cluster.time.next(untilMs));
   }

@@ -1,7 +1,7 @@
 /** Network faults: links that lose, duplicate, delay, hold or cut messages, and replays of old messages. */
 import type { Role } from '../../../raft/messages.ts';
 import type { CoreLink, MessageKind } from './links.ts';
-import { type Disturb, type FaultContext } from './fault-context.ts';
+import { type InjectFault, type FaultContext } from './fault-context.ts';
 import { PARTITIONS, generatePartition } from '../../engine/network.ts';
 import type { Watcher } from './observers.ts';
 
@@ -29,7 +29,7 @@ const ECHOED: Readonly<Record<Role, readonly MessageKind[]>> = {
 type Kind = 'partition' | 'mute' | 'lose' | 'double' | 'delay' | 'hold' | 'replay' | 'echo' | 'hints';
 type Lasting = 'losing links' | 'doubling links' | 'slow links' | 'lowered hints';
 
-export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
+export const LINK_FAULTS: Readonly<Record<Kind | Lasting, InjectFault>> = {
   'losing links': ({ cluster, random }) => {
     const share = random.ratio() * random.pick([0.02, 0.1, 0.3]);
     for (const link of cluster.network.links) link.loss += share;
@@ -37,11 +37,11 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
   },
   'doubling links': ({ cluster, random }) => {
     const share = random.ratio() * random.pick([0.05, 0.3, 0.8]);
-    for (const link of cluster.network.links) link.doubling += share;
+    for (const link of cluster.network.links) link.duplication += share;
     return `every link doubles ${(share * 100).toFixed(1)} %`;
   },
   'slow links': (fault) => {
-    const spanMs = fault.span(0.7);
+    const spanMs = fault.pickDurationMs(0.7);
     for (const link of fault.cluster.network.links) link.spanMs += spanMs * fault.random.ratio();
     return `links are slower by up to ${Math.round(spanMs)} ms`;
   },
@@ -52,7 +52,7 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
   hints: (fault) => {
     const { network } = fault.cluster;
     const before = network.hintLowering;
-    const forMs = fault.span(10);
+    const forMs = fault.pickDurationMs(10);
     network.hintLowering = 0.3 + 0.7 * fault.random.ratio();
     fault.later(forMs, () => {
       network.hintLowering = before;
@@ -61,7 +61,7 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
   },
   partition: (fault) => {
     const { random, cluster } = fault;
-    const { id } = fault.victim();
+    const { id } = fault.pickVictim();
     const how = random.pick(PARTITIONS);
     const pairs = generatePartition(
       how,
@@ -70,27 +70,27 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
       random,
     );
     const links = pairs.map(([from, to]) => cluster.network.link(from, to));
-    const forMs = fault.span(12);
+    const forMs = fault.pickDurationMs(12);
     const flapMs = fault.unitMs * (0.1 + random.ratio());
     const isFlapping = random.chance(0.2);
     if (isFlapping) flap(fault, links, flapMs, Math.ceil(forMs / flapMs));
-    else fault.onLinks(links, forMs, (link, by) => link.cut(by));
+    else fault.changeLinks(links, forMs, (link, by) => link.cut(by));
     return `${isFlapping ? 'flap' : 'partition'} (${how}) around n${id} for ${Math.round(forMs)} ms`;
   },
   mute: (fault) => {
-    const { links, where } = fault.someLinks();
+    const { links, where } = fault.pickLinks();
     const { what, kinds } = fault.random.pick(MUTES);
-    const forMs = fault.onLinks(links, fault.span(8), (link, by) => {
+    const forMs = fault.changeLinks(links, fault.pickDurationMs(8), (link, by) => {
       for (const kind of kinds) link.mute(kind, by);
     });
     return `${what} on ${where} for ${forMs} ms`;
   },
   lose: (fault) => worsen(fault, 'loss', () => fault.random.ratio() * fault.random.pick([0.2, 0.5, 0.9])),
   double: (fault) => worsen(fault, 'doubling', () => fault.random.ratio()),
-  delay: (fault) => worsen(fault, 'spanMs', () => fault.span(3)),
+  delay: (fault) => worsen(fault, 'spanMs', () => fault.pickDurationMs(3)),
   hold: (fault) => {
-    const { links, where } = fault.someLinks();
-    const forMs = fault.onLinks(links, fault.span(6), (link, by) => link.hold(by));
+    const { links, where } = fault.pickLinks();
+    const forMs = fault.changeLinks(links, fault.pickDurationMs(6), (link, by) => link.hold(by));
     return `hold back ${where} for ${forMs} ms`;
   },
   replay: (fault) => {
@@ -99,20 +99,21 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
     const kind = random.pick(REPLAYED);
     const chosen = cluster.network.recent(kind);
     if (chosen.length === 0) return undefined;
-    for (let i = 0; i < count; i++) cluster.network.carry(random.pick(chosen), fault.span(2));
+    for (let i = 0; i < count; i++)
+      cluster.network.deliverAfter(random.pick(chosen), fault.pickDurationMs(2));
     return `replay ${count} old messages (${kind})`;
   },
   /** A node that changes its role receives old messages that the new role handles. */
   echo: (fault) => {
     const { random, cluster } = fault;
-    const forMs = fault.span(30);
+    const forMs = fault.pickDurationMs(30);
     const watcher: Watcher = {
       event: (node, event) => {
         if (event.kind !== 'role') return false;
         for (const kind of ECHOED[event.to]) {
           const chosen = cluster.network.recent(kind).filter(({ to }) => to === node.id);
           for (let i = Math.min(chosen.length, random.int(0, 6)); i > 0; i--)
-            cluster.network.carry(random.pick(chosen), fault.span(0.3));
+            cluster.network.deliverAfter(random.pick(chosen), fault.pickDurationMs(0.3));
         }
         return false;
       },
@@ -124,10 +125,10 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, Disturb>> = {
 };
 
 /** Makes some links lose, duplicate or delay more messages for a while. */
-function worsen(fault: FaultContext, what: 'loss' | 'doubling' | 'spanMs', draw: () => number): string {
-  const { links, where } = fault.someLinks();
-  const amount = draw();
-  const forMs = fault.onLinks(links, fault.span(10), (link, by) => {
+function worsen(fault: FaultContext, what: 'loss' | 'doubling' | 'spanMs', generate: () => number): string {
+  const { links, where } = fault.pickLinks();
+  const amount = generate();
+  const forMs = fault.changeLinks(links, fault.pickDurationMs(10), (link, by) => {
     link[what] = Math.max(0, link[what] + by * amount);
   });
   const words = { loss: 'lose', doubling: 'double', spanMs: 'delay' };
@@ -137,6 +138,6 @@ function worsen(fault: FaultContext, what: 'loss' | 'doubling' | 'spanMs', draw:
 
 function flap(fault: FaultContext, links: readonly CoreLink[], everyMs: number, times: number): void {
   if (times <= 0) return;
-  fault.onLinks(links, everyMs * fault.random.ratio(), (link, by) => link.cut(by));
+  fault.changeLinks(links, everyMs * fault.random.ratio(), (link, by) => link.cut(by));
   fault.later(everyMs, () => flap(fault, links, everyMs, times - 1));
 }

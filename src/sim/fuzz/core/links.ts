@@ -28,7 +28,7 @@ export class CoreLink {
   readonly held: (() => void)[] = [];
   /** The probabilities that a message is lost and that it is duplicated. */
   loss = 0;
-  doubling = 0;
+  duplication = 0;
   minMs = 0;
   spanMs = 0;
   /** Kinds of messages that are lost, with the number of faults that drop each kind. */
@@ -44,7 +44,7 @@ export class CoreLink {
   }
 
   /** Returns a random latency in milliseconds, which is usually short and sometimes long. */
-  latency(): number {
+  pickLatencyMs(): number {
     const r = this.random.ratio();
     return this.minMs + this.spanMs * r * r * r;
   }
@@ -71,7 +71,7 @@ export class CoreLink {
     this.cuts = 0;
     this.holds = 0;
     this.loss = 0;
-    this.doubling = 0;
+    this.duplication = 0;
     this.minMs = minMs;
     this.spanMs = spanMs;
     this.muted.clear();
@@ -129,7 +129,7 @@ export class CoreNetwork {
    *
    * @param over the connection on which the message was sent
    */
-  carry(message: Message, delayMs: number, over: number = this.#connection(message)): void {
+  deliverAfter(message: Message, delayMs: number, over: number = this.#connection(message)): void {
     this.#time.after(delayMs, () => {
       if (over === this.#connection(message)) this.#arrive(message);
     });
@@ -157,18 +157,18 @@ export class CoreNetwork {
     if (link.loss > 0 && link.random.chance(link.loss)) return;
     if (link.holds > 0) {
       const over = this.#connection(message);
-      link.held.push(() => this.carry(sent, link.latency(), over));
+      link.held.push(() => this.deliverAfter(sent, link.pickLatencyMs(), over));
       return;
     }
     const { nowMs } = this.#time;
-    const latencyMs = link.latency();
+    const latencyMs = link.pickLatencyMs();
     const arrivesMs = this.#isOrdered
       ? Math.max(link.lastMs + APART_MS, nowMs + latencyMs)
       : nowMs + latencyMs;
     link.lastMs = Math.max(link.lastMs, arrivesMs);
-    this.carry(sent, arrivesMs - nowMs);
-    if (link.doubling > 0 && link.random.chance(link.doubling))
-      this.carry(sent, latencyMs * (1 + 10 * link.random.ratio()));
+    this.deliverAfter(sent, arrivesMs - nowMs);
+    if (link.duplication > 0 && link.random.chance(link.duplication))
+      this.deliverAfter(sent, latencyMs * (1 + 10 * link.random.ratio()));
   }
 
   #remember(message: Message): void {

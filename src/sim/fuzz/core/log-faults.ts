@@ -3,20 +3,20 @@ import { defined } from '../../../lib/assert.ts';
 import type { Input, Message } from '../../../raft/messages.ts';
 import type { Watcher } from './observers.ts';
 import type { Replica } from './replica.ts';
-import { type Disturb, type FaultContext, names } from './fault-context.ts';
+import { type InjectFault, type FaultContext, formatNodes } from './fault-context.ts';
 
 type Append = Extract<Message, { readonly kind: 'append' }>;
 
-export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', Disturb>> = {
+export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', InjectFault>> = {
   /** The disk may become full anywhere within a write. */
   'full disk': (fault) => {
-    const nodes = fault.some(0.3);
-    const forMs = fault.span(10);
-    for (const node of nodes) node.disk.real?.setRoom(fault.random.int(0, 300));
+    const nodes = fault.pickNodes(0.3);
+    const forMs = fault.pickDurationMs(10);
+    for (const node of nodes) node.disk.real?.setFreeSpace(fault.random.int(0, 300));
     fault.later(forMs, () => {
-      for (const node of nodes) node.disk.real?.setRoom(Infinity);
+      for (const node of nodes) node.disk.real?.setFreeSpace(Infinity);
     });
-    return `fill the disks of ${names(nodes)} for ${Math.round(forMs)} ms`;
+    return `fill the disks of ${formatNodes(nodes)} for ${Math.round(forMs)} ms`;
   },
   /**
    * In one turn, a node receives entries that replace others on its disk, and a snapshot that ends among them. A leader sends both when it
@@ -27,12 +27,12 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', Disturb
     const watcher: Watcher = {
       sent: (leader, message) => {
         const node = cluster.node(message.to);
-        if (message.kind !== 'append' || !replaces(message, node)) return false;
-        const inputs = withSnapshot(fault, leader, message);
+        if (message.kind !== 'append' || !isReplacingEntries(message, node)) return false;
+        const inputs = buildAppendAndSnapshot(fault, leader, message);
         if (inputs.length === 0) return false;
         cluster.watchers.delete(watcher);
         fault.later(0, () => {
-          if (node.raft !== undefined && !node.isPaused) cluster.hand(node, inputs);
+          if (node.raft !== undefined && !node.isPaused) cluster.runTurn(node, inputs);
         });
         return false;
       },
@@ -44,7 +44,7 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', Disturb
 };
 
 /** Whether the append replaces entries on the receiver's disk. */
-function replaces({ entries }: Append, { disk }: Replica): boolean {
+function isReplacingEntries({ entries }: Append, { disk }: Replica): boolean {
   const [first] = entries;
   const term = first === undefined ? undefined : disk.log.termAt(first.index);
   return term !== undefined && term !== first?.term;
@@ -54,7 +54,11 @@ function replaces({ entries }: Append, { disk }: Replica): boolean {
  * Returns two inputs: the append as it was before its entries were committed, extended to all entries so far, and a snapshot that
  * ends before the last of them. Returns no inputs while too few entries are committed.
  */
-function withSnapshot({ random, cluster }: FaultContext, leader: Replica, message: Append): readonly Input[] {
+function buildAppendAndSnapshot(
+  { random, cluster }: FaultContext,
+  leader: Replica,
+  message: Append,
+): readonly Input[] {
   const { prev, from, term } = message;
   const { memory, core, commit } = leader;
   const end = Math.max(commit, prev.index + message.entries.length);

@@ -5,7 +5,7 @@
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { crc32 } from '../../../lib/crc32.ts';
 import { ENTRY_HEADER_BYTES, type Entry, type LogIndex, type Term } from '../../../raft/entry.ts';
-import { LogHashes, rolled } from '../log-hashes.ts';
+import { LogHashes, extendHash } from '../log-hashes.ts';
 import { type Config, decodeConfig } from '../../../raft/membership.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
 
@@ -24,11 +24,15 @@ interface IndexedConfig {
 
 /** Returns the hash of a log after one more entry. */
 export function hashAfter(before: number, entry: Entry): number {
-  return rolled(before, entry.term, entry.kind === 'command' ? proposalOf(entry) : crc32(entry.encoded));
+  return extendHash(
+    before,
+    entry.term,
+    entry.kind === 'command' ? decodeProposalId(entry) : crc32(entry.encoded),
+  );
 }
 
 /** Encodes the command of a simulated client as a 4-byte id, followed by arbitrary bytes. */
-export function commandOf(id: number, rest: Uint8Array): Uint8Array {
+export function encodeCommand(id: number, rest: Uint8Array): Uint8Array {
   const payload = new Uint8Array(4 + rest.length);
   for (let i = 0; i < 4; i++) payload[i] = (id >>> (8 * i)) & 0xff;
   payload.set(rest, 4);
@@ -36,7 +40,7 @@ export function commandOf(id: number, rest: Uint8Array): Uint8Array {
 }
 
 /** Decodes the id at the start of a simulated client's command. */
-export function proposalOf(entry: Entry): number {
+export function decodeProposalId(entry: Entry): number {
   const { encoded } = entry;
   const i = ENTRY_HEADER_BYTES;
   return at(encoded, i) | (at(encoded, i + 1) << 8) | (at(encoded, i + 2) << 16) | (at(encoded, i + 3) << 24);

@@ -1,10 +1,10 @@
 /** Faults of replicas, their disks and clocks, and disruptive requests of clients and operators. */
 import type { Event, Message } from '../../../raft/messages.ts';
 import { type MemberChange } from '../../../raft/membership.ts';
-import { changesText, drawChanges } from '../member-changes.ts';
+import { formatChanges, generateChanges } from '../member-changes.ts';
 import { generateClockRate } from '../../engine/clock.ts';
 import type { Replica } from './replica.ts';
-import { type Disturb, type FaultContext, names } from './fault-context.ts';
+import { type InjectFault, type FaultContext, formatNodes } from './fault-context.ts';
 import type { Watcher } from './observers.ts';
 
 /** After such a fast restart the term is usually unchanged. */
@@ -23,7 +23,7 @@ const TRIGGERS: readonly { readonly what: string; readonly matches: Trigger }[] 
   { what: 'sends entries', matches: (_, what) => what.kind === 'append' && what.entries.length > 0 },
   {
     what: 'sends a message with a write pending',
-    matches: (node, what) => 'round' in what && node.disk.outstanding > 0,
+    matches: (node, what) => 'round' in what && node.disk.pendingCount > 0,
   },
   { what: 'wins', matches: (_, what) => what.kind === 'role' && what.to === 'leader' },
   { what: 'stands for election', matches: (_, what) => what.kind === 'role' && what.to === 'candidate' },
@@ -34,24 +34,24 @@ const TRIGGERS: readonly { readonly what: string; readonly matches: Trigger }[] 
 
 type Disks = 'slow disks' | 'late reports' | 'slow disk' | 'stuck disk' | 'failing disk' | 'compact';
 type Clocks = 'uneven clocks' | 'late timers' | 'pause' | 'clock';
-type Orders = 'campaign' | 'unreachable' | 'burst' | 'members' | 'turnover' | 'transfer';
+type OperatorFaults = 'campaign' | 'unreachable' | 'burst' | 'members' | 'turnover' | 'transfer';
 
 export const NODE_FAULTS: Readonly<
-  Record<'crash' | 'crash all' | 'trap' | Disks | Clocks | Orders, Disturb>
+  Record<'crash' | 'crash all' | 'trap' | Disks | Clocks | OperatorFaults, InjectFault>
 > = {
   crash: (fault) => {
-    const node = fault.victim();
+    const node = fault.pickVictim();
     return `crash n${node.id} for ${Math.round(crash(fault, node))} ms`;
   },
   'crash all': (fault) => {
-    const chosen = fault.random.chance(0.5) ? fault.cluster.nodes : fault.some(0.6);
+    const chosen = fault.random.chance(0.5) ? fault.cluster.nodes : fault.pickNodes(0.6);
     for (const node of chosen) crash(fault, node);
-    return `crash ${names(chosen)}`;
+    return `crash ${formatNodes(chosen)}`;
   },
-  trap,
+  trap: crashOnTrigger,
   'slow disks': (fault) => {
-    const slowest = { minMs: fault.span(0.1), spanMs: fault.span(0.6) };
-    for (const node of fault.some(0.5)) node.sync = slowest;
+    const slowest = { minMs: fault.pickDurationMs(0.1), spanMs: fault.pickDurationMs(0.6) };
+    for (const node of fault.pickNodes(0.5)) node.sync = slowest;
     return `some disks take up to ${Math.round(slowest.minMs + slowest.spanMs)} ms`;
   },
   'late reports': ({ cluster, random }) => {
@@ -59,39 +59,39 @@ export const NODE_FAULTS: Readonly<
     return `${Math.round(cluster.reportLateness * 100)} % of reports of a sync are kept for the next`;
   },
   'slow disk': (fault) => {
-    const nodes = fault.some(0.4);
-    const spanMs = fault.span(2);
-    const forMs = fault.span(10);
+    const nodes = fault.pickNodes(0.4);
+    const spanMs = fault.pickDurationMs(2);
+    const forMs = fault.pickDurationMs(10);
     for (const node of nodes) {
       node.sync = { minMs: spanMs / 4, spanMs };
       fault.later(forMs, () => {
         node.sync = fault.cluster.plan.sync;
       });
     }
-    return `slow disks of ${names(nodes)}: up to ${Math.round(spanMs)} ms for ${Math.round(forMs)} ms`;
+    return `slow disks of ${formatNodes(nodes)}: up to ${Math.round(spanMs)} ms for ${Math.round(forMs)} ms`;
   },
   'stuck disk': (fault) => {
-    const node = fault.victim();
-    const forMs = fault.span(6);
+    const node = fault.pickVictim();
+    const forMs = fault.pickDurationMs(6);
     node.isStuck = true;
     fault.later(forMs, () => fault.cluster.unstick(node));
     return `stop the disk of n${node.id} for ${Math.round(forMs)} ms`;
   },
   /** The node is restarted later with a working disk. */
   'failing disk': (fault) => {
-    const node = fault.victim();
+    const node = fault.pickVictim();
     node.failsNextSync = node.raft !== undefined;
-    fault.later(fault.span(10), () => {
+    fault.later(fault.pickDurationMs(10), () => {
       node.failsNextSync = false;
       if (node.hasFailed) crash(fault, node);
     });
     return `fail the next sync of n${node.id}`;
   },
   compact: (fault) => {
-    const nodes = fault.some(0.5);
+    const nodes = fault.pickNodes(0.5);
     const keeps = fault.random.pick([0, 0, 1, 5]);
     for (const node of nodes) fault.cluster.compact(node, keeps);
-    return `compact ${names(nodes)}`;
+    return `compact ${formatNodes(nodes)}`;
   },
   'uneven clocks': (fault) => {
     const { nodes, time, plan } = fault.cluster;
@@ -100,14 +100,14 @@ export const NODE_FAULTS: Readonly<
     return 'every clock runs at its own rate';
   },
   'late timers': (fault) => {
-    fault.cluster.timerLateMs = fault.span(0.3);
+    fault.cluster.timerLateMs = fault.pickDurationMs(0.3);
     return `timers come up to ${Math.round(fault.cluster.timerLateMs)} ms late`;
   },
   /** Pauses a node. Sometimes the node has a pending read when the pause ends. */
   pause: (fault) => {
     const { random, cluster } = fault;
-    const node = fault.victim();
-    const forMs = fault.span(8);
+    const node = fault.pickVictim();
+    const forMs = fault.pickDurationMs(8);
     const timersFirst = random.chance(0.5);
     const hasRead = random.chance(0.5);
     cluster.pause(node);
@@ -118,25 +118,27 @@ export const NODE_FAULTS: Readonly<
     return `pause n${node.id} for ${Math.round(forMs)} ms`;
   },
   clock: (fault) => {
-    const node = fault.victim();
+    const node = fault.pickVictim();
     const rate = generateClockRate(fault.random, fault.cluster.plan.clockSpread);
     node.clock.setRate(rate, fault.cluster.time.nowMs);
     return `the clock of n${node.id} runs at ${rate.toFixed(3)}`;
   },
   campaign: (fault) => {
-    const nodes = fault.random.chance(0.6) ? [fault.victim()] : fault.some(0.5);
-    for (const node of nodes) fault.cluster.give(node, { kind: 'campaign' });
-    return `let ${names(nodes)} campaign`;
+    const nodes = fault.random.chance(0.6) ? [fault.pickVictim()] : fault.pickNodes(0.5);
+    for (const node of nodes) fault.cluster.enqueueInput(node, { kind: 'campaign' });
+    return `let ${formatNodes(nodes)} campaign`;
   },
   /** Reports to a node that its connection to a peer broke. */
   unreachable: (fault) => {
     const { cluster, random } = fault;
-    const node = fault.victim();
+    const node = fault.pickVictim();
     const peers = cluster.nodes.filter((other) => other !== node);
     if (peers.length === 0) return undefined;
     const peer = random.pick(peers);
     for (let i = random.int(1, 5); i > 0; i--)
-      fault.later(fault.span(2), () => cluster.give(node, { kind: 'unreachable', peer: peer.id }));
+      fault.later(fault.pickDurationMs(2), () =>
+        cluster.enqueueInput(node, { kind: 'unreachable', peer: peer.id }),
+      );
     return `report to n${node.id} that n${peer.id} is unreachable`;
   },
   /** Sends many requests at once, to all leaders and some other nodes. */
@@ -150,10 +152,10 @@ export const NODE_FAULTS: Readonly<
     return `a burst of ${count} requests`;
   },
   members: changeMembers,
-  turnover,
+  turnover: churnMembers,
   transfer: (fault) => {
     const { cluster, random } = fault;
-    const node = requestTarget(fault);
+    const node = pickRequestTarget(fault);
     const to = random.chance(0.3) ? 0 : random.pick(cluster.nodes).id;
     cluster.transfer(node, to);
     return `transfer leadership from n${node.id} to ${to === 0 ? 'any voter' : `n${to}`}`;
@@ -165,24 +167,24 @@ export const NODE_FAULTS: Readonly<
  */
 function crash(fault: FaultContext, node: Replica): number {
   const { random, cluster } = fault;
-  cluster.crash(node, random.chance(0.6) ? 0 : random.int(0, node.disk.outstanding));
+  cluster.crash(node, random.chance(0.6) ? 0 : random.int(0, node.disk.pendingCount));
   return restartLater(fault, node);
 }
 
 function restartLater(fault: FaultContext, node: Replica): number {
   const { random, cluster } = fault;
-  const downMs = random.chance(0.6) ? random.ratio() * 2 * FAST_RESTART_MS : fault.span(8);
-  const { life } = node;
+  const downMs = random.chance(0.6) ? random.ratio() * 2 * FAST_RESTART_MS : fault.pickDurationMs(8);
+  const { bootId } = node;
   fault.later(downMs, () => {
-    if (node.raft === undefined && node.life === life) cluster.start(node);
+    if (node.raft === undefined && node.bootId === bootId) cluster.start(node);
   });
   return downMs;
 }
 
 /** Crashes a node right after a certain message or event, while writes are pending. The fault may trigger several times. */
-function trap(fault: FaultContext): string {
+function crashOnTrigger(fault: FaultContext): string {
   const { random, cluster } = fault;
-  const target = random.chance(0.5) ? undefined : fault.victim();
+  const target = random.chance(0.5) ? undefined : fault.pickVictim();
   const { what, matches } = random.pick(TRIGGERS);
   let left = random.pick([1, 1, 2, 5]);
   const share = random.pick([1, 1, 0.3]);
@@ -196,15 +198,15 @@ function trap(fault: FaultContext): string {
   };
   const watcher: Watcher = { sent: trigger, event: trigger };
   cluster.watchers.add(watcher);
-  fault.later(fault.span(30), () => cluster.watchers.delete(watcher));
+  fault.later(fault.pickDurationMs(30), () => cluster.watchers.delete(watcher));
   return `crash ${target === undefined ? 'the first node that' : `n${target.id} when it`} ${what}`;
 }
 
 /** Changes members during pending writes and leadership transfers. Removed nodes return with an empty disk. */
-function turnover(fault: FaultContext): string | undefined {
+function churnMembers(fault: FaultContext): string | undefined {
   const { cluster, random } = fault;
-  const ask = (share: number, act: (leader: Replica) => void): void => {
-    if (cluster.leader !== undefined && random.chance(share)) act(cluster.leader);
+  const ask = (share: number, request: (leader: Replica) => void): void => {
+    if (cluster.leader !== undefined && random.chance(share)) request(cluster.leader);
   };
   const write = (leader: Replica): void => cluster.request(leader, 'propose', 1, 4);
   const handOver = (leader: Replica): void => cluster.transfer(leader, 0);
@@ -216,7 +218,7 @@ function turnover(fault: FaultContext): string | undefined {
   const wanted = back === undefined ? undefined : [{ kind: 'add', node: back.id, address: '' } as const];
   const text = changeMembers(fault, wanted);
   ask(0.5, write);
-  fault.later(fault.span(0.2), () => ask(0.1, handOver));
+  fault.later(fault.pickDurationMs(0.2), () => ask(0.1, handOver));
   if (back !== undefined && random.chance(0.5)) cutWithOldMembers(fault, back);
   return text;
 }
@@ -230,7 +232,7 @@ function cutWithOldMembers(fault: FaultContext, node: Replica): void {
     event: ({ id }, { kind }) => {
       if (id !== node.id || kind !== 'config' || --left > 0) return false;
       watchers.delete(watcher);
-      fault.onLinks(links, fault.span(20), (link, by) => link.cut(by));
+      fault.changeLinks(links, fault.pickDurationMs(20), (link, by) => link.cut(by));
       return false;
     },
   };
@@ -240,17 +242,17 @@ function cutWithOldMembers(fault: FaultContext, node: Replica): void {
 /** Requests the `wanted` membership changes, or random ones by default. */
 function changeMembers(fault: FaultContext, wanted?: readonly MemberChange[]): string | undefined {
   const { cluster, random } = fault;
-  const node = requestTarget(fault);
+  const node = pickRequestTarget(fault);
   const { config } = node.memory;
   if (config.voters.length === 0) return undefined;
   const ids = cluster.nodes.map(({ id }) => id);
-  const changes = wanted ?? drawChanges(config, ids, random);
+  const changes = wanted ?? generateChanges(config, ids, random);
   cluster.change(node, changes);
-  return `request at n${node.id}: ${changesText(changes)}`;
+  return `request at n${node.id}: ${formatChanges(changes)}`;
 }
 
 /** Picks the node for a request, mostly the leader. */
-function requestTarget(fault: FaultContext): Replica {
+function pickRequestTarget(fault: FaultContext): Replica {
   const { leader } = fault.cluster;
-  return leader === undefined || fault.random.chance(0.1) ? fault.victim() : leader;
+  return leader === undefined || fault.random.chance(0.1) ? fault.pickVictim() : leader;
 }

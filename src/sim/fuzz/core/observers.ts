@@ -18,8 +18,8 @@ export interface ScriptHooks {
   send(message: Message): void;
   sendSnapshot(node: Replica, to: NodeId): void;
   event(node: Replica, event: Event, text: string): void;
-  settled(node: Replica, outcome: RequestOutcome): void;
+  onOutcome(node: Replica, outcome: RequestOutcome): void;
   applied(node: Replica, entries: readonly Entry[]): void;
   /** Called when a write is given to a disk that is stuck. */
-  writing(node: Replica, write: Write): void;
+  onStuckWrite(node: Replica, write: Write): void;
 }

@@ -6,8 +6,8 @@ import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
 import type { RaftOptions } from '../../../raft/config.ts';
 import { computeClockSpread } from '../../engine/clock.ts';
-import type { Planned } from '../fault-schedule.ts';
-import { drawTimeoutOffsets } from '../generate.ts';
+import type { PlannedFault } from '../fault-schedule.ts';
+import { generateTimeoutOffsets } from '../generate.ts';
 import type { SyncSpeed } from './replica.ts';
 
 /** Faults that last for the whole run. */
@@ -23,7 +23,7 @@ const LASTING_FAULTS = [
 ] as const;
 
 /** Faults that end after a while. A `shape` is a scenario from scenario-list.ts. */
-const PASSING_FAULTS = [
+const TRANSIENT_FAULTS = [
   'crash',
   'crash all',
   'trap',
@@ -79,9 +79,9 @@ const WITH_REAL_LOG = [
   'compact',
 ] as const;
 
-export type DisturbanceKind =
+export type CoreFaultKind =
   | (typeof LASTING_FAULTS)[number]
-  | (typeof PASSING_FAULTS)[number]
+  | (typeof TRANSIENT_FAULTS)[number]
   | (typeof WITH_REAL_LOG)[number]
   | 'turnover';
 
@@ -127,34 +127,34 @@ export interface CorePlan {
   readonly readShare: number;
   readonly payloadBytesMax: number;
   /** The probability that a new leader receives a request right after its election. */
-  readonly eagerness: number;
+  readonly newLeaderRequestChance: number;
   /** The probability that a request goes to any node that acts as leader, even a deposed one, instead of the newest leader. */
-  readonly stubbornness: number;
-  readonly safetyMs: number;
-  readonly disturbances: readonly Planned<DisturbanceKind>[];
+  readonly staleLeaderChance: number;
+  readonly faultPhaseMs: number;
+  readonly faults: readonly PlannedFault<CoreFaultKind>[];
 }
 
 /** The duration of the first phase of a run, in which faults are injected. The healing phase follows. */
-const SAFETY_MS = 28_000;
-const DISTURBANCES_MAX = 200;
+const FAULT_PHASE_MS = 28_000;
+const FAULTS_MAX = 200;
 /** The minimum interval between two scenarios, in election timeouts. Most scenarios have ended by then. */
-const SHAPE_UNITS = 2.5;
+const SCENARIO_UNITS = 2.5;
 
 /** Generates the plan of a run with the real log, which writes more to the disk. */
 export function planLog(seed: number): CorePlan {
   const plan = planCore(seed, `log/${seed}`);
-  const { name, raft, safetyMs } = plan;
+  const { name, raft, faultPhaseMs } = plan;
   const random = new Random(`${name}/disks`);
-  const disturbances = [...plan.disturbances];
+  const faults = [...plan.faults];
   const gapMs = raft.electionMs * random.pick([1, 3, 6]);
-  for (let atMs = raft.electionMs; atMs < safetyMs; atMs += gapMs * 2 * random.ratio())
-    disturbances.push({ number: disturbances.length + 1, atMs, kind: random.pick(WITH_REAL_LOG) });
+  for (let atMs = raft.electionMs; atMs < faultPhaseMs; atMs += gapMs * 2 * random.ratio())
+    faults.push({ number: faults.length + 1, atMs, kind: random.pick(WITH_REAL_LOG) });
   return {
     ...plan,
     segmentBytesMax: random.pick([60, 200, 1000, 4000]),
     snapshotEntries: random.pick([Infinity, 1, 3, 10, 40]),
     turnMs: random.chance(0.3) ? plan.turnMs : random.ratio() * random.pick([5, 50]),
-    disturbances,
+    faults,
   };
 }
 
@@ -169,11 +169,11 @@ export function planCore(seed: number, name = `core/${seed}`): CorePlan {
   const few = random.chance(0.6) ? voters : Math.min(8, voters + random.int(1, 3));
   const nodes = hasTurnover ? Math.min(8, voters + 3) : few;
   const isOrdered = random.chance(0.5);
-  const drawn = drawRaft(random, nodes, isOrdered);
+  const generated = generateTuning(random, nodes, isOrdered);
   // New members receive the log entry by entry, so that they can be stopped at any entry.
   const raft = hasTurnover
-    ? { ...drawn, appendBytesMax: 1, inflightMessagesMax: turnover.pick([1, 1, 8]) }
-    : drawn;
+    ? { ...generated, appendBytesMax: 1, inflightMessagesMax: turnover.pick([1, 1, 8]) }
+    : generated;
   const isFast = random.chance(0.4);
   const linkMinMs = isFast ? 0.1 + random.ratio() : random.ratio() * 5;
   const linkSpanMs = isFast ? random.ratio() * 2 : random.ratio() * random.pick([5, 20, raft.electionMs / 2]);
@@ -183,7 +183,7 @@ export function planCore(seed: number, name = `core/${seed}`): CorePlan {
     nodes,
     voters,
     raft,
-    timeoutOffsets: drawTimeoutOffsets(random, nodes, 0.85),
+    timeoutOffsets: generateTimeoutOffsets(random, nodes, 0.85),
     clockSpread: computeClockSpread(raft.leaseDrift),
     snapshotEntries: random.pick([Infinity, Infinity, 1, 3, 10, 40, 150]),
     snapshotKeeps: random.pick([0, 0, 2, 20]),
@@ -191,23 +191,23 @@ export function planCore(seed: number, name = `core/${seed}`): CorePlan {
     isOrdered,
     linkMinMs,
     linkSpanMs,
-    sync: drawSync(random, raft.electionMs),
+    sync: generateSyncSpeed(random, raft.electionMs),
     transferMs: random.ratio() * random.pick([10, 100, raft.electionMs * 4]),
     transferFailure: random.chance(0.5) ? 0 : random.ratio() * 0.5,
     clients: random.int(1, 5),
     thinkMs: random.pick([100, 300, 300, 700, 700, 1800]),
     readShare: random.pick([0.1, 0.3, 0.3, 0.6]),
     payloadBytesMax: random.pick([4, 20, 20, 300]),
-    eagerness: random.chance(0.5) ? 0 : random.ratio(),
-    stubbornness: random.ratio(),
-    safetyMs: hasTurnover ? TURNOVER_UNITS * raft.electionMs : SAFETY_MS,
-    disturbances: hasTurnover
-      ? drawTurnover(turnover, raft.electionMs)
-      : drawDisturbances(random.fork('disturbances'), raft.electionMs, nodes > 1),
+    newLeaderRequestChance: random.chance(0.5) ? 0 : random.ratio(),
+    staleLeaderChance: random.ratio(),
+    faultPhaseMs: hasTurnover ? TURNOVER_UNITS * raft.electionMs : FAULT_PHASE_MS,
+    faults: hasTurnover
+      ? generateTurnover(turnover, raft.electionMs)
+      : generateFaults(random.fork('disturbances'), raft.electionMs, nodes > 1),
   };
 }
 
-function drawRaft(random: Random, nodes: number, isOrdered: boolean): Tuning {
+function generateTuning(random: Random, nodes: number, isOrdered: boolean): Tuning {
   // Many nodes with short heartbeats take long and find no more bugs.
   const shortestMs = 14 * nodes;
   const electionMs = Math.max(shortestMs, random.int(200, 900) * random.pick([0.5, 1, 1, 1, 2]));
@@ -230,25 +230,25 @@ function drawRaft(random: Random, nodes: number, isOrdered: boolean): Tuning {
   };
 }
 
-function drawSync(random: Random, electionMs: number): SyncSpeed {
+function generateSyncSpeed(random: Random, electionMs: number): SyncSpeed {
   if (random.chance(0.35)) return { minMs: 0, spanMs: 0 };
   return { minMs: random.ratio() * 2, spanMs: random.ratio() * random.pick([1, 5, 20, electionMs / 4]) };
 }
 
 /** Generates the kinds of faults that occur, their probabilities and their times. */
-function drawDisturbances(
+function generateFaults(
   random: Random,
   electionMs: number,
   hasMembers: boolean,
-): readonly Planned<DisturbanceKind>[] {
-  const planned: Planned<DisturbanceKind>[] = [];
-  const isShapesOnly = random.chance(0.4);
+): readonly PlannedFault<CoreFaultKind>[] {
+  const planned: PlannedFault<CoreFaultKind>[] = [];
+  const isScenariosOnly = random.chance(0.4);
   for (const kind of LASTING_FAULTS) {
-    if (random.chance(isShapesOnly ? 0.15 : 0.35))
+    if (random.chance(isScenariosOnly ? 0.15 : 0.35))
       planned.push({ number: planned.length + 1, atMs: 0, kind });
   }
-  if (isShapesOnly) return [...planned, ...drawShapes(random, electionMs, planned.length)];
-  const weights = PASSING_FAULTS.map((kind) =>
+  if (isScenariosOnly) return [...planned, ...generateScenarios(random, electionMs, planned.length)];
+  const weights = TRANSIENT_FAULTS.map((kind) =>
     random.chance(kind === 'shape' ? 0.25 : 0.5) || (kind === 'members' && !hasMembers)
       ? 0
       : (kind === 'shape' ? 3 : 1) * (0.1 + random.ratio()),
@@ -257,32 +257,36 @@ function drawDisturbances(
   const gapMs = electionMs * random.pick([0.7, 1.5, 3, 6]);
   if (total === 0) return planned;
   let atMs = electionMs * (1 + 3 * random.ratio());
-  while (atMs < SAFETY_MS && planned.length < DISTURBANCES_MAX) {
+  while (atMs < FAULT_PHASE_MS && planned.length < FAULTS_MAX) {
     let left = random.ratio() * total;
     let i = 0;
     for (; i < weights.length - 1; i++) {
       left -= at(weights, i);
       if (left < 0) break;
     }
-    planned.push({ number: planned.length + 1, atMs, kind: at(PASSING_FAULTS, i) });
+    planned.push({ number: planned.length + 1, atMs, kind: at(TRANSIENT_FAULTS, i) });
     atMs += gapMs * 2 * random.ratio();
   }
   return planned;
 }
 
 /** Plans only scenarios, one after another. */
-function drawShapes(random: Random, electionMs: number, before: number): readonly Planned<DisturbanceKind>[] {
-  const planned: Planned<DisturbanceKind>[] = [];
+function generateScenarios(
+  random: Random,
+  electionMs: number,
+  before: number,
+): readonly PlannedFault<CoreFaultKind>[] {
+  const planned: PlannedFault<CoreFaultKind>[] = [];
   let atMs = electionMs * (1 + 3 * random.ratio());
-  while (atMs < SAFETY_MS && planned.length < DISTURBANCES_MAX) {
+  while (atMs < FAULT_PHASE_MS && planned.length < FAULTS_MAX) {
     planned.push({ number: before + planned.length + 1, atMs, kind: 'shape' });
-    atMs += electionMs * SHAPE_UNITS * (1 + random.ratio());
+    atMs += electionMs * SCENARIO_UNITS * (1 + random.ratio());
   }
   return planned;
 }
 
-function drawTurnover(random: Random, electionMs: number): readonly Planned<DisturbanceKind>[] {
-  const planned: Planned<DisturbanceKind>[] = [];
+function generateTurnover(random: Random, electionMs: number): readonly PlannedFault<CoreFaultKind>[] {
+  const planned: PlannedFault<CoreFaultKind>[] = [];
   const gapMs = electionMs * random.pick([0.3, 1, 2]);
   let atMs = 2 * electionMs;
   while (atMs < TURNOVER_UNITS * electionMs) {

@@ -13,10 +13,10 @@ import { CrashFileSystem, PowerCut } from '../../engine/disk.ts';
 
 const DIRECTORY = 'data';
 /** The approximate maximum number of file system calls for a write, and for opening the log. */
-const CALLS_A_WRITE = 5;
+const CALLS_PER_WRITE = 5;
 const CALLS_TO_OPEN = 12;
 /** The probability that the power fails again while the log is being opened. */
-const SECOND_CUT = 0.2;
+const SECOND_CUT_CHANCE = 0.2;
 /** The fraction of writes after which a restart is tried on a copy of the disk. */
 const RESTART_SHARE = 0.1;
 
@@ -54,7 +54,7 @@ export class RealLog {
   }
 
   /** Sets the free space on the disk. Infinity removes the limit. */
-  setRoom(bytes: number): void {
+  setFreeSpace(bytes: number): void {
     this.#fs.capacityBytes = this.#fs.usedBytes + bytes;
   }
 
@@ -64,7 +64,7 @@ export class RealLog {
       this.#attempt(writes);
       return true;
     } catch (error) {
-      if (!this.#isShortage(error)) throw error;
+      if (!this.#isExhaustion(error)) throw error;
       return false;
     }
   }
@@ -88,19 +88,19 @@ export class RealLog {
       this.#store.compact(floor);
       this.#removeSome();
     } catch (error) {
-      if (!this.#isShortage(error)) throw error;
+      if (!this.#isExhaustion(error)) throw error;
     }
   }
 
   /** Cuts the power in a random call while `writes` are in progress, and opens the log again. */
   cutPower(writes: readonly Write[]): void {
-    this.#untilPowerCut(CALLS_A_WRITE * (writes.length + 1), () => {
+    this.#untilPowerCut(CALLS_PER_WRITE * (writes.length + 1), () => {
       if (this.#store.hasFailed) return;
       this.#removeSome();
       this.#attempt(writes);
     });
     this.#restart();
-    while (this.#options.random.chance(SECOND_CUT)) {
+    while (this.#options.random.chance(SECOND_CUT_CHANCE)) {
       this.#untilPowerCut(CALLS_TO_OPEN, () => void this.#open(this.#fs));
       this.#restart();
     }
@@ -128,7 +128,7 @@ export class RealLog {
     while (this.#store.isRemoving && this.#options.random.chance(0.5)) this.#store.removeSlice();
   }
 
-  #isShortage(error: unknown): boolean {
+  #isExhaustion(error: unknown): boolean {
     return error instanceof StorageError && error.isResourceExhausted && !this.#store.hasFailed;
   }
 
@@ -139,7 +139,7 @@ export class RealLog {
     try {
       run();
     } catch (error) {
-      if (!(error instanceof PowerCut) && !this.#isShortage(error)) throw error;
+      if (!(error instanceof PowerCut) && !this.#isExhaustion(error)) throw error;
     }
   }
 
@@ -153,7 +153,7 @@ export class RealLog {
     } catch (error) {
       if (!(error instanceof StorageError) || !error.isResourceExhausted) throw error;
       // A node on a full disk can start after space was freed.
-      this.setRoom(Infinity);
+      this.setFreeSpace(Infinity);
       ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));
     }
   }

@@ -25,7 +25,7 @@ interface Waiting {
 export class Replica {
   readonly id: NodeId;
   /** How often the node has started. */
-  life = 0;
+  bootId = 0;
   raft: Raft | undefined;
   /** A copy of the core's log, rebuilt from its writes. */
   memory: ModelLog;
@@ -40,7 +40,7 @@ export class Replica {
   applied: LogIndex = 0;
   stateHash = 0;
   /** The newest configuration, according to the core's events. */
-  effective: Config;
+  effectiveConfig: Config;
   /** The configuration in effect at `applied`. */
   config: Config;
   /** The snapshots and entries that wait to be applied until the write `seq` is durable. */
@@ -50,7 +50,7 @@ export class Replica {
   readonly pendingRequests: Set<number> = new Set();
 
   /** Whether the state of the core may have changed without producing output. */
-  hasNews = false;
+  mayHaveChanged = false;
   /** Input for the next turn. */
   inbox: Input[] = [];
   isTurnDue = false;
@@ -67,14 +67,14 @@ export class Replica {
   failsNextSync = false;
   hasFailed = false;
   /** Whether the disk is full, so that writes have to wait. */
-  isShort = false;
+  isDiskFull = false;
   sync: SyncSpeed = { minMs: 0, spanMs: 0 };
 
   /** @param config the initial configuration of the cluster */
   constructor(id: NodeId, config: Config) {
     this.id = id;
     this.config = config;
-    this.effective = config;
+    this.effectiveConfig = config;
     this.memory = new ModelLog(config);
     this.disk = new ModelDisk(config);
   }
@@ -85,7 +85,8 @@ export class Replica {
    * @param installed the last index of a snapshot that the same output installs. Configurations up to that index are obsolete.
    */
   configChanged({ phase, index, config }: ConfigEvent, installed: LogIndex | undefined): void {
-    if (phase !== 'committed' && (installed === undefined || index > installed)) this.effective = config;
+    if (phase !== 'committed' && (installed === undefined || index > installed))
+      this.effectiveConfig = config;
   }
 
   /** Crashes the replica, which loses its volatile state. */
@@ -100,7 +101,7 @@ export class Replica {
     this.isFrozen = false;
     this.isSyncing = false;
     this.failsNextSync = false;
-    this.isShort = false;
+    this.isDiskFull = false;
     this.tickAtMs = Infinity;
   }
 
@@ -117,7 +118,7 @@ export class Replica {
  * Whether the first node rejects the handshake of the second. A member with a new disk is rejected until one of the two has the
  * entry that added it again.
  */
-export function refuses({ memory: { config } }: Replica, { id, disk, memory: own }: Replica): boolean {
+export function shouldReject({ memory: { config } }: Replica, { id, disk, memory: own }: Replica): boolean {
   const since = config.since.get(id) ?? 0;
   return listMembers(config).includes(id) && since < disk.since && (own.config.since.get(id) ?? 0) <= since;
 }

@@ -5,10 +5,10 @@ import type { RequestOutcome, Rejection } from '../../../raft/messages.ts';
 import { fail } from '../violation.ts';
 
 /** The state of a request. `unknown` means that the client cannot know whether the request had an effect. */
-export type Verdict = 'open' | 'ok' | 'failed' | 'unknown';
+export type RequestState = 'open' | 'ok' | 'failed' | 'unknown';
 
 /** The successful outcome of each kind of request. */
-const ANSWERS: Readonly<Record<Request['kind'], string>> = {
+const SUCCESS_KINDS: Readonly<Record<TrackedRequest['kind'], string>> = {
   propose: 'committed',
   read: 'readable',
   change: 'committed',
@@ -16,34 +16,34 @@ const ANSWERS: Readonly<Record<Request['kind'], string>> = {
 };
 
 /** A request of a client. The payload of a proposal contains the request's id. */
-export interface Request {
+export interface TrackedRequest {
   readonly id: number;
   readonly kind: 'propose' | 'read' | 'change' | 'transfer';
   readonly node: NodeId;
   /** The last committed index when the request began. */
   readonly committedBefore: LogIndex;
-  verdict: Verdict;
+  state: RequestState;
   /** The core's response, or undefined while there is none. */
   outcome: RequestOutcome | undefined;
   /** The index at which the proposal was committed, or 0 if it is not committed. */
   index: LogIndex;
 }
 
-export class Requests {
-  readonly #all: Request[] = [];
-  readonly counts: Record<Verdict, number> = { open: 0, ok: 0, failed: 0, unknown: 0 };
+export class RequestTracker {
+  readonly #all: TrackedRequest[] = [];
+  readonly counts: Record<RequestState, number> = { open: 0, ok: 0, failed: 0, unknown: 0 };
 
   get length(): number {
     return this.#all.length;
   }
 
-  begin(kind: Request['kind'], node: NodeId, committedBefore: LogIndex): Request {
-    const request: Request = {
+  begin(kind: TrackedRequest['kind'], node: NodeId, committedBefore: LogIndex): TrackedRequest {
+    const request: TrackedRequest = {
       id: this.#all.length + 1,
       kind,
       node,
       committedBefore,
-      verdict: 'open',
+      state: 'open',
       outcome: undefined,
       index: 0,
     };
@@ -52,17 +52,17 @@ export class Requests {
     return request;
   }
 
-  get(id: number): Request {
+  get(id: number): TrackedRequest {
     return at(this.#all, id - 1);
   }
 
   /** Ends a request. A request must end only once. */
-  end(id: number, verdict: Exclude<Verdict, 'open'>): void {
+  end(id: number, state: Exclude<RequestState, 'open'>): void {
     const request = this.get(id);
-    if (request.verdict !== 'open') fail('correct outcome', `request ${id} was answered twice`);
-    request.verdict = verdict;
+    if (request.state !== 'open') fail('correct outcome', `request ${id} was answered twice`);
+    request.state = state;
     this.counts.open -= 1;
-    this.counts[verdict] += 1;
+    this.counts[state] += 1;
   }
 
   /**
@@ -76,13 +76,13 @@ export class Requests {
       fail('correct outcome', `n${node} answers request ${outcome.id}, which went to n${request.node}`);
     request.outcome = outcome;
     if (!outcome.ok) {
-      this.end(outcome.id, isCertain(outcome.reason) ? 'failed' : 'unknown');
-      if (request.verdict === 'failed' && request.index > 0)
+      this.end(outcome.id, isDefiniteRejection(outcome.reason) ? 'failed' : 'unknown');
+      if (request.state === 'failed' && request.index > 0)
         fail('correct outcome', `request ${request.id} was refused and is committed at ${request.index}`);
       return;
     }
     this.end(outcome.id, 'ok');
-    if (ANSWERS[request.kind] !== outcome.kind)
+    if (SUCCESS_KINDS[request.kind] !== outcome.kind)
       fail('correct outcome', `request ${request.id}, a ${request.kind}, was answered ${outcome.kind}`);
     if (outcome.kind === 'readable') this.#checkRead(request, outcome.index);
     else if (
@@ -102,12 +102,12 @@ export class Requests {
     const request = this.get(id);
     if (request.index !== 0)
       fail('correct outcome', `request ${id} is committed at ${request.index} and again at ${index}`);
-    if (request.verdict === 'failed')
+    if (request.state === 'failed')
       fail('correct outcome', `request ${id} was refused and is committed at ${index}`);
     request.index = index;
   }
 
-  #checkRead(request: Request, index: LogIndex): void {
+  #checkRead(request: TrackedRequest, index: LogIndex): void {
     if (index >= request.committedBefore) return;
     fail(
       'linearizable read',
@@ -117,6 +117,6 @@ export class Requests {
 }
 
 /** Whether a rejection guarantees that the request had no effect. */
-export function isCertain(reason: Rejection): boolean {
+export function isDefiniteRejection(reason: Rejection): boolean {
   return !('mayCommit' in reason) || !reason.mayCommit;
 }

@@ -1,24 +1,24 @@
 /** Runs one seed with Raft cores on modelled disks, links and clocks. */
 import { Random } from '../../../lib/random.ts';
 import { WITHOUT_EXTENSIONS } from '../../../raft/config.ts';
-import { Disturbances } from '../fault-schedule.ts';
+import { FaultSchedule } from '../fault-schedule.ts';
 import type { MutantRegistry } from '../../engine/host.ts';
-import { type RunOptions, type RunResult, type RunSeed, resultOf } from '../report.ts';
+import { type RunOptions, type RunResult, type RunSeed, executeRun } from '../report.ts';
 import { Clients } from './clients.ts';
 import { heal } from './healing.ts';
 import { LINK_FAULTS } from './link-faults.ts';
 import { LOG_FAULTS } from './log-faults.ts';
 import { NODE_FAULTS } from './node-faults.ts';
-import { type CorePlan, type DisturbanceKind, planCore, planLog } from './plan.ts';
-import { playShape } from './scenarios.ts';
-import { type Disturb, FaultContext } from './fault-context.ts';
+import { type CorePlan, type CoreFaultKind, planCore, planLog } from './plan.ts';
+import { playScenario } from './scenarios.ts';
+import { type InjectFault, FaultContext } from './fault-context.ts';
 import { CoreCluster } from './core-cluster.ts';
 
-const DISTURB: Readonly<Record<DisturbanceKind, Disturb>> = {
+const INJECTORS: Readonly<Record<CoreFaultKind, InjectFault>> = {
   ...LINK_FAULTS,
   ...LOG_FAULTS,
   ...NODE_FAULTS,
-  shape: playShape,
+  shape: playScenario,
 };
 
 /** Runs one seed of the profile `core`; see {@link RunSeed}. It simulates half a minute in some tens of milliseconds. */
@@ -40,10 +40,10 @@ export const runPaperCore: RunSeed = (options: RunOptions, breaker: MutantRegist
 export function runPlan(plan: CorePlan, options: RunOptions, breaker: MutantRegistry): RunResult {
   const cluster = new CoreCluster(plan, breaker(options.broken), options.trace);
   const { time, paths, requests } = cluster;
-  const disturbances = new Disturbances(time);
-  disturbances.begin(plan.disturbances, options.omit, ({ number, kind }) => {
+  const disturbances = new FaultSchedule(time);
+  disturbances.begin(plan.faults, options.omit, ({ number, kind }) => {
     const random = new Random(`${plan.name}/disturbance${number}`);
-    const text = DISTURB[kind](new FaultContext(cluster, random, disturbances));
+    const text = INJECTORS[kind](new FaultContext(cluster, random, disturbances));
     if (text !== undefined) cluster.traceLine(() => `#${number} ${text}`);
     return text;
   });
@@ -55,9 +55,9 @@ export function runPlan(plan: CorePlan, options: RunOptions, breaker: MutantRegi
     disturbances,
     paths,
   } as const;
-  return resultOf(counters, () => {
+  return executeRun(counters, () => {
     const clients = new Clients(cluster);
-    while (time.next(plan.safetyMs));
+    while (time.next(plan.faultPhaseMs));
     clients.close();
     disturbances.end();
     cluster.watchers.clear();

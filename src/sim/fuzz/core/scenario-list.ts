@@ -18,22 +18,22 @@ import { assert } from '../../../lib/assert.ts';
 import type { MessageKind } from './links.ts';
 
 /** Refers to a node by its position in a random order of the nodes, or to the current leader. */
-export type Who = number | 'leader';
+export type NodeRef = number | 'leader';
 
 const KINDS = ['append', 'appendReply', 'heartbeat', 'vote', 'voteReply', 'timeoutNow'] as const;
 
 export interface Move {
   readonly verb: string;
   /** The node that the move affects, if any. */
-  readonly who: Who | undefined;
+  readonly who: NodeRef | undefined;
   /** A count, or a duration in election timeouts. */
   readonly amount: number;
-  readonly others: readonly Who[];
+  readonly others: readonly NodeRef[];
   /** The kind of message that the move affects. */
   readonly what: MessageKind;
 }
 
-export interface Shape {
+export interface Scenario {
   readonly name: string;
   /** Whether the scenario tests lease reads. It matters only when followers withhold their votes during a lease. */
   readonly isForLeases?: true;
@@ -45,18 +45,18 @@ export interface Shape {
 const PARSED: Map<string, readonly Move[]> = new Map();
 
 /** Returns the moves of a scenario for `n` voters. */
-export function movesOf(shape: Shape, n: number): readonly Move[] {
-  const name = `${shape.name} ${n}`;
-  const moves = PARSED.get(name) ?? parse(shape, n);
+export function getMoves(scenario: Scenario, n: number): readonly Move[] {
+  const name = `${scenario.name} ${n}`;
+  const moves = PARSED.get(name) ?? parse(scenario, n);
   PARSED.set(name, moves);
   return moves;
 }
 
-function parse({ moves }: Shape, n: number): readonly Move[] {
+function parse({ moves }: Scenario, n: number): readonly Move[] {
   const text = typeof moves === 'string' ? moves : moves(n);
   return text.split(/[,\n]/).flatMap((phrase) => {
     const [verb = '', ...words] = phrase.trim().split(' ');
-    const positions = words.map((word) => positionsOf(word, n)).filter((each) => each !== undefined);
+    const positions = words.map((word) => parseNodes(word, n)).filter((each) => each !== undefined);
     const kinds = words.flatMap((word) => KINDS.filter((kind) => kind === word));
     const numbers = words.map(Number).filter((each) => !Number.isNaN(each));
     assert(positions.length + kinds.length + numbers.length === words.length, `Cannot read "${phrase}"`);
@@ -70,7 +70,7 @@ function parse({ moves }: Shape, n: number): readonly Move[] {
 }
 
 /** Returns the nodes that a word refers to, or undefined if it is not the name of a node. */
-function positionsOf(word: string, n: number): readonly Who[] | undefined {
+function parseNodes(word: string, n: number): readonly NodeRef[] | undefined {
   if (word === 'leader') return [word];
   const position = word === 'z' ? n - 1 : 'abcdefgh'.indexOf(word.charAt(0));
   if (/^[a-h]\+$/.test(word))
@@ -79,7 +79,7 @@ function positionsOf(word: string, n: number): readonly Who[] | undefined {
 }
 
 /** All scenarios. Times are in election timeouts. */
-export const SHAPES: readonly Shape[] = [
+export const SCENARIOS: readonly Scenario[] = [
   {
     // Figure 8 of the paper: an entry of an earlier term reaches a majority, while another node has one of a later term.
     name: 'figure 8',

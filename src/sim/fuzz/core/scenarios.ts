@@ -6,7 +6,7 @@ import { at, defined } from '../../../lib/assert.ts';
 import type { Random } from '../../../lib/random.ts';
 import type { CoreLink, MessageKind } from './links.ts';
 import type { Replica } from './replica.ts';
-import { type Move, SHAPES, type Who, movesOf } from './scenario-list.ts';
+import { type Move, SCENARIOS, type NodeRef, getMoves } from './scenario-list.ts';
 import type { FaultContext } from './fault-context.ts';
 
 /**
@@ -19,11 +19,11 @@ const ELECT_EVERY = 0.13;
 const REPLAYED_MAX = 12;
 
 /** Plays a random scenario, with random changes. */
-export function playShape(fault: FaultContext): string {
+export function playScenario(fault: FaultContext): string {
   const { random, cluster } = fault;
   const isForLeases = cluster.plan.raft.leaseReads === true && random.chance(0.5);
-  const suitable = SHAPES.filter((one) => (one.isForLeases === true) === isForLeases);
-  const shape = random.pick(suitable);
+  const suitable = SCENARIOS.filter((one) => (one.isForLeases === true) === isForLeases);
+  const scenario = random.pick(suitable);
   // The voters come first, because the moves refer to them.
   const { config } = (cluster.leader ?? random.pick(cluster.nodes)).memory;
   const order = random.toShuffled(cluster.nodes);
@@ -33,9 +33,9 @@ export function playShape(fault: FaultContext): string {
   if (random.chance(0.8)) voters.sort((a, b) => Number(b === cluster.leader) - Number(a === cluster.leader));
   const others = order.filter(({ id }) => !config.voters.includes(id));
   const n = Math.max(1, voters.length);
-  const moves = mutated(random, movesOf(shape, n), n);
-  new Play(fault, [...voters, ...others]).go(moves, 0);
-  return `play ${shape.name} in ${moves.length} moves`;
+  const moves = mutateMoves(random, getMoves(scenario, n), n);
+  new ScenarioPlayer(fault, [...voters, ...others]).play(moves, 0);
+  return `play ${scenario.name} in ${moves.length} moves`;
 }
 
 /** An effect on a node, to be undone later. */
@@ -46,7 +46,7 @@ interface Undo {
 }
 
 /** Plays one scenario, and undoes its effects at the end. */
-class Play {
+class ScenarioPlayer {
   readonly #fault: FaultContext;
   readonly #order: readonly Replica[];
   readonly #moves: Readonly<Record<string, (node: Replica, move: Move) => void>> = {
@@ -59,12 +59,12 @@ class Play {
     isolate: (node) => this.#connect(node, []),
     only: (node, { others }) => this.#connect(node, others),
     join: (node) => this.#heal(node, 'cut'),
-    hold: (node) => this.#onLinks(node, 'hold', isTo(node), (link, by) => link.hold(by)),
+    hold: (node) => this.#changeLinks(node, 'hold', isTo(node), (link, by) => link.hold(by)),
     release: (node) => this.#heal(node, 'hold'),
-    mute: (node, { what }) => this.#onLinks(node, 'mute', isTo(node), (link, by) => link.mute(what, by)),
-    gag: (node, { what }) => this.#onLinks(node, 'mute', isFrom(node), (link, by) => link.mute(what, by)),
+    mute: (node, { what }) => this.#changeLinks(node, 'mute', isTo(node), (link, by) => link.mute(what, by)),
+    gag: (node, { what }) => this.#changeLinks(node, 'mute', isFrom(node), (link, by) => link.mute(what, by)),
     unmute: (node) => this.#heal(node, 'mute'),
-    crash: (node) => this.#fault.cluster.crash(node, this.#fault.random.int(0, node.disk.outstanding)),
+    crash: (node) => this.#fault.cluster.crash(node, this.#fault.random.int(0, node.disk.pendingCount)),
     start: (node) => {
       if (node.raft === undefined) this.#fault.cluster.start(node);
     },
@@ -91,12 +91,12 @@ class Play {
   }
 
   /** Plays the moves from `from` on, up to the next wait, and continues after it. */
-  go(moves: readonly Move[], from: number): void {
+  play(moves: readonly Move[], from: number): void {
     for (let i = from; i < moves.length; i++) {
       const move = at(moves, i);
       if (move.verb === 'wait') {
         const ms = move.amount * this.#fault.unitMs * (0.5 + this.#fault.random.ratio());
-        return this.#fault.later(ms, () => this.go(moves, i + 1));
+        return this.#fault.later(ms, () => this.play(moves, i + 1));
       }
       defined(this.#moves[move.verb], `move ${move.verb}`)(this.#node(move.who ?? 0), move);
     }
@@ -108,7 +108,7 @@ class Play {
     const { cluster, random } = this.#fault;
     const chosen = cluster.network.recent(what).slice(-REPLAYED_MAX);
     for (let i = 0; i < Math.min(6, chosen.length); i++)
-      cluster.network.carry(random.pick(chosen), this.#fault.span(0.5));
+      cluster.network.deliverAfter(random.pick(chosen), this.#fault.pickDurationMs(0.5));
   }
 
   #request(node: Replica, kind: 'propose' | 'read', count: number): void {
@@ -117,11 +117,11 @@ class Play {
   }
 
   /** Cuts all links of a node, except those to `others`. */
-  #connect(node: Replica, others: readonly Who[]): void {
+  #connect(node: Replica, others: readonly NodeRef[]): void {
     const kept = new Set([node, ...others.map((other) => this.#node(other))].map(({ id }) => id));
     const isCut = ({ from, to }: CoreLink): boolean =>
       (from === node.id || to === node.id) && !(kept.has(from) && kept.has(to));
-    this.#onLinks(node, 'cut', isCut, (link, by) => link.cut(by));
+    this.#changeLinks(node, 'cut', isCut, (link, by) => link.cut(by));
   }
 
   #setClock(node: Replica, share: 1 | -1): void {
@@ -133,18 +133,18 @@ class Play {
   #elect(node: Replica, times: number): void {
     if (times === 0 || node.role === 'leader') return;
     if (node.raft !== undefined && node.role !== 'candidate')
-      this.#fault.cluster.give(node, { kind: 'campaign' });
+      this.#fault.cluster.enqueueInput(node, { kind: 'campaign' });
     this.#fault.later(this.#fault.unitMs * ELECT_EVERY, () => this.#elect(node, times - 1));
   }
 
   /** Changes the matching links until `#heal` undoes the change for this node. */
-  #onLinks(
+  #changeLinks(
     node: Replica,
     what: Undo['what'],
-    isMeant: (link: CoreLink) => boolean,
+    isSelected: (link: CoreLink) => boolean,
     change: (link: CoreLink, by: 1 | -1) => void,
   ): void {
-    const links = this.#fault.cluster.network.links.filter(isMeant);
+    const links = this.#fault.cluster.network.links.filter(isSelected);
     for (const link of links) change(link, 1);
     const undo = (): void => {
       for (const link of links) change(link, -1);
@@ -154,13 +154,14 @@ class Play {
 
   /** Undoes all effects, or one kind for one node. */
   #heal(node?: Replica, what?: Undo['what']): void {
-    const isMeant = (done: Undo): boolean => node === undefined || (done.node === node && done.what === what);
-    const meant = this.#undo.filter(isMeant);
-    this.#undo = this.#undo.filter((done) => !isMeant(done));
-    for (const { undo } of meant) undo();
+    const isSelected = (done: Undo): boolean =>
+      node === undefined || (done.node === node && done.what === what);
+    const selected = this.#undo.filter(isSelected);
+    this.#undo = this.#undo.filter((done) => !isSelected(done));
+    for (const { undo } of selected) undo();
   }
 
-  #node(who: Who): Replica {
+  #node(who: NodeRef): Replica {
     const { leader } = this.#fault.cluster;
     if (who === 'leader') return leader ?? at(this.#order, 0);
     return at(this.#order, who % this.#order.length);
@@ -177,7 +178,7 @@ const isFrom =
     link.from === node.id;
 
 /** Randomly leaves out some moves, and changes the node or the order of others. */
-function mutated(random: Random, moves: readonly Move[], n: number): readonly Move[] {
+function mutateMoves(random: Random, moves: readonly Move[], n: number): readonly Move[] {
   const p = random.pick([0, 0.05, 0.2]);
   const changed: Move[] = [];
   for (const move of moves) {

@@ -25,12 +25,12 @@ interface Contact {
   heardMs: number;
   heardTerm: Term;
   /** Whether a pre-vote request has just arrived while the leader is alive. */
-  mustRefuse: boolean;
+  mustReject: boolean;
   /** Writes that were not reported to the core as durable, oldest first. */
   writes: { readonly seq: number; readonly givenMs: number }[];
 }
 
-export class Stability {
+export class StabilityChecker {
   readonly #contacts: readonly Contact[];
 
   constructor(count: number) {
@@ -45,34 +45,34 @@ export class Stability {
   }
 
   started(node: Replica, nowMs: number): void {
-    const contact = this.#of(node.id);
+    const contact = this.#getContact(node.id);
     contact.heardMs = -Infinity;
     contact.excusedMs = nowMs;
     contact.writes = [];
   }
 
   wrote(node: Replica, seq: number, nowMs: number): void {
-    this.#of(node.id).writes.push({ seq, givenMs: nowMs });
+    this.#getContact(node.id).writes.push({ seq, givenMs: nowMs });
   }
 
   /** Records that the writes up to `seq` were reported to a core as durable. */
   persisted(node: Replica, seq: number): void {
-    const { writes } = this.#of(node.id);
+    const { writes } = this.#getContact(node.id);
     let done = 0;
     while (done < writes.length && at(writes, done).seq <= seq) done += 1;
     writes.splice(0, done);
   }
 
   /** Restarts the time limits of a node, after a pause or while its disk is full. */
-  excused(node: Replica, nowMs: number): void {
-    this.#of(node.id).excusedMs = nowMs;
+  resetDeadlines(node: Replica, nowMs: number): void {
+    this.#getContact(node.id).excusedMs = nowMs;
   }
 
   /** Records a message that a node receives. `isAlone` is true if the message is the only input of the turn. */
-  arrives(node: Replica, message: Message, nowMs: number, isAlone: boolean, electionMs: number): void {
-    const contact = this.#of(node.id);
+  recordMessage(node: Replica, message: Message, nowMs: number, isAlone: boolean, electionMs: number): void {
+    const contact = this.#getContact(node.id);
     const isFollower = isAlone && node.role === 'follower';
-    contact.mustRefuse = false;
+    contact.mustReject = false;
     if (message.kind === 'append' || message.kind === 'heartbeat') {
       if (message.term < node.term) return;
       contact.heardMs = isFollower ? nowMs : -Infinity;
@@ -80,14 +80,14 @@ export class Stability {
     } else if (message.kind === 'vote') {
       const isPlainPreVote = message.pre && message.transfer === undefined;
       const isAlive = contact.heardTerm === node.term && nowMs - contact.heardMs < electionMs;
-      contact.mustRefuse = isFollower && isPlainPreVote && isAlive;
+      contact.mustReject = isFollower && isPlainPreVote && isAlive;
     } else if (message.kind !== 'voteReply' && message.term === node.term) {
       contact.repliedMs[message.from - 1] = nowMs;
     }
   }
 
   event(node: Replica, event: Event, nowMs: number): void {
-    const contact = this.#of(node.id);
+    const contact = this.#getContact(node.id);
     if (event.kind === 'role') {
       contact.heardMs = -Infinity;
       if (event.to === 'leader') {
@@ -98,7 +98,7 @@ export class Stability {
     // After a membership change, a leadership transfer or quiescence, the leader may have sent no heartbeats for a while.
     if (event.kind === 'config' || event.kind === 'transfer' || event.kind === 'quiesce')
       contact.excusedMs = nowMs;
-    if (event.kind === 'vote' && event.pre && event.granted && contact.mustRefuse)
+    if (event.kind === 'vote' && event.pre && event.granted && contact.mustReject)
       fail(
         'availability',
         `n${node.id} helps n${event.candidate} to depose the leader of term ${contact.heardTerm}, which it has just heard from`,
@@ -109,12 +109,12 @@ export class Stability {
    * Checks a leader whose timer has fired. A majority must have responded recently, and the leader's disk must have finished its
    * writes.
    */
-  ticked(node: Replica, nowMs: number, config: Tuning, lateMs: number): void {
+  checkTick(node: Replica, nowMs: number, config: Tuning, lateMs: number): void {
     if (node.role !== 'leader' || node.isPaused) return;
     // A leader with a full disk stays leader as long as no majority could write without it.
-    if (!node.isShort) this.#checkDisk(node, nowMs, config, lateMs);
+    if (!node.isDiskFull) this.#checkDisk(node, nowMs, config, lateMs);
     if (config.checkQuorum === false) return;
-    const { repliedMs, excusedMs } = this.#of(node.id);
+    const { repliedMs, excusedMs } = this.#getContact(node.id);
     const allowedMs = config.electionMs + SLACK_HEARTBEATS * (config.heartbeatMs + lateMs);
     const hasReplied = (id: NodeId): boolean =>
       id === node.id || nowMs - Math.max(at(repliedMs, id - 1), excusedMs) <= allowedMs;
@@ -127,7 +127,7 @@ export class Stability {
 
   /** Checks that the leader's disk has not stalled, unless no other node could replace the leader. */
   #checkDisk(node: Replica, nowMs: number, config: Tuning, lateMs: number): void {
-    const { writes, excusedMs } = this.#of(node.id);
+    const { writes, excusedMs } = this.#getContact(node.id);
     const [oldest] = writes;
     const { config: members } = node.memory;
     if (oldest === undefined || listSuccessors(members, node.id).length === 0) return;
@@ -139,7 +139,7 @@ export class Stability {
     );
   }
 
-  #of(id: NodeId): Contact {
+  #getContact(id: NodeId): Contact {
     return at(this.#contacts, id - 1);
   }
 }

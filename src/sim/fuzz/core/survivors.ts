@@ -33,7 +33,10 @@ export function compareLogs({ id, disk }: Replica, found: Found): void {
   const { term, vote, commit } = found.hard;
   const isEqual = term === model.hard.term && vote === model.hard.vote && commit === model.hard.commit;
   if (isEqual && entries.length === found.entries.length && entries.every(isSame)) return;
-  fail('durability', `the disk of n${id} has ${textOf(model)}, and a restart finds ${textOf(found)}`);
+  fail(
+    'durability',
+    `the disk of n${id} has ${formatState(model)}, and a restart finds ${formatState(found)}`,
+  );
 }
 
 /**
@@ -52,10 +55,10 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
   const snapshot = snapshots.findLast(({ position }) => position.index === index) ?? disk.snapshot;
   const log = new ModelLog(snapshot.config);
   log.startOver(snapshot);
-  const found = `after a power cut n${id} has ${textOf(real.recovered)}`;
+  const found = `after a power cut n${id} has ${formatState(real.recovered)}`;
   for (const entry of entries) {
     log.push(entry);
-    if (checker.hashOf(entry.index, entry.term) !== log.lastHash)
+    if (checker.getHash(entry.index, entry.term) !== log.lastHash)
       fail('log matching', `${found}: its entries up to ${entry.index} match no log that ever existed`);
   }
   if (hard.commit > log.lastIndex || !checker.isCommitted(hard.commit, log.hashAt(hard.commit)))
@@ -66,7 +69,7 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
   const { term, vote } = disk.hard;
   if (hard.term < term || (hard.term === term && vote !== 0 && hard.vote !== vote))
     fail('monotonic state', `${found}: it was in term ${term} and had voted for n${vote}`);
-  const kept = Math.min(disk.log.lastIndex, ...pending.map(({ write }) => firstChange(write)));
+  const kept = Math.min(disk.log.lastIndex, ...pending.map(({ write }) => findLastUnchanged(write)));
   if (kept > index && log.hashAt(kept) !== disk.log.hashAt(kept))
     fail('durability', `${found}: entry ${kept} was durable, and nothing has replaced it`);
   Object.assign(disk, { log, hard, lost, snapshot });
@@ -74,12 +77,18 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
 }
 
 /** Returns the last index that a write does not change. */
-function firstChange({ append, snapshot }: Replica['disk']['pending'][number]['write']): LogIndex {
+function findLastUnchanged({ append, snapshot }: Replica['disk']['pending'][number]['write']): LogIndex {
   const dropped = snapshot?.keepLog === false ? snapshot.position.index : Infinity;
   return Math.min(append?.after ?? Infinity, dropped);
 }
 
-function textOf({ hard, entries }: { readonly hard: HardState; readonly entries: readonly Entry[] }): string {
+function formatState({
+  hard,
+  entries,
+}: {
+  readonly hard: HardState;
+  readonly entries: readonly Entry[];
+}): string {
   const { term, vote, commit } = hard;
   const log = entries.map((entry) => `${entry.index}@${entry.term}`).join(' ');
   return `term ${term}, vote ${vote}, commit ${commit}, log ${log || 'empty'}`;

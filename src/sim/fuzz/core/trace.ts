@@ -3,11 +3,11 @@ import { unreachable } from '../../../lib/assert.ts';
 import type { LogPosition, Message, RequestOutcome } from '../../../raft/messages.ts';
 
 /** Formats a message with its sender and receiver, joined by `arrow`. */
-export function messageLine(message: Message, arrow: string): string {
-  return `n${message.from}@${message.term} ${arrow} n${message.to} ${messageText(message)}`;
+export function formatMessageLine(message: Message, arrow: string): string {
+  return `n${message.from}@${message.term} ${arrow} n${message.to} ${formatMessage(message)}`;
 }
 
-export function outcomeText(outcome: RequestOutcome): string {
+export function formatOutcome(outcome: RequestOutcome): string {
   if (outcome.ok && outcome.kind === 'transferred') return `transferred to n${outcome.leader}`;
   if (outcome.ok) {
     const isLeased = outcome.kind === 'readable' && outcome.validUntilMs !== undefined;
@@ -45,25 +45,25 @@ export function outcomeText(outcome: RequestOutcome): string {
 }
 
 /** Formats a log position as `index@term`. */
-export function at(position: LogPosition): string {
+export function formatPosition(position: LogPosition): string {
   return `${position.index}@${position.term}`;
 }
 
-function messageText(message: Message): string {
+function formatMessage(message: Message): string {
   switch (message.kind) {
     case 'vote':
-      return `${message.pre ? 'preVote' : 'vote'} last=${at(message.last)}${message.transfer === undefined ? '' : ` transfer=${message.transfer.round}@${message.transfer.term}`}`;
+      return `${message.pre ? 'preVote' : 'vote'} last=${formatPosition(message.last)}${message.transfer === undefined ? '' : ` transfer=${message.transfer.round}@${message.transfer.term}`}`;
     case 'voteReply':
       return `${message.pre ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'refused'}`;
     case 'append': {
-      const entries = message.entries.map((entry) => at(entry));
+      const entries = message.entries.map((entry) => formatPosition(entry));
       const shown = entries.length > 4 ? `${entries[0]} … ${entries.at(-1)}` : entries.join(' ');
-      return `append prev=${at(message.prev)} [${shown}] commit=${message.commit}`;
+      return `append prev=${formatPosition(message.prev)} [${shown}] commit=${message.commit}`;
     }
     case 'appendReply':
       return `appendReply match=${message.match}${message.awaited === true ? ' awaited' : ''}`;
     case 'appendReject':
-      return `appendReject ${message.rejected} hint=${at(message.hint)}${message.lost === true ? ' lost' : ''}`;
+      return `appendReject ${message.rejected} hint=${formatPosition(message.hint)}${message.lost === true ? ' lost' : ''}`;
     case 'heartbeat':
       return `heartbeat${message.round === 0 ? '' : ` ${message.round}`} commit=${message.commit}${message.quiesce === true ? ' quiesce' : ''}`;
     case 'heartbeatReply':

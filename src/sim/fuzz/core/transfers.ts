@@ -37,7 +37,7 @@ export class Transfers {
   }
 
   /** Returns the snapshot that a write installs, if any. */
-  installedBy(write: Write): ModelSnapshot | undefined {
+  findInstalled(write: Write): ModelSnapshot | undefined {
     if (write.snapshot === undefined) return undefined;
     const { position } = write.snapshot;
     return defined(this.#arrived.get(position.index), 'a snapshot that arrived');
@@ -47,11 +47,11 @@ export class Transfers {
   send(node: Replica, peer: Replica): void {
     const { transferMs, transferFailure } = this.#plan;
     const link = this.#network.link(node.id, peer.id);
-    const { term, life } = node;
+    const { term, bootId } = node;
     const { snapshot } = node.disk;
     const { position, config } = snapshot;
     const { disk } = peer;
-    const delayMs = link.latency() + transferMs * link.random.ratio();
+    const delayMs = link.pickLatencyMs() + transferMs * link.random.ratio();
     const isLost = link.cuts > 0 || link.random.chance(Math.max(transferFailure, link.loss));
     const arrive = (): boolean => {
       if (peer.raft === undefined || peer.disk !== disk) return false;
@@ -61,9 +61,10 @@ export class Transfers {
     };
     this.#time.after(delayMs, () => {
       const ok = !isLost && arrive();
-      if (node.life === life) this.#give(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.latency());
+      if (node.bootId === bootId)
+        this.#give(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.pickLatencyMs());
     });
-    if (!isLost && link.random.chance(link.doubling))
+    if (!isLost && link.random.chance(link.duplication))
       this.#time.after(delayMs * (1 + 10 * link.random.ratio()), arrive);
   }
 }

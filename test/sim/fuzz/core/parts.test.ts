@@ -4,10 +4,10 @@ import { makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig, encodeConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
 import { ModelDisk } from '../../../../src/sim/fuzz/core/disk.ts';
-import { isQuorum, whenPromoted } from '../../../../src/sim/fuzz/config-audit.ts';
+import { isQuorum, applyPromotions } from '../../../../src/sim/fuzz/config-audit.ts';
 import { ModelLog } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
-import { Requests } from '../../../../src/sim/fuzz/core/requests.ts';
+import { RequestTracker } from '../../../../src/sim/fuzz/core/requests.ts';
 
 const founders = bootstrapConfig([1, 2, 3]);
 
@@ -78,13 +78,13 @@ describe('ModelLog', () => {
 describe('ModelDisk', () => {
   it('keeps synced writes, and loses the others in a power cut', () => {
     const disk = new ModelDisk(founders);
-    disk.give(write(1, 0, entry(1, 1)), undefined);
-    disk.give(write(2, 1, entry(2, 3)), undefined);
+    disk.submit(write(1, 0, entry(1, 1)), undefined);
+    disk.submit(write(2, 1, entry(2, 3)), undefined);
     expect(disk.log.lastIndex).toBe(0);
     expect(disk.sync()).toBe(0);
-    expect([disk.log.lastIndex, disk.hard.term, disk.outstanding]).toEqual([1, 1, 1]);
-    disk.lose();
-    expect([disk.log.lastIndex, disk.hard.term, disk.outstanding]).toEqual([1, 1, 0]);
+    expect([disk.log.lastIndex, disk.hard.term, disk.pendingCount]).toEqual([1, 1, 1]);
+    disk.dropPending();
+    expect([disk.log.lastIndex, disk.hard.term, disk.pendingCount]).toEqual([1, 1, 0]);
   });
 });
 
@@ -101,13 +101,13 @@ describe('isQuorum()', () => {
   });
 });
 
-describe('whenPromoted()', () => {
+describe('applyPromotions()', () => {
   it('counts a learner that is being promoted as a voter, once', () => {
     const config = { ...founders, learners: [4, 5], promoting: [4] };
-    expect(whenPromoted(config).voters).toEqual([1, 2, 3, 4]);
+    expect(applyPromotions(config).voters).toEqual([1, 2, 3, 4]);
     // Two nodes are a majority of three, but not of four.
-    expect(isQuorum(whenPromoted(config), agree(1, 2))).toBe(false);
-    expect(whenPromoted({ ...config, voters: [1, 2, 3, 4] }).voters).toEqual([1, 2, 3, 4]);
+    expect(isQuorum(applyPromotions(config), agree(1, 2))).toBe(false);
+    expect(applyPromotions({ ...config, voters: [1, 2, 3, 4] }).voters).toEqual([1, 2, 3, 4]);
   });
 });
 
@@ -115,22 +115,22 @@ describe('Replica', () => {
   it('uses the last reported configuration, and ignores those before a snapshot in the same output', () => {
     const node = new Replica(1, founders);
     node.configChanged(members(7, 'appended', 1, 2), undefined);
-    expect(node.effective.voters).toEqual([1, 2]);
+    expect(node.effectiveConfig.voters).toEqual([1, 2]);
     node.configChanged(members(9, 'committed', 1), undefined);
-    expect(node.effective.voters).toEqual([1, 2]);
+    expect(node.effectiveConfig.voters).toEqual([1, 2]);
     node.configChanged(members(9, 'rolledBack', 3), 9);
-    expect(node.effective.voters).toEqual([1, 2]);
+    expect(node.effectiveConfig.voters).toEqual([1, 2]);
     node.configChanged(members(10, 'appended', 4), 9);
-    expect(node.effective.voters).toEqual([4]);
+    expect(node.effectiveConfig.voters).toEqual([4]);
     // The node rolls back to the initial configuration, which precedes every entry.
     node.configChanged(members(0, 'rolledBack', 1, 2, 3), undefined);
-    expect(node.effective.voters).toEqual([1, 2, 3]);
+    expect(node.effectiveConfig.voters).toEqual([1, 2, 3]);
   });
 });
 
 describe('Requests', () => {
   it('detects a read that misses entries committed before it began', () => {
-    const requests = new Requests();
+    const requests = new RequestTracker();
     const { id } = requests.begin('read', 1, 7);
     expect(() => requests.settle(1, { id, ok: true, kind: 'readable', index: 6 }, at({}))).toThrow(
       'sees the log up to 6, but 7 was committed before it began',
@@ -138,7 +138,7 @@ describe('Requests', () => {
   });
 
   it('detects a response that is duplicated, from another node, of the wrong kind, or false', () => {
-    const requests = new Requests();
+    const requests = new RequestTracker();
     const [one, two, three, four] = [1, 2, 3, 4].map(() => requests.begin('propose', 1, 0).id);
     requests.settle(1, committed(one, 5), at({ 5: 1 }));
     expect(() => requests.settle(1, committed(one, 5), at({ 5: 1 }))).toThrow('answered twice');

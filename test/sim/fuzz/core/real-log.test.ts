@@ -5,7 +5,7 @@ import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
 import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
 import { compareLogs, adoptLog } from '../../../../src/sim/fuzz/core/survivors.ts';
-import { commandOf } from '../../../../src/sim/fuzz/core/model-log.ts';
+import { encodeCommand } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { breaker } from '../../../../src/sim/mutants/index.ts';
 import { Random } from '../../../../src/lib/random.ts';
 import { SAFETY_HOOKS } from '../../../../src/node/safety-hooks.ts';
@@ -44,18 +44,18 @@ class Follower {
     const dropped = isNew ? random.int(0, 4) : 0;
     const after = Math.max(memory.baseIndex, memory.lastIndex - dropped);
     const entries = Array.from({ length: random.int(0, 4) }, (_, i) => this.#entry(after + 1 + i));
-    const seq = disk.givenSeq + 1;
+    const seq = disk.submittedSeq + 1;
     const mark = { accTerm: this.#term, index: after + entries.length };
     const write: Write = { seq, mark, hard, append: { after, entries } };
-    disk.give(write, undefined);
+    disk.submit(write, undefined);
     memory.write(write, undefined);
-    this.checker.wrote(this.node, write);
+    this.checker.checkWrite(this.node, write);
   }
 
   sync(): void {
     const { disk } = this.node;
-    expect(this.real.write(disk.givenUpTo(disk.givenSeq))).toBe(true);
-    while (disk.outstanding > 0) disk.sync();
+    expect(this.real.write(disk.listPendingUpTo(disk.submittedSeq))).toBe(true);
+    while (disk.pendingCount > 0) disk.sync();
   }
 
   /** Saves a checkpoint of a durable entry, and compacts the log before it. */
@@ -64,7 +64,7 @@ class Follower {
     const { snapshot, log } = disk;
     const index = this.#random.int(snapshot.position.index, log.lastIndex);
     const [term, hash] = [log.termAt(index), log.hashAt(index)];
-    if (disk.outstanding > 0 || term === undefined || hash === undefined) return;
+    if (disk.pendingCount > 0 || term === undefined || hash === undefined) return;
     const position = { index, term };
     this.checker.committed(this.node, index, () => undefined);
     disk.keepSnapshot({ position, hash, config: founders }, index);
@@ -75,16 +75,16 @@ class Follower {
   /** Cuts the power while writes are pending, and restarts the node. */
   restart(): void {
     const { node } = this;
-    this.real.cutPower(node.disk.givenUpTo(Infinity));
+    this.real.cutPower(node.disk.listPendingUpTo(Infinity));
     adoptLog(node, this.real, this.checker);
-    node.disk.lose();
+    node.disk.dropPending();
     node.memory = node.disk.log.copy();
     this.#term = Math.max(this.#term, node.disk.hard.term) + 1;
   }
 
   #entry(index: number): Entry {
     this.#commands += 1;
-    const payload = commandOf(this.#commands, new Uint8Array(this.#random.int(0, 30)));
+    const payload = encodeCommand(this.#commands, new Uint8Array(this.#random.int(0, 30)));
     return makeEntry({ index, term: this.#term, kind: 'command', payload });
   }
 }
@@ -97,7 +97,7 @@ function play(seed: string, duties = SAFETY_HOOKS): void {
     if (random.chance(0.7)) follower.sync();
     if (random.chance(0.2)) follower.compact();
     if (random.chance(0.1)) follower.restart();
-    if (follower.node.disk.outstanding === 0) compareLogs(follower.node, follower.real.tryRestart());
+    if (follower.node.disk.pendingCount === 0) compareLogs(follower.node, follower.real.tryRestart());
   }
 }
 
@@ -121,7 +121,12 @@ describe('the model of the log', () => {
     while (follower.node.memory.lastIndex < 2) follower.write();
     follower.sync();
     const { hard, entries } = follower.real.tryRestart();
-    const other = makeEntry({ index: 1, term: 1, kind: 'command', payload: commandOf(99, new Uint8Array()) });
+    const other = makeEntry({
+      index: 1,
+      term: 1,
+      kind: 'command',
+      payload: encodeCommand(99, new Uint8Array()),
+    });
     for (const found of [
       { hard, entries: entries.slice(1) },
       { hard, entries: [other, ...entries.slice(1)] },
@@ -133,7 +138,7 @@ describe('the model of the log', () => {
 });
 
 function entry(index: number, term: number): Entry {
-  return makeEntry({ index, term, kind: 'command', payload: commandOf(index, new Uint8Array()) });
+  return makeEntry({ index, term, kind: 'command', payload: encodeCommand(index, new Uint8Array()) });
 }
 
 /** The `log` profile exists to find these bugs, which the core and the log once had. */
@@ -143,14 +148,14 @@ describe('the comparison detects a log', () => {
     const { disk } = node;
     const mark = { accTerm: 2, index: 6 };
     const old = { after: 0, entries: [1, 2, 3, 4, 5].map((index) => entry(index, 1)) };
-    disk.give({ seq: 1, mark, hard: { term: 1, vote: 0, commit: 0 }, append: old }, undefined);
+    disk.submit({ seq: 1, mark, hard: { term: 1, vote: 0, commit: 0 }, append: old }, undefined);
     const position = { index: 4, term: 2 };
     const snapshot = { position, config: founders, keepLog: true };
     const append = { after: 4, entries: [entry(5, 2), entry(6, 2)] };
     const write = { seq: 2, mark, hard: { term: 2, vote: 0, commit: 4 }, snapshot, append };
-    disk.give(write, { position, hash: 1, config: founders });
-    expect(real.write(disk.givenUpTo(2))).toBe(true);
-    while (disk.outstanding > 0) disk.sync();
+    disk.submit(write, { position, hash: 1, config: founders });
+    expect(real.write(disk.listPendingUpTo(2))).toBe(true);
+    while (disk.pendingCount > 0) disk.sync();
     expect(() => compareLogs(node, real.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');
   });
 
@@ -158,9 +163,9 @@ describe('the comparison detects a log', () => {
     const { node, real, checker } = new Follower('commit');
     const append = { after: 0, entries: [entry(1, 1)] };
     const write = { seq: 1, mark: { accTerm: 1, index: 1 }, hard: { term: 1, vote: 0, commit: 0 }, append };
-    node.disk.give(write, undefined);
+    node.disk.submit(write, undefined);
     node.memory.write(write, undefined);
-    checker.wrote(node, write);
+    checker.checkWrite(node, write);
     expect(real.write([write])).toBe(true);
     node.disk.sync();
     real.cutPower([]);

@@ -29,7 +29,7 @@ describe('runCore()', () => {
         const { report, failure } = run(seed);
         expect(failure, `seed ${seed}`).toBeUndefined();
         expect(report.isVacuous, `seed ${seed}`).toBe(false);
-        expect(report.simulatedMs, `seed ${seed}`).toBeGreaterThan(planCore(seed).safetyMs);
+        expect(report.simulatedMs, `seed ${seed}`).toBeGreaterThan(planCore(seed).faultPhaseMs);
         if (seed % REPEATED_EVERY === 0) expect(run(seed).report, `seed ${seed}`).toEqual(report);
         hashes.add(report.hash);
         for (const path of report.paths) paths.add(path);
@@ -42,9 +42,9 @@ describe('runCore()', () => {
 
   it('omits exactly the faults that it is told to omit', () => {
     const whole = runCore({ seed: 1, broken: 'forgets-its-vote' }, breaker);
-    const { disturbances } = planCore(1);
-    const numbers = disturbances.map(({ number }) => number);
-    expect(numbers).toEqual(disturbances.map((_, i) => i + 1));
+    const { faults } = planCore(1);
+    const numbers = faults.map(({ number }) => number);
+    expect(numbers).toEqual(faults.map((_, i) => i + 1));
     const [first, second, third] = numbers;
     expect(first !== undefined && second !== undefined && third !== undefined).toBe(true);
     const { failure } = runCore(
@@ -94,12 +94,12 @@ describe('broken rules are found', () => {
 /** Creates a plan in which all nodes use leases, clocks run up to 40 % fast or slow, nodes pause, and links break. */
 function withLeases(seed: number, leaseDrift: number): CorePlan {
   const plan = planCore(seed);
-  const sudden = plan.disturbances.filter(({ atMs }) => atMs > 0).slice(0, 60);
+  const sudden = plan.faults.filter(({ atMs }) => atMs > 0).slice(0, 60);
   return {
     ...plan,
     clockSpread: 0.4,
     raft: { ...plan.raft, leaseReads: true, quiesceAfterMs: 0, leaseDrift },
-    disturbances: [
+    faults: [
       { number: 1, atMs: 0, kind: 'uneven clocks' },
       ...sudden.map(({ atMs }, i) => ({
         number: i + 2,
