@@ -6,7 +6,7 @@ import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { BREAKABLE } from '../src/sim/mutants/index.ts';
+import { MUTANTS } from '../src/sim/mutants/index.ts';
 import { type Catch, catchOf } from './support/breaking.ts';
 
 const PITFALLS = 85;
@@ -144,7 +144,7 @@ describe('pitfalls', () => {
   });
 
   it.each(LESSONS)('$pitfall: $broken is caught in $script', ({ script, broken, by }) => {
-    expect(BREAKABLE.map(({ name }) => name)).toContain(broken);
+    expect(MUTANTS.map(({ name }) => name)).toContain(broken);
     expect(catchOf(script, undefined), 'the script is green with the sound system').toBeUndefined();
     expect(catchOf(script, broken)).toBe(by);
   });

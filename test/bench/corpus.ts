@@ -2,7 +2,7 @@
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { BREAKABLE } from '../../src/sim/mutants/index.ts';
+import { MUTANTS } from '../../src/sim/mutants/index.ts';
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 import { parseSeeds } from '../../src/sim/fuzz/seeds.ts';
@@ -69,7 +69,7 @@ function isStale({ profile, seed, broken }: CorpusEntry): boolean {
 function find(): void {
   const kept = read().filter((entry) => !isStale(entry));
   writeFileSync(FILE, kept.map((entry) => `${corpusLine(entry)}\n`).join(''));
-  for (const { name } of BREAKABLE) {
+  for (const { name } of MUTANTS) {
     if (kept.some((entry) => entry.broken === name)) continue;
     const found = catching(name);
     if (found !== undefined) add(found);

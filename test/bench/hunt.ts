@@ -3,7 +3,7 @@
  * simulator missed a mutant, its passing runs would prove nothing.
  */
 import { cpus } from 'node:os';
-import { BROKEN_DUTIES } from '../../src/sim/mutants/node.ts';
+import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 import { shrinkFailure, simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 
@@ -41,7 +41,7 @@ const SHRINK_RUNS_MAX: Readonly<Record<'core' | 'nodes', number>> = { core: 60, 
 
 /** Returns the profiles in which to search for a mutant, in order. */
 export function profilesOf(name: string): readonly ProfileName[] {
-  const isDuty = BROKEN_DUTIES.some((duty) => duty.name === name);
+  const isDuty = SAFETY_HOOK_MUTANTS.some((duty) => duty.name === name);
   return OWN_PROFILES.get(name) ?? (isDuty ? DUTY_PROFILES : RULE_PROFILES);
 }
 

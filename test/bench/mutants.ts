@@ -1,6 +1,6 @@
 /** `npm run tool -- mutants` prints a table of all mutants, with the effort that it took to catch each. */
 import { parseArgs } from 'node:util';
-import { BREAKABLE } from '../../src/sim/mutants/index.ts';
+import { MUTANTS } from '../../src/sim/mutants/index.ts';
 import { runHunts } from './hunt.ts';
 
 const HELP = `Usage: npm run tool -- mutants [options]
@@ -26,7 +26,7 @@ const { values } = parseArgs({
   },
 });
 const only = values.only?.split(',');
-const names = BREAKABLE.map(({ name }) => name).filter((name) => only === undefined || only.includes(name));
+const names = MUTANTS.map(({ name }) => name).filter((name) => only === undefined || only.includes(name));
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 if (values.help) print(HELP);
 else {

@@ -1,6 +1,6 @@
 /** Checks that every safety hook is needed. Each mutant is caught by a script that passes with the correct hooks. */
 import { describe, expect, it } from 'vitest';
-import { BROKEN_DUTIES } from '../../src/sim/mutants/node.ts';
+import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { type Catch, catchOf, differing } from '../support/breaking.ts';
 
@@ -25,16 +25,18 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
 
 describe('mutants of the safety hooks', () => {
   it('every safety hook has a mutant', () => {
-    const broken = new Set(BROKEN_DUTIES.flatMap(({ safetyHooks }) => differing(safetyHooks, SAFETY_HOOKS)));
+    const broken = new Set(
+      SAFETY_HOOK_MUTANTS.flatMap(({ safetyHooks }) => differing(safetyHooks, SAFETY_HOOKS)),
+    );
     expect(Object.keys(SAFETY_HOOKS).filter((name) => !broken.has(name))).toEqual([]);
   });
 
   it('every mutant has a unique name, breaks exactly one hook, and has a script', () => {
-    for (const { name, safetyHooks, what } of BROKEN_DUTIES) {
+    for (const { name, safetyHooks, what } of SAFETY_HOOK_MUTANTS) {
       expect(differing(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
       expect(what, name).toMatch(/^[A-Z].*\.$/);
     }
-    expect(BROKEN_DUTIES.map(({ name }) => name).toSorted()).toEqual([...CAUGHT.keys()].toSorted());
+    expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual([...CAUGHT.keys()].toSorted());
   });
 
   it.each([...CAUGHT])('%s is caught', (name, { script, by }) => {

@@ -3,7 +3,7 @@
  * rules. The named invariant or an expectation of the script must catch it.
  */
 import { describe, expect, it } from 'vitest';
-import { BROKEN_RULES } from '../../src/sim/mutants/raft.ts';
+import { RULE_MUTANTS } from '../../src/sim/mutants/raft.ts';
 import { RULES } from '../../src/raft/rules.ts';
 import { type Catch, catchOf, differing } from '../support/breaking.ts';
 
@@ -80,18 +80,18 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
 
 describe('broken rules', () => {
   it('every rule has a mutant', () => {
-    const broken = new Set(BROKEN_RULES.flatMap(({ rules }) => differing(rules, RULES)));
+    const broken = new Set(RULE_MUTANTS.flatMap(({ rules }) => differing(rules, RULES)));
     expect(Object.keys(RULES).filter((name) => !broken.has(name))).toEqual([]);
   });
 
   it('every mutant has a unique name, breaks exactly one rule, and has a script', () => {
-    expect(new Set(BROKEN_RULES.map((twin) => twin.name)).size).toBe(BROKEN_RULES.length);
-    for (const { name, rules, what } of BROKEN_RULES) {
+    expect(new Set(RULE_MUTANTS.map((twin) => twin.name)).size).toBe(RULE_MUTANTS.length);
+    for (const { name, rules, what } of RULE_MUTANTS) {
       expect(differing(rules, RULES), name).toHaveLength(1);
       expect(what, name).toMatch(/^[A-Z].*\.$/);
       expect(CAUGHT.has(name), name).toBe(true);
     }
-    expect(CAUGHT.size).toBe(BROKEN_RULES.length);
+    expect(CAUGHT.size).toBe(RULE_MUTANTS.length);
   });
 
   it.each([...CAUGHT])('%s is caught', (name, { script, by }) => {

@@ -1,7 +1,7 @@
 /** Runs a core script or a node script against a mutant, and reports what caught the mutant. */
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { breaker } from '../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../src/sim/mutants/index.ts';
 import { nodeScript } from './node-script.ts';
 import { type InvariantName, InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { ExpectationFailure } from '../../src/sim/engine/selectors.ts';
@@ -18,7 +18,7 @@ export type Catch = InvariantName | 'expectation';
  * @returns what caught the mutant, or undefined if nothing did. Any other error is thrown.
  */
 export function catchOf(script: string, broken: string | undefined): Catch | undefined {
-  const twin = breaker(broken);
+  const twin = mutantRegistry(broken);
   const [language = '', ...path] = script.split('/');
   const file = fileURLToPath(new URL(`../${language}/scripts/${path.join('/')}`, import.meta.url));
   const runner = language === 'raft' ? raftScript(twin.rules) : nodeScript(twin);

@@ -130,8 +130,8 @@ async function startReal(options: ClusterOptions, isSlow: boolean): Promise<Show
 /** Starts a simulated cluster whose time is paused. */
 async function startSimulated(options: ClusterOptions): Promise<ShownCluster> {
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
-  const { breaker } = await import('../../sim/mutants/index.ts');
-  return await VirtualCluster.start({ ...options, seed: options.seed ?? SEED, breaker });
+  const { mutantRegistry } = await import('../../sim/mutants/index.ts');
+  return await VirtualCluster.start({ ...options, seed: options.seed ?? SEED, breaker: mutantRegistry });
 }
 
 /** Starts a simulated cluster whose time runs at the speed of real time. */

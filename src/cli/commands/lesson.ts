@@ -58,7 +58,7 @@ export const command: CliCommand = {
 async function check(level: Level, json: boolean, context: Context): Promise<number> {
   const { out, err } = context;
   const { checkLevel } = await import('../../demo/lessons/level-check.ts');
-  const { breaker } = await import('../../sim/mutants/index.ts');
+  const { mutantRegistry } = await import('../../sim/mutants/index.ts');
   const { Stage: Executor } = await import('../../sim/script/executor.ts');
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const counts = { good: 0, bad: 0 };
@@ -75,7 +75,7 @@ async function check(level: Level, json: boolean, context: Context): Promise<num
     }
   };
   const start = (): Promise<ShownCluster> =>
-    VirtualCluster.start({ nodes: level.nodes, seed: level.seed, breaker });
+    VirtualCluster.start({ nodes: level.nodes, seed: level.seed, breaker: mutantRegistry });
   await runUntilStopped(start, context, async (cluster, stopped) => {
     const isDone = await Promise.race([cluster.then(printFindings).then(() => true), stopped]);
     if (isDone !== true) throw new CommandError('stopped', 'The check was stopped');

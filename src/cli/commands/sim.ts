@@ -1,7 +1,7 @@
 /** `oxide-kv sim`: runs clusters in virtual time with injected faults, and checks all invariants. */
 import { availableParallelism, cpus, platform } from 'node:os';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
-import { BREAKABLE } from '../../sim/mutants/index.ts';
+import { MUTANTS } from '../../sim/mutants/index.ts';
 import { type Batch, RERUN_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
 import { openPool } from '../../cluster/thread-pool.ts';
 import { PROFILES, type ProfileName, type RunOptions } from '../../sim/fuzz/report.ts';
@@ -67,7 +67,7 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     if (args.text('broken') === 'list') {
-      for (const { name, what } of BREAKABLE)
+      for (const { name, what } of MUTANTS)
         if (args.has('json')) context.out.json({ name, description: what });
         else context.out.line(`${name.padEnd(32)} ${what}`);
       return EXIT.ok;
@@ -86,10 +86,10 @@ function readCampaign(args: Args): Campaign {
   if (profile === undefined)
     throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
   const broken = args.text('broken');
-  if (broken !== undefined && !BREAKABLE.some(({ name }) => name === broken)) {
+  if (broken !== undefined && !MUTANTS.some(({ name }) => name === broken)) {
     const near = findNearestWord(
       broken,
-      BREAKABLE.map(({ name }) => name),
+      MUTANTS.map(({ name }) => name),
     );
     const hint = near === undefined ? 'See: oxide-kv sim --broken list' : `Did you mean ${near}?`;
     throw new UsageError(`There is no broken rule "${broken}"`, hint);

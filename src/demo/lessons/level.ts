@@ -6,7 +6,7 @@ import { at } from '../../lib/assert.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
 import { sanitize } from '../../lib/text.ts';
 import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../../sim/script/commands.ts';
-import { BREAKABLE } from '../../sim/mutants/index.ts';
+import { MUTANTS } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
 import { EXTENSIONS } from '../../sim/time-travel/api.ts';
 import { type Position, type Question, RIGHT_MARK, actIn, createQuestion } from './lesson.ts';
@@ -100,7 +100,7 @@ export function readLevel(source: string): Level {
       lines.length,
       `The line "# ${missing}${missing === 'you' ? '' : ': …'}" is missing`,
     );
-  const rules = BREAKABLE.map(({ name }) => name);
+  const rules = MUTANTS.map(({ name }) => name);
   const [broken] = all('broken').map((line) => readWord(line, 'broken rule', rules));
   const question = readQuestion(all('question'), all('answer'));
   const extensions = all('extensions')

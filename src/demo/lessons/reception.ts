@@ -2,7 +2,7 @@
 import { unreachable } from '../../lib/assert.ts';
 import { majority } from '../../raft/quorum.ts';
 import { RULES, type Rules } from '../../raft/rules.ts';
-import { BROKEN_RULES } from '../../sim/mutants/raft.ts';
+import { RULE_MUTANTS } from '../../sim/mutants/raft.ts';
 import { findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, Message, Reception, ServerState } from '../../sim/time-travel/trace.ts';
 
@@ -45,7 +45,7 @@ export function explainReception(message: Message, frame: Frame, context: Recept
     checks.push({ holds, text: `${holds ? yes : no}${holds === passes ? '' : ', but this rule is off'}` });
     return passes;
   };
-  const rules = BROKEN_RULES.find(({ name }) => name === context.broken)?.rules ?? RULES;
+  const rules = RULE_MUTANTS.find(({ name }) => name === context.broken)?.rules ?? RULES;
   const isSticky = context.extensions?.includes('stickiness') ?? true;
   const effect = predict({ message, server, frame, rules, isSticky, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');

@@ -3,7 +3,7 @@
  * so that clients that were waiting for a response are waiting again.
  */
 import { OxideError } from '../../lib/errors.ts';
-import { breaker } from '../../sim/mutants/index.ts';
+import { mutantRegistry } from '../../sim/mutants/index.ts';
 import { type Action, isReadOnly, performAction } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { Executor } from '../../sim/script/executor.ts';
@@ -55,7 +55,7 @@ export class Run {
     const run = new Run(
       await VirtualCluster.start({
         ...beginning,
-        breaker,
+        breaker: mutantRegistry,
         isForReplay: true,
         isTraced: true,
         isManual: true,

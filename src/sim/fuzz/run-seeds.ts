@@ -5,7 +5,7 @@ import type { SeedRange } from './seeds.ts';
 import { type ShrinkResult, shrink } from './shrink.ts';
 import { createNodeRunner } from './simulation.ts';
 import { NO_TOTALS, type Totals, addTotals, createTotals } from './totals.ts';
-import { breaker } from '../mutants/index.ts';
+import { mutantRegistry } from '../mutants/index.ts';
 
 /** One in this many seeds runs twice, and both runs must have the same events. */
 export const RERUN_EVERY = 20;
@@ -22,10 +22,10 @@ export interface Batch {
 
 /** Runs one seed. Throws only for an unknown name in `broken`. */
 export function simulate(profile: ProfileName, options: RunOptions): RunResult {
-  if (profile === 'core') return runCore(options, breaker);
-  if (profile === 'log') return runLog(options, breaker);
-  if (profile === 'paper-core') return runPaperCore(options, breaker);
-  return createNodeRunner(profile)(options, breaker);
+  if (profile === 'core') return runCore(options, mutantRegistry);
+  if (profile === 'log') return runLog(options, mutantRegistry);
+  if (profile === 'paper-core') return runPaperCore(options, mutantRegistry);
+  return createNodeRunner(profile)(options, mutantRegistry);
 }
 
 /** Runs a batch. Some seeds run twice, to check that runs are deterministic. */

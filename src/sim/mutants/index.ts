@@ -6,13 +6,13 @@ import { OxideError } from '../../lib/errors.ts';
 import { SAFETY_HOOKS } from '../../node/safety-hooks.ts';
 import { RULES } from '../../raft/rules.ts';
 import type { MutantRegistry } from '../engine/host.ts';
-import { BROKEN_DUTIES } from './node.ts';
-import { BROKEN_RULES } from './raft.ts';
+import { SAFETY_HOOK_MUTANTS } from './node.ts';
+import { RULE_MUTANTS } from './raft.ts';
 
 /** Every mutant, with its bug described in one sentence. */
-export const BREAKABLE: readonly { readonly name: string; readonly what: string }[] = [
-  ...BROKEN_RULES,
-  ...BROKEN_DUTIES,
+export const MUTANTS: readonly { readonly name: string; readonly what: string }[] = [
+  ...RULE_MUTANTS,
+  ...SAFETY_HOOK_MUTANTS,
 ].map(({ name, what }) => ({ name, what }));
 
 /**
@@ -20,11 +20,11 @@ export const BREAKABLE: readonly { readonly name: string; readonly what: string 
  *
  * @throws OxideError for an unknown name
  */
-export const breaker: MutantRegistry = (name) => {
+export const mutantRegistry: MutantRegistry = (name) => {
   if (name === undefined) return { rules: RULES, safetyHooks: SAFETY_HOOKS };
-  const rule = BROKEN_RULES.find((twin) => twin.name === name);
+  const rule = RULE_MUTANTS.find((mutant) => mutant.name === name);
   if (rule !== undefined) return { rules: rule.rules, safetyHooks: SAFETY_HOOKS };
-  const duty = BROKEN_DUTIES.find((twin) => twin.name === name);
-  if (duty !== undefined) return { rules: RULES, safetyHooks: duty.safetyHooks };
+  const hook = SAFETY_HOOK_MUTANTS.find((mutant) => mutant.name === name);
+  if (hook !== undefined) return { rules: RULES, safetyHooks: hook.safetyHooks };
   throw new OxideError('bad_request', `There is no broken rule "${name}"`);
 };

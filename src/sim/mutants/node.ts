@@ -9,7 +9,7 @@ import type { File, FileSystem } from '../../storage/fs.ts';
 import { scanSegment, parseSegmentNumber } from '../../storage/wal/segment.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 
-export interface BrokenDuty {
+export interface SafetyHookMutant {
   /** A kebab-case name that is unique among all mutants. */
   readonly name: string;
   /** The bug, in one sentence. */
@@ -18,80 +18,80 @@ export interface BrokenDuty {
 }
 
 /** At least one mutant of every safety hook. Mutants are never used in production. */
-export const BROKEN_DUTIES: readonly BrokenDuty[] = [
+export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   // ra #145, openraft #2096: retries applied twice after a snapshot.
-  broken(
+  defineMutant(
     'snapshot-without-sessions',
     'The snapshot lacks the session table, so that a node that starts from it applies retries twice and diverges from the others.',
     { snapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
   ),
   // oxide-kv (Rust), node.rs:1897: the error of the write-ahead log is ignored, and the client is told of success.
-  broken(
+  defineMutant(
     'ignores-a-failed-sync',
     'A node continues after a failed write or sync, as if the data were durable.',
     { stopsAfter: () => false },
   ),
   // This store once confused the two, so that a brief excess of connections stopped a node permanently.
-  broken(
+  defineMutant(
     'gives-up-without-a-descriptor',
     'A node that has no free file descriptor takes that for a disk failure, and stops.',
     { waitsAfter: (error) => getExhaustedResource(error) === 'space' },
   ),
   // All four Raft packages on npm have this bug. etcd offers it as the flag --unsafe-no-fsync.
-  broken('never-syncs', 'A node treats its writes as durable without a sync.', {
-    fileSystem: (fs) => forgetful(fs, () => true),
+  defineMutant('never-syncs', 'A node treats its writes as durable without a sync.', {
+    fileSystem: (fs) => withoutFileSync(fs, () => true),
   }),
-  broken('log-without-sync', 'A node treats its log as durable without a sync.', {
-    fileSystem: (fs) => forgetful(fs, (path) => parseSegmentNumber(fileName(path)) !== undefined),
+  defineMutant('log-without-sync', 'A node treats its log as durable without a sync.', {
+    fileSystem: (fs) => withoutFileSync(fs, (path) => parseSegmentNumber(fileName(path)) !== undefined),
   }),
   // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed, and the log is cut.
-  broken('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
-    fileSystem: (fs) => forgetful(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
+  defineMutant('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
+    fileSystem: (fs) => withoutFileSync(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
   }),
-  broken(
+  defineMutant(
     'forgets-the-directory',
     'A new file is synced, but not its directory, so that a power cut removes the file.',
-    { fileSystem: (fs) => nameless(fs) },
+    { fileSystem: (fs) => withoutDirectorySync(fs) },
   ),
   // oxide-kv (Rust), restore_wal_log, and NuRaft #185: reading stops at the first bad record, and writing goes on there.
-  broken(
+  defineMutant(
     'cuts-at-damage',
     'A damaged record counts as the end of the log, so that acknowledged entries after it are lost.',
-    { fileSystem: (fs) => credulous(fs) },
+    { fileSystem: (fs) => withTruncationAtDamage(fs) },
   ),
   // oxide-kv (Rust), node.rs:1896: the log is truncated in memory, but the file is only ever appended to.
-  broken(
+  defineMutant(
     'cuts-only-in-memory',
     'Entries that were truncated because they conflict with the leader are back after a restart.',
     { endAfterReplay: (written, before) => Math.max(written, before) },
   ),
   // openraft's FAQ and etcd both warn against a node that reuses an id without its data and votes as before.
-  broken(
+  defineMutant(
     'welcomes-the-wiped',
     'A member that lost its data directory keeps voting, as if it still knew its earlier votes.',
     { isSameDirectory: () => true },
   ),
   // This happens when a backup is restored or a virtual machine is reset to a snapshot. etcd's disaster recovery guide forbids
   // both.
-  broken(
+  defineMutant(
     'welcomes-old-copies',
     'A member restarts from an old copy of its data directory, and votes again in a term in which it has voted.',
     { remembers: () => true },
   ),
-  broken(
+  defineMutant(
     'looks-at-the-clock-once',
     'A leader checks its lease against the time at the start of the turn, however long the turn was paused since.',
     { leaseClock: (turnMs) => turnMs },
   ),
   // ra #145, curvine #676: commands have no sequence numbers, or the numbers are not stored.
-  broken(
+  defineMutant(
     'repeats-retries',
     'The log lacks the sequence numbers of commands, so that a retry is applied twice.',
     { request: (request) => withoutSession(request) },
   ),
 ];
 
-function broken(name: string, what: string, wrong: Partial<SafetyHooks>): BrokenDuty {
+function defineMutant(name: string, what: string, wrong: Partial<SafetyHooks>): SafetyHookMutant {
   return { name, what, safetyHooks: { ...SAFETY_HOOKS, ...wrong } };
 }
 
@@ -101,9 +101,9 @@ function withoutSession(request: LeaderRequest): LeaderRequest {
 }
 
 /** Wraps a file system so that a log segment ends at its first damaged record. */
-function credulous(fs: FileSystem): FileSystem {
+function withTruncationAtDamage(fs: FileSystem): FileSystem {
   return {
-    ...passing(fs),
+    ...createPassthrough(fs),
     open: (path, mode) => {
       const number = parseSegmentNumber(fileName(path));
       if (number !== undefined && mode === 'read') cutAtDamage(fs, path, number);
@@ -128,23 +128,23 @@ function cutAtDamage(fs: FileSystem, path: string, number: number): void {
   }
 }
 
-/** Wraps a file system so that it ignores syncs of the files selected by `isForgotten`. */
-function forgetful(fs: FileSystem, isForgotten: (path: string) => boolean): FileSystem {
+/** Wraps a file system so that it ignores syncs of the files selected by `shouldSkipSync`. */
+function withoutFileSync(fs: FileSystem, shouldSkipSync: (path: string) => boolean): FileSystem {
   return {
-    ...passing(fs),
+    ...createPassthrough(fs),
     open: (path, mode) => {
       const file = fs.open(path, mode);
-      return isForgotten(path) ? unsynced(file) : file;
+      return shouldSkipSync(path) ? withoutSync(file) : file;
     },
   };
 }
 
 /** Wraps a file system so that it ignores syncs of directories. */
-function nameless(fs: FileSystem): FileSystem {
-  return { ...passing(fs), syncDirectory: () => undefined };
+function withoutDirectorySync(fs: FileSystem): FileSystem {
+  return { ...createPassthrough(fs), syncDirectory: () => undefined };
 }
 
-function passing(fs: FileSystem): FileSystem {
+function createPassthrough(fs: FileSystem): FileSystem {
   return {
     open: (path, mode) => fs.open(path, mode),
     exists: (path) => fs.exists(path),
@@ -157,7 +157,7 @@ function passing(fs: FileSystem): FileSystem {
   };
 }
 
-function unsynced(file: File): File {
+function withoutSync(file: File): File {
   return {
     write: (bytes, offset) => file.write(bytes, offset),
     read: (offset, length) => file.read(offset, length),

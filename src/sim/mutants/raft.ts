@@ -4,7 +4,7 @@
  */
 import { RULES, type Rules } from '../../raft/rules.ts';
 
-export interface BrokenRule {
+export interface RuleMutant {
   /** A unique kebab-case name, which scripts and lessons use. */
   readonly name: string;
   /** The bug, in one sentence. */
@@ -13,18 +13,18 @@ export interface BrokenRule {
 }
 
 /** At least one mutant of every rule in raft/rules.ts. Mutants are never used in production. */
-export const BROKEN_RULES: readonly BrokenRule[] = [
-  broken('votes-for-everyone', 'A voter grants its vote to every candidate of a term.', {
+export const RULE_MUTANTS: readonly RuleMutant[] = [
+  defineMutant('votes-for-everyone', 'A voter grants its vote to every candidate of a term.', {
     canGrantVote: () => true,
   }),
-  broken(
+  defineMutant(
     'longest-log-wins',
     'Voters compare only the lengths of logs, so that a longer log of an older term beats a shorter one of a later term.',
     { isUpToDate: (candidate, own) => candidate.index >= own.index },
   ),
-  broken('any-log-wins', 'Voters ignore the log of a candidate.', { isUpToDate: () => true }),
+  defineMutant('any-log-wins', 'Voters ignore the log of a candidate.', { isUpToDate: () => true }),
   // oxide-kv (Rust), handle_pre_vote: does not check for recent messages of a leader. Thesis §4.2.3.
-  broken(
+  defineMutant(
     'forgets-its-leader',
     'A voter grants votes although it still receives heartbeats from its leader.',
     {
@@ -32,7 +32,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     },
   ),
   // liferaft: `granted++` for each reply, duplicates included.
-  broken(
+  defineMutant(
     'counts-votes-twice',
     'A candidate counts replies instead of voters, so that a duplicated reply counts as two votes.',
     {
@@ -44,7 +44,7 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
       },
     },
   ),
-  broken('half-is-a-majority', 'A candidate wins with half of the votes.', {
+  defineMutant('half-is-a-majority', 'A candidate wins with half of the votes.', {
     electionResult: (quorums, votes) =>
       new Set(votes.filter((vote) => vote.granted).map((vote) => vote.from)).size * 2 >=
       new Set(quorums.flat()).size
@@ -52,48 +52,52 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
         : RULES.electionResult(quorums, votes),
   }),
   // oxide-kv (Rust), node.rs:1145: the node checks neither its own role nor the term of a response.
-  broken('counts-old-replies', 'Replies from an earlier term count in the present one.', {
+  defineMutant('counts-old-replies', 'Replies from an earlier term count in the present one.', {
     isCurrentReply: () => true,
   }),
   // liferaft: the check of the previous entry ignores its term.
-  broken('looks-only-at-the-index', 'A follower checks that the previous entry exists, but not its term.', {
-    matchesPrevious: (ownTerm) => ownTerm !== undefined,
-  }),
+  defineMutant(
+    'looks-only-at-the-index',
+    'A follower checks that the previous entry exists, but not its term.',
+    {
+      matchesPrevious: (ownTerm) => ownTerm !== undefined,
+    },
+  ),
   // CCF #5991 and #6016, liferaft removeEntriesAfter, openraft 9540c904.
-  broken(
+  defineMutant(
     'cuts-on-every-append',
     'A follower truncates its log after every append, even without a conflict.',
     { mustTruncate: () => true },
   ),
-  broken('never-cuts', 'A follower keeps entries that conflict with those of the leader.', {
+  defineMutant('never-cuts', 'A follower keeps entries that conflict with those of the leader.', {
     mustTruncate: () => false,
   }),
   // CCF #6016, raft-core: the acknowledgement has the last index of the follower's own log.
-  broken(
+  defineMutant(
     'acknowledges-its-own-tail',
     'A follower acknowledges its whole log, not only the entries that the append has verified.',
     { verifiedIndex: ({ prevIndex, entryCount, ownLast }) => Math.max(prevIndex + entryCount, ownLast) },
   ),
   // oxide-kv (Rust), node.rs:1916: a follower commits up to the smaller of the leader's commit index and its own last index.
-  broken(
+  defineMutant(
     'commits-its-own-tail',
     'A follower commits up to the end of its own log, including entries that no append has verified.',
     { followerCommit: (leaderCommit, _verified, ownLast) => Math.min(leaderCommit, ownLast) },
   ),
   // oxide-kv (Rust), storage.rs:89: the response is sent without a sync. Also openraft ee460f37, redpanda #3003.
-  broken('promises-before-the-disk', 'Votes and acknowledgements are sent before they are durable.', {
+  defineMutant('promises-before-the-disk', 'Votes and acknowledgements are sent before they are durable.', {
     canSendReply: () => true,
   }),
   // etcd #14370 with one voter; openraft a9f696a9 with several.
-  broken('counts-its-own-memory', 'A leader counts its own copy of an entry before that is durable.', {
+  defineMutant('counts-its-own-memory', 'A leader counts its own copy of an entry before that is durable.', {
     ownMatch: (_durable, last) => last,
   }),
   // etcd #1207 and #1761, CCF #3723, oxide-kv (Rust) node.rs:1148.
-  broken('lets-match-go-back', 'A late acknowledgement lowers the match index of a follower.', {
+  defineMutant('lets-match-go-back', 'A late acknowledgement lowers the match index of a follower.', {
     matchAfter: (_match, acknowledged) => acknowledged,
   }),
   // openraft #1802: an entry was committed on two of five nodes.
-  broken('commits-one-short', 'An entry is committed with one copy fewer than a majority.', {
+  defineMutant('commits-one-short', 'An entry is committed with one copy fewer than a majority.', {
     replicatedIndex: (quorums, match) =>
       Math.min(
         ...quorums.map(
@@ -103,19 +107,19 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
       ),
   }),
   // Figure 8 of the paper. LogCabin #44, canonical/raft #220, CCF #3950, liferaft.
-  broken(
+  defineMutant(
     'commits-old-terms-by-counting',
     'A leader commits an entry of an earlier term because a majority holds it.',
     { canCommitByCounting: () => true },
   ),
   // This store had the bug when a flipped bit brought back entries that had been replaced. Also etcd #13509, #16220.
-  broken(
+  defineMutant(
     'commits-by-heartbeat',
     'A follower commits whatever a heartbeat says, although its damaged log may differ from what it acknowledged.',
     { heartbeatCommit: (commit) => commit },
   ),
   // etcd #7331, oxide-kv (Rust) become_leader: a new leader appends no no-op, and reads at the old commit index.
-  broken(
+  defineMutant(
     'reads-before-its-no-op',
     'A new leader serves reads at the commit index that it knew as a follower.',
     {
@@ -123,48 +127,48 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     },
   ),
   // oxide-kv (Rust), node.rs:1152; etcd #20418 has the same effect by a replayed request.
-  broken(
+  defineMutant(
     'trusts-an-older-probe',
     'A read is confirmed by replies to a heartbeat that was sent before the read.',
     { readRound: (lastSent) => lastSent },
   ),
-  broken(
+  defineMutant(
     'trusts-an-older-probe-for-others',
     'A read at a follower is confirmed by replies to a heartbeat that the leader sent before the request.',
     { readRound: (lastSent, asker) => (asker === 'leader' ? lastSent + 1 : lastSent) },
   ),
   // oxide-kv (Rust), node.rs:1152: the reply of any one peer is enough.
-  broken('trusts-one-peer', 'One reply confirms the leadership, whatever the size of the cluster.', {
+  defineMutant('trusts-one-peer', 'One reply confirms the leadership, whatever the size of the cluster.', {
     confirmedRound: (quorums, answered) => {
       const voters = [...new Set(quorums.flat())];
       return voters.map(answered).toSorted((a, b) => b - a)[1] ?? answered(voters[0] ?? 0);
     },
   }),
   // oxide-kv (Rust), request_votes: the peers of both configurations are counted together. etcd's raft.md shows the failing run.
-  broken(
+  defineMutant(
     'joint-counts-the-union',
     'In a joint configuration, one majority of all old and new voters together decides.',
     {
       quorums: ({ voters, outgoing }) => [[...new Set([...outgoing, ...voters])]],
     },
   ),
-  broken(
+  defineMutant(
     'new-voters-decide-alone',
     'A change of voters takes effect at once, without a majority of the old voters.',
     { quorums: ({ voters }) => [voters] },
   ),
   // openraft a10d9906 and d882e743.
-  broken('counts-learners', 'Learners count as voters in majorities.', {
+  defineMutant('counts-learners', 'Learners count as voters in majorities.', {
     quorums: ({ voters, outgoing, learners }) =>
       outgoing.length === 0 ? [[...voters, ...learners]] : [outgoing, [...voters, ...learners]],
   }),
   // Ongaro, raft-dev, July 2015: the bug in single-server changes; openraft #2051, axon #120.
-  broken(
+  defineMutant(
     'changes-members-too-soon',
     'A leader changes members before an earlier change, or any entry of its own term, is committed.',
     { canChangeConfig: () => true },
   ),
-  broken(
+  defineMutant(
     'never-steps-down',
     'A leader without a majority does not step down, and its clients keep waiting.',
     {
@@ -172,28 +176,32 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     },
   ),
   // hashicorp/raft #503, consul #3552: heartbeats went on for a minute while the disk hung.
-  broken(
+  defineMutant(
     'leads-without-its-disk',
     'A leader whose disk hangs does not step down, and its heartbeats prevent an election.',
     { isDiskTooSlow: () => false },
   ),
   // This store once treated a full disk as a slow one, so that nodes on one machine had no leader and served no reads.
-  broken(
+  defineMutant(
     'flees-from-a-full-disk',
     'A leader with a full disk steps down although all disks are full, and no other node can win.',
     { canOthersFormWriteQuorum: () => true },
   ),
   // raft-rs #234, etcd #12704: the vote request says that it is part of a transfer, but not of which one.
-  broken(
+  defineMutant(
     'obeys-a-late-transfer',
     'A voter votes for the target of a leadership transfer, even long after the leader aborted the transfer.',
     { canBypassLease: () => true },
   ),
-  broken('leases-through-a-transfer', 'A leader goes on reading by its lease during a leadership transfer.', {
-    canBaseLeaseOnRound: () => true,
-  }),
+  defineMutant(
+    'leases-through-a-transfer',
+    'A leader goes on reading by its lease during a leadership transfer.',
+    {
+      canBaseLeaseOnRound: () => true,
+    },
+  ),
   // jraft #34: there were two leaders for two seconds.
-  broken(
+  defineMutant(
     'counts-the-lease-from-the-answer',
     'A lease starts when the replies arrive, not when the heartbeats were sent.',
     {
@@ -201,70 +209,74 @@ export const BROKEN_RULES: readonly BrokenRule[] = [
     },
   ),
   // etcd-io/raft #166: the quorum is checked once per election timeout, so that it may be outdated by up to two.
-  broken(
+  defineMutant(
     'leases-for-two-timeouts',
     'A lease lasts until the next check of the quorum, longer than the promise of any voter.',
     { leaseExpiry: ({ sentMs, electionMs }) => sentMs + 2 * electionMs },
   ),
   // etcd and raft-rs count the ticks of each node, without a margin for clock drift.
-  broken(
+  defineMutant(
     'believes-every-clock',
     'A lease has no margin for clock drift, as if all clocks ran at the same speed.',
     { leaseExpiry: ({ sentMs, electionMs }) => sentMs + electionMs },
   ),
-  broken(
+  defineMutant(
     'forgets-its-promise-in-a-later-term',
     'A voter that learns of a later term forgets its promise to the leader, on which a lease may depend.',
     { promisedMs: ({ roleMs }) => roleMs },
   ),
   // etcd warns of this for ForgetLeader; a restart has the same effect.
-  broken(
+  defineMutant(
     'forgets-its-promise',
     'A restarted voter votes at once, although a lease may depend on its earlier promise.',
     { noVoteUntilAfterRestart: () => -Infinity },
   ),
   // oxide-kv (Rust), replay_logs: applies the whole write-ahead log after a restart.
-  broken('applies-the-whole-log', 'A restarted node applies its whole log, including uncommitted entries.', {
-    appliedAfterRestart: (_snapshot, last) => last,
-  }),
-  broken('forgets-its-vote', 'A restarted node has forgotten its vote.', {
+  defineMutant(
+    'applies-the-whole-log',
+    'A restarted node applies its whole log, including uncommitted entries.',
+    {
+      appliedAfterRestart: (_snapshot, last) => last,
+    },
+  ),
+  defineMutant('forgets-its-vote', 'A restarted node has forgotten its vote.', {
     voteAfterRestart: () => 0,
   }),
   // Alagappan et al., FAST 2018, found it in LogCabin and ZooKeeper: a damaged log is truncated, and nothing else is done.
-  broken(
+  defineMutant(
     'votes-with-half-a-log',
     'A node that lost the end of its log votes as if it had never acknowledged those entries.',
     { mustAbstain: () => false },
   ),
   // This store's leader once never probed below the match index, and so never repaired the follower.
-  broken(
+  defineMutant(
     'trusts-a-damaged-log',
     'A leader assumes that all entries left in the damaged log of a follower match its own.',
     { matchAfterLoss: (match, hint) => Math.min(match, hint.index) },
   ),
   // This store had the bug when its README allowed adding a wiped node again under its old id.
-  broken(
+  defineMutant(
     'trusts-an-empty-disk',
     'A node that was removed, wiped and added again votes with the old configuration in its log, as if it had never voted.',
     { lostBeforeJoining: () => ({ index: 0, term: 0 }) },
   ),
   // raft-core, and oxide-kv (Rust) node.rs:1972: any snapshot replaces the state machine, however old it is.
-  broken('takes-old-snapshots', 'A late snapshot rewinds the state machine to an earlier index.', {
+  defineMutant('takes-old-snapshots', 'A late snapshot rewinds the state machine to an earlier index.', {
     shouldInstallSnapshot: () => true,
   }),
   // openraft 674e78aa.
-  broken(
+  defineMutant(
     'keeps-a-conflicting-tail',
     'Entries after an installed snapshot stay although they conflict with it.',
     {
       shouldKeepLogAfterSnapshot: (ownTerm) => ownTerm !== undefined,
     },
   ),
-  broken('drops-an-agreeing-tail', 'An installed snapshot deletes acknowledged entries after it.', {
+  defineMutant('drops-an-agreeing-tail', 'An installed snapshot deletes acknowledged entries after it.', {
     shouldKeepLogAfterSnapshot: () => false,
   }),
 ];
 
-function broken(name: string, what: string, wrong: Partial<Rules>): BrokenRule {
+function defineMutant(name: string, what: string, wrong: Partial<Rules>): RuleMutant {
   return { name, what, rules: { ...RULES, ...wrong } };
 }

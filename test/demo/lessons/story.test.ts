@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
 import { tellStory } from '../../../src/demo/lessons/story.ts';
 import { layOut } from '../../../src/demo/web/space-time-layout.ts';
-import { BREAKABLE } from '../../../src/sim/mutants/index.ts';
+import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type {
   Frame,
@@ -15,9 +15,7 @@ import type {
 } from '../../../src/sim/time-travel/trace.ts';
 
 test('every rule that can be broken has a name and a source', () => {
-  expect(BREAKABLE.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual(
-    [],
-  );
+  expect(MUTANTS.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual([]);
   expect(describeRule('commits-old-terms-by-counting')).toMatchObject({
     name: 'current-term commit',
     section: '§5.4.2',

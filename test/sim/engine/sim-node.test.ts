@@ -3,7 +3,7 @@ import { getOf, valueIn } from '../../support/requests.ts';
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
-import { breaker } from '../../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { ENVELOPES } from '../../../src/net/codec.ts';
 import type { Envelope, Request } from '../../../src/net/protocol.ts';
 import {
@@ -37,7 +37,7 @@ type Up = Extract<HostResult, { readonly kind: 'up' }>;
 
 /** A node together with its clock. */
 class Rig {
-  readonly #node = new SimNode(new SimDisk({ seed: 'test' }), breaker);
+  readonly #node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
   readonly #plan: NodePlan;
   #nowMs = 0;
   #life = 0;
@@ -250,7 +250,7 @@ function createVoteTurn(term: number, before: readonly Envelope[]): HostCall {
 
 /** Returns the result of a turn in which the node votes while its power is cut. */
 function voteDuringPowerCut(broken: string | undefined): HostResult {
-  const node = new SimNode(new SimDisk({ seed: 'test' }), breaker);
+  const node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
   node.call({
     kind: 'start',
     plan: { ...PLAN, voters: [1, 2, 3], broken },

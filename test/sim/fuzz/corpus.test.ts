@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { BREAKABLE } from '../../../src/sim/mutants/index.ts';
+import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { corpusLine, failureOf, parseCorpus } from '../../support/corpus.ts';
 
 const CORPUS = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
@@ -43,7 +43,7 @@ describe('the corpus', () => {
 
   test('has a seed for every mutant', () => {
     const names = new Set(broken.map((entry) => entry.broken));
-    const breakable = BREAKABLE.map(({ name }) => name);
+    const breakable = MUTANTS.map(({ name }) => name);
     const missing = breakable.filter((name) => !names.has(name));
     expect(missing, 'find seeds for them: npm run tool -- corpus --find').toEqual([]);
   });

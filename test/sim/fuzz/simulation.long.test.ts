@@ -1,11 +1,11 @@
 /** Tests simulated runs of whole nodes. Most seeds are in the corpus. */
 import { describe, expect, test } from 'vitest';
-import { breaker } from '../../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
 import { createNodeRunner } from '../../../src/sim/fuzz/simulation.ts';
 
 function run(seed: number, omit: readonly number[] = []): RunResult {
-  return createNodeRunner('full')({ seed, omit: new Set(omit) }, breaker);
+  return createNodeRunner('full')({ seed, omit: new Set(omit) }, mutantRegistry);
 }
 
 /** This seed gives a short run with many kinds of faults. */
@@ -21,7 +21,10 @@ describe('a run', () => {
 
   test('has the same result with and without a trace', () => {
     const lines: string[] = [];
-    const traced = createNodeRunner('full')({ seed: SEED, trace: (line) => void lines.push(line) }, breaker);
+    const traced = createNodeRunner('full')(
+      { seed: SEED, trace: (line) => void lines.push(line) },
+      mutantRegistry,
+    );
     expect(traced).toEqual(sound);
     expect(lines.length).toBeGreaterThan(100);
   });
@@ -40,13 +43,13 @@ describe('a run', () => {
 describe('a run detects nodes that', () => {
   test.each(['cuts-on-every-append', 'commits-one-short'])('follow the broken rule %s', (broken) => {
     const failed = Array.from({ length: 40 }, (_, i) => i + 2).some(
-      (seed) => createNodeRunner('full')({ seed, broken }, breaker).failure !== undefined,
+      (seed) => createNodeRunner('full')({ seed, broken }, mutantRegistry).failure !== undefined,
     );
     expect(failed).toBe(true);
   });
 
   test('break a rule, and reports the faults that led to the violation', () => {
-    const { failure } = createNodeRunner('full')({ seed: 1, broken: 'commits-one-short' }, breaker);
+    const { failure } = createNodeRunner('full')({ seed: 1, broken: 'commits-one-short' }, mutantRegistry);
     expect(failure).toMatchObject({ invariant: expect.stringMatching(/^[a-z]+/), atMs: expect.any(Number) });
     const numbers = (failure?.script ?? []).map(({ number }) => number);
     expect(numbers).toEqual(numbers.toSorted((a, b) => a - b));

@@ -1,6 +1,6 @@
 /** Tests that the client history reveals a write that a mutant has lost. */
 import { afterEach, expect, test } from 'vitest';
-import { breaker } from '../../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
@@ -14,7 +14,7 @@ afterEach(async () => {
 
 async function start(broken?: string): Promise<Executor> {
   const cluster = await VirtualCluster.start({
-    breaker,
+    breaker: mutantRegistry,
     nodes: 5,
     seed: 3,
     ...(broken === undefined ? {} : { broken }),

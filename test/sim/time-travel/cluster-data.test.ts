@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { breaker } from '../../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -26,7 +26,7 @@ const SCRIPT = [
 ];
 
 async function computeRunHash(options: Partial<VirtualClusterOptions>): Promise<string> {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, breaker, ...options });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, breaker: mutantRegistry, ...options });
   onTestFinished(() => cluster.stop());
   const stage = new Executor(cluster);
   onTestFinished(() => stage.close());

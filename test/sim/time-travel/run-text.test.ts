@@ -10,7 +10,7 @@ import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import type { VirtualAction } from '../../../src/sim/time-travel/api.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { breaker } from '../../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { decodeUtf8, utf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
@@ -38,7 +38,7 @@ async function perform(cluster: VirtualCluster, commands: readonly string[]): Pr
 async function replay(
   run: SharedRun,
 ): Promise<{ readonly cluster: VirtualCluster; readonly stage: Executor }> {
-  const cluster = await VirtualCluster.start({ ...run, breaker, isForReplay: true });
+  const cluster = await VirtualCluster.start({ ...run, breaker: mutantRegistry, isForReplay: true });
   const stage = await perform(cluster, []);
   await cluster.play(run);
   return { cluster, stage };
@@ -115,7 +115,7 @@ describe('a run as text', () => {
   });
 
   test('preserves the mutant, the single-entry option and power cuts', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker: mutantRegistry });
     const beginning = {
       nodes: 3,
       seed: 1,
@@ -144,7 +144,7 @@ describe('a run as text', () => {
 
   test('is rejected if it names an unknown mutant', async () => {
     const run = await decodeRun(await encodeRun({ ...createRun(), broken: 'no-such-rule' }));
-    const options = { ...run, breaker, isToPlay: true };
+    const options = { ...run, breaker: mutantRegistry, isToPlay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });
 
@@ -172,7 +172,7 @@ describe('a run as text', () => {
   });
 
   test('can end at a past moment that the user is viewing', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker: mutantRegistry });
     await perform(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
     const { atMs } = first.view();
     while (first.view().atMs > atMs / 2) first.time.steer('turnBack');

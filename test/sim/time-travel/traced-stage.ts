@@ -1,7 +1,7 @@
 /** A traced cluster for tests, driven by the lines of a script or by random faults. */
 import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { breaker } from '../../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
@@ -13,7 +13,13 @@ export async function withExecutor<T>(
   beginning: Partial<RunSetup>,
   use: (executor: Executor, cluster: VirtualCluster) => Promise<T>,
 ): Promise<T> {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, isTraced: true, breaker, ...beginning });
+  const cluster = await VirtualCluster.start({
+    nodes: 3,
+    seed: 1,
+    isTraced: true,
+    breaker: mutantRegistry,
+    ...beginning,
+  });
   const executor = new Executor(cluster);
   try {
     return await use(executor, cluster);

@@ -6,7 +6,7 @@ import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
 import { compareLogs, adoptLog } from '../../../../src/sim/fuzz/core/survivors.ts';
 import { encodeCommand } from '../../../../src/sim/fuzz/core/model-log.ts';
-import { breaker } from '../../../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
 import { Random } from '../../../../src/lib/random.ts';
 import { SAFETY_HOOKS } from '../../../../src/node/safety-hooks.ts';
 import { type Entry, makeEntry } from '../../../../src/raft/entry.ts';
@@ -109,7 +109,7 @@ describe('the model of the log', () => {
   it.each(['cuts-only-in-memory', 'never-syncs'])(
     'differs from a log with a broken safety hook: %s',
     (name) => {
-      const { safetyHooks } = breaker(name);
+      const { safetyHooks } = mutantRegistry(name);
       expect(() => {
         for (let seed = 1; seed <= 20; seed++) play(`real log ${seed}`, safetyHooks);
       }).toThrow();
@@ -182,9 +182,9 @@ describe('runLog()', () => {
     { timeout: 180_000 },
     () => {
       for (let seed = 1; seed <= often(30); seed++) {
-        const { report, failure } = runLog({ seed }, breaker);
+        const { report, failure } = runLog({ seed }, mutantRegistry);
         expect(failure, `seed ${seed}`).toBeUndefined();
-        if (seed === 1) expect(runLog({ seed }, breaker).report, `seed ${seed}`).toEqual(report);
+        if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
       }
     },
   );
@@ -195,6 +195,6 @@ describe('runLog()', () => {
     ['forgets-the-directory', 1],
   ])('detects a log with a broken safety hook: %s', { timeout: 180_000 }, (broken, first) => {
     const seeds = Array.from({ length: 60 }, (_, i) => first + i);
-    expect(seeds.some((seed) => runLog({ seed, broken }, breaker).failure !== undefined)).toBe(true);
+    expect(seeds.some((seed) => runLog({ seed, broken }, mutantRegistry).failure !== undefined)).toBe(true);
   });
 });

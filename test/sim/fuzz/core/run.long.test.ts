@@ -2,7 +2,7 @@
  * Tests that the simulator of the Raft core is deterministic, raises no false alarms, reaches rare paths, and finds broken rules.
  */
 import { describe, expect, it } from 'vitest';
-import { breaker } from '../../../../src/sim/mutants/index.ts';
+import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
 import { type CorePlan, planCore } from '../../../../src/sim/fuzz/core/plan.ts';
 import { runCore, runPlan } from '../../../../src/sim/fuzz/core/run.ts';
 import type { RunResult } from '../../../../src/sim/fuzz/report.ts';
@@ -16,7 +16,7 @@ const PATHS_MIN = 100;
 const TIMEOUT_MS = 180_000;
 
 function run(seed: number, omit: readonly number[] = []): RunResult {
-  return runCore({ seed, omit: new Set(omit) }, breaker);
+  return runCore({ seed, omit: new Set(omit) }, mutantRegistry);
 }
 
 describe('runCore()', () => {
@@ -41,7 +41,7 @@ describe('runCore()', () => {
   );
 
   it('omits exactly the faults that it is told to omit', () => {
-    const whole = runCore({ seed: 1, broken: 'forgets-its-vote' }, breaker);
+    const whole = runCore({ seed: 1, broken: 'forgets-its-vote' }, mutantRegistry);
     const { faults } = planCore(1);
     const numbers = faults.map(({ number }) => number);
     expect(numbers).toEqual(faults.map((_, i) => i + 1));
@@ -49,7 +49,7 @@ describe('runCore()', () => {
     expect(first !== undefined && second !== undefined && third !== undefined).toBe(true);
     const { failure } = runCore(
       { seed: 1, broken: 'commits-one-short', omit: new Set([first ?? 0]) },
-      breaker,
+      mutantRegistry,
     );
     expect(failure?.script.map(({ number }) => number)).not.toContain(first);
     expect(whole.report.hash).not.toBe(run(1, [third ?? 0]).report.hash);
@@ -60,7 +60,7 @@ describe('runCore()', () => {
 
   it('traces each event as a line', () => {
     const lines: string[] = [];
-    runCore({ seed: 3, broken: 'commits-one-short', trace: (line) => void lines.push(line) }, breaker);
+    runCore({ seed: 3, broken: 'commits-one-short', trace: (line) => void lines.push(line) }, mutantRegistry);
     expect(lines.some((line) => line.includes('⇒ leader in term 1: won term 1'))).toBe(true);
     expect(lines.every((line) => /^ *\d+\.\d{3} {2}\S/.test(line))).toBe(true);
   });
@@ -80,7 +80,7 @@ describe('broken rules are found', () => {
     '%s: %s',
     (broken, invariant) => {
       for (let seed = 1; seed <= 60; seed++) {
-        const { failure } = runCore({ seed, broken }, breaker);
+        const { failure } = runCore({ seed, broken }, mutantRegistry);
         if (failure === undefined) continue;
         expect(failure.invariant, `seed ${seed}: ${failure.message}`).toBe(invariant);
         return;
@@ -111,7 +111,7 @@ function withLeases(seed: number, leaseDrift: number): CorePlan {
 }
 
 function failureOf(seed: number, drift: number): string | undefined {
-  return runPlan(withLeases(seed, drift), { seed }, breaker).failure?.invariant;
+  return runPlan(withLeases(seed, drift), { seed }, mutantRegistry).failure?.invariant;
 }
 
 describe('lease reads', () => {
