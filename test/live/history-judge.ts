@@ -1,6 +1,6 @@
 /** Checks the histories of a torture run for linearizability, one group of keys at a time, and explains any violation. */
 import { type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
-import { type Verdict, judgeHistory } from '../../src/sim/linearizability/check.ts';
+import { type CheckResult, checkHistory } from '../../src/sim/linearizability/check.ts';
 import type { Group } from './recorder.ts';
 
 /** The first check is short, so that it never blocks the clients in the same thread for long. */
@@ -26,7 +26,7 @@ export class HistoryChecker {
 
   /** Checks a complete group, and returns its violations. A hard group is deferred to {@link HistoryChecker.checkDeferred}. */
   check(group: Group): readonly string[] {
-    const verdict = judgeHistory(group.operations, { stepsMax: QUICK_STEPS_MAX });
+    const verdict = checkHistory(group.operations, { stepsMax: QUICK_STEPS_MAX });
     if (verdict.kind !== 'undecided') return this.#recordVerdict(group.operations, verdict);
     if (this.#deferred.length < HARD_GROUPS_MAX) this.#deferred.push(group.operations);
     else this.#undecided += 1;
@@ -36,7 +36,7 @@ export class HistoryChecker {
   /** Checks the deferred groups with a higher step limit, and returns their violations. */
   checkDeferred(isOver: () => boolean): readonly string[] {
     return this.#deferred.splice(0).flatMap((operations) => {
-      const verdict = judgeHistory(operations, { stepsMax: HARD_STEPS_MAX, isOver });
+      const verdict = checkHistory(operations, { stepsMax: HARD_STEPS_MAX, isOver });
       if (verdict.kind !== 'undecided') return this.#recordVerdict(operations, verdict);
       this.#undecided += 1;
       return [];
@@ -45,7 +45,7 @@ export class HistoryChecker {
 
   #recordVerdict(
     operations: readonly Operation[],
-    verdict: Exclude<Verdict, { readonly kind: 'undecided' }>,
+    verdict: Exclude<CheckResult, { readonly kind: 'undecided' }>,
   ): readonly string[] {
     this.#checked += operations.length;
     if (verdict.kind === 'linearizable') return [];

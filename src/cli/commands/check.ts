@@ -9,7 +9,7 @@ import {
   HistoryReader,
   type Operation,
 } from '../../sim/linearizability/history.ts';
-import { judgeHistory, STEPS_MAX, type Verdict } from '../../sim/linearizability/check.ts';
+import { checkHistory, STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
@@ -47,7 +47,7 @@ export const command: CliCommand = {
       throw asMalformed(error);
     });
     const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
-    const verdict = judgeHistory(history, {
+    const verdict = checkHistory(history, {
       stepsMax: budgetMs === undefined ? STEPS_MAX : Number.MAX_SAFE_INTEGER,
       isOver: () => performance.now() > deadlineMs,
       onProgress: (judged) => progress.show(`Checked ${judged} of ${history.length} operations`),
@@ -81,7 +81,7 @@ function asMalformed(error: unknown): unknown {
   return new CommandError('bad_request', message, { cause: error, exitCode: EXIT_MALFORMED });
 }
 
-function jsonOf(verdict: Verdict, history: readonly Operation[]): object {
+function jsonOf(verdict: CheckResult, history: readonly Operation[]): object {
   const operations = history.length;
   switch (verdict.kind) {
     case 'linearizable':
@@ -101,7 +101,7 @@ function jsonOf(verdict: Verdict, history: readonly Operation[]): object {
   }
 }
 
-function linesOf(verdict: Verdict, history: readonly Operation[]): readonly string[] {
+function linesOf(verdict: CheckResult, history: readonly Operation[]): readonly string[] {
   const noun = history.length === 1 ? 'operation' : 'operations';
   const count = `${history.length.toLocaleString('en')} ${noun}`;
   switch (verdict.kind) {

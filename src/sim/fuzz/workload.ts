@@ -2,7 +2,7 @@
  * The simulated clients of a run. They share only a few keys, so that their operations conflict. The workload sends requests
  * through a function, and is independent of the scheduler.
  */
-import { judgeHistory } from '../linearizability/check.ts';
+import { checkHistory } from '../linearizability/check.ts';
 import { HistoryClock, type Operation } from '../linearizability/history.ts';
 import { Random } from '../../lib/random.ts';
 import type { RunPlan } from './generate.ts';
@@ -86,7 +86,7 @@ export class Workload implements ClientContext {
 
   /** Checks that the history is linearizable, and throws if it is not. Returns false if the check takes too long to decide. */
   checkLinearizable(): boolean {
-    const verdict = judgeHistory(this.history);
+    const verdict = checkHistory(this.history);
     if (verdict.kind !== 'violation') return verdict.kind === 'linearizable';
     const { lines, reason } = verdict.explanation;
     return fail('linearizable read', `${lines.map(({ text }) => text).join('; ')}: ${reason}`);

@@ -5,12 +5,12 @@
  * Keys are checked independently, unless transactions join them: a history is linearizable if and only if the subhistory of
  * each object is (Herlihy and Wing, theorem 1). Joined keys count as one object.
  */
-import { type Operation, stepsOf } from './history.ts';
+import { type Operation, listSteps } from './history.ts';
 import { decide } from './search.ts';
-import { type InitialState, matters } from './moves.ts';
+import { type InitialState, isRelevant } from './moves.ts';
 import { type Explanation, explain } from './explanation.ts';
 
-export interface JudgeOptions {
+export interface CheckOptions {
   /** Use `unknown` if the history is the end of a longer one. The default is `empty`. */
   readonly initialState?: InitialState;
   /** The maximum number of moves to try in total. The result for a given history and limit is deterministic. */
@@ -18,10 +18,10 @@ export interface JudgeOptions {
   /** Polled periodically. Returning true ends the check with `undecided`, unless a violation was already found. */
   readonly isOver?: () => boolean;
   /** Called after each group of keys with the number of operations checked so far. */
-  readonly onProgress?: (judged: number) => void;
+  readonly onProgress?: (checkedCount: number) => void;
 }
 
-export type Verdict =
+export type CheckResult =
   | { readonly kind: 'linearizable' }
   /** The history is not linearizable. The explanation is for the first group of keys in which a violation was found. */
   | { readonly kind: 'violation'; readonly keys: readonly string[]; readonly explanation: Explanation }
@@ -38,12 +38,12 @@ export const STEPS_MAX = 10_000_000;
 const FIRST_STEPS = 20_000;
 
 /** Checks a history, whose operations may come in any order. */
-export function judgeHistory(history: readonly Operation[], options: JudgeOptions = {}): Verdict {
+export function checkHistory(history: readonly Operation[], options: CheckOptions = {}): CheckResult {
   const { initialState = 'empty', stepsMax = STEPS_MAX } = options;
   const isOver = options.isOver ?? (() => false);
-  let left = groupsOf(history);
+  let left = groupByKeys(history);
   let steps = 0;
-  let judged = 0;
+  let checkedCount = 0;
   for (let share = FIRST_STEPS; left.length > 0 && steps < stepsMax && !isOver(); share *= 10) {
     const hard: Group[] = [];
     for (const group of left) {
@@ -59,7 +59,7 @@ export function judgeHistory(history: readonly Operation[], options: JudgeOption
           explanation: explain({ operations, steps: result.steps, history, initialState }),
         };
       }
-      if (result?.kind === 'linearizable') options.onProgress?.((judged += group.operations.length));
+      if (result?.kind === 'linearizable') options.onProgress?.((checkedCount += group.operations.length));
       else hard.push(group);
     }
     left = hard;
@@ -74,13 +74,13 @@ interface Group {
 }
 
 /** Groups the keys that transactions join, with their operations. Groups and keys are in the order of their first appearance. */
-function groupsOf(history: readonly Operation[]): readonly Group[] {
-  const kept = history.filter(matters);
+function groupByKeys(history: readonly Operation[]): readonly Group[] {
+  const kept = history.filter(isRelevant);
   /** Joined keys share one list. */
   const lists = new Map<string, string[]>();
   for (const { action } of kept) {
     let joined: string[] = [];
-    for (const { key } of stepsOf(action)) {
+    for (const { key } of listSteps(action)) {
       const own = lists.get(key) ?? [key];
       lists.set(key, own);
       if (own === joined) continue;
@@ -99,7 +99,7 @@ function groupsOf(history: readonly Operation[]): readonly Group[] {
     else group.keys.push(key);
   }
   for (const operation of kept) {
-    const [step] = stepsOf(operation.action);
+    const [step] = listSteps(operation.action);
     if (step !== undefined) groups.get(lists.get(step.key))?.operations.push(operation);
   }
   return [...groups.values()];

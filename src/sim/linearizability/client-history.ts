@@ -7,14 +7,14 @@
  * linearizable.
  */
 import type { Clock } from '../../client/clock.ts';
-import { type Action, endOf, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
-import { judgeHistory } from './check.ts';
+import { type Action, getEnd, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
+import { checkHistory } from './check.ts';
 import type { Explanation } from './explanation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import { utf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { hadNoEffect } from '../../lib/errors.ts';
-import { WriteTally } from './tally.ts';
+import { RewindableCounter } from './tally.ts';
 
 /** At least this many ended operations of a key are kept. */
 const KEPT_MIN = 32;
@@ -33,7 +33,7 @@ const MOMENT_MS = 0.001;
 const STEPS_MAX = 20_000;
 
 /** The result of checking all responses so far. */
-export interface HistoryVerdict {
+export interface HistoryStatus {
   /** The number of requests that succeeded or were rejected. */
   readonly answerCount: number;
   /** The first responses that contradict each other in every possible order, if there are any. */
@@ -51,17 +51,17 @@ export const PROCESSES: Readonly<Record<Source, number>> = { screen: 1, load: 2,
  * A step with its response. `revision` is the revision of the store after a put or at a read. `modRevision` is the revision of
  * the value that was read.
  */
-export type Observed = Step & { readonly revision?: number; readonly modRevision?: number };
+export type ObservedStep = Step & { readonly revision?: number; readonly modRevision?: number };
 
 /** Records requests, and checks their responses. */
 export interface History {
-  readonly verdict: HistoryVerdict;
-  /** Sends a request and records it. `answered` adds the response to the step. */
+  readonly verdict: HistoryStatus;
+  /** Sends a request and records it. `withResponse` adds the response to the step. */
   record<T>(
     source: Source,
     step: Step,
-    ask: () => Promise<T>,
-    answered?: (answer: T) => Observed,
+    send: () => Promise<T>,
+    withResponse?: (response: T) => ObservedStep,
   ): Promise<T>;
 }
 
@@ -76,10 +76,10 @@ interface KeyHistory {
   ended: Operation[];
   /** Beyond this number, old operations are dropped. */
   endedMax: number;
-  readonly underWay: Set<Operation>;
+  readonly pending: Set<Operation>;
   /** Whether writes that may still take effect were dropped. */
   hasGaps: boolean;
-  isJudged: boolean;
+  isChecked: boolean;
 }
 
 /** The history of all clients that report to it. */
@@ -91,7 +91,7 @@ export class ClientHistory implements History {
   readonly #unsure = new Set<string>();
   /** Whether every write was recorded. Otherwise a contradiction may just be a write that is missing. */
   #seesAll = true;
-  readonly #answers = new WriteTally();
+  readonly #responses = new RewindableCounter();
   #contradiction: Explanation | undefined;
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
@@ -99,10 +99,10 @@ export class ClientHistory implements History {
   }
 
   /** Checks the operations that are new since the last call, and returns the result. */
-  get verdict(): HistoryVerdict {
-    for (const [key, history] of this.#keys) this.#judge(key, history);
+  get verdict(): HistoryStatus {
+    for (const [key, history] of this.#keys) this.#check(key, history);
     return {
-      answerCount: this.#answers.count,
+      answerCount: this.#responses.count,
       contradiction: this.#contradiction,
       unsure: [...this.#unsure],
     };
@@ -116,14 +116,14 @@ export class ClientHistory implements History {
     const now = this.#stamps.stamp(atMs + MOMENT_MS);
     this.#contradiction = undefined;
     this.#unsure.clear();
-    this.#answers.rewind(atMs);
+    this.#responses.rewind(atMs);
     for (const history of this.#keys.values()) {
-      const begun = [...history.ended, ...history.underWay].filter(({ start }) => start <= now);
-      history.underWay.clear();
+      const begun = [...history.ended, ...history.pending].filter(({ start }) => start <= now);
+      history.pending.clear();
       history.ended = begun.flatMap((operation) =>
-        operation.end !== undefined && operation.end <= now ? [operation] : unanswered(operation),
+        operation.end !== undefined && operation.end <= now ? [operation] : withoutResponse(operation),
       );
-      history.isJudged = false;
+      history.isChecked = false;
     }
   }
 
@@ -134,23 +134,23 @@ export class ClientHistory implements History {
 
   /** Records a request that is about to be sent. */
   begin(source: Source, step: Step): RecordedRequest {
-    const action = shortened(step);
+    const action = shortenStep(step);
     const { key } = action;
-    const history = this.#historyOf(key);
+    const history = this.#touchHistory(key);
     const start = this.#stamps.stamp(this.#clock.nowMs());
     const process = PROCESSES[source];
     const open: Operation = { process, action, start, end: undefined, outcome: 'unknown' };
-    history.underWay.add(open);
-    history.isJudged = false;
+    history.pending.add(open);
+    history.isChecked = false;
     return {
-      end: (outcome, answered) => {
-        history.underWay.delete(open);
-        if (outcome !== 'unknown') this.#answers.add(this.#clock.nowMs());
+      end: (outcome, withResponse) => {
+        history.pending.delete(open);
+        if (outcome !== 'unknown') this.#responses.add(this.#clock.nowMs());
         const end = outcome === 'ok' ? this.#stamps.stamp(this.#clock.nowMs()) : undefined;
         // A request without effect, or a read without a response, does not constrain the order.
-        if (outcome === 'fail' || (outcome === 'unknown' && answered.kind === 'get')) return;
-        history.ended.push({ process, action: shortened(answered), start, end, outcome });
-        history.isJudged = false;
+        if (outcome === 'fail' || (outcome === 'unknown' && withResponse.kind === 'get')) return;
+        history.ended.push({ process, action: shortenStep(withResponse), start, end, outcome });
+        history.isChecked = false;
         if (history.ended.length > history.endedMax) this.#shorten(key, history);
       },
     };
@@ -159,23 +159,23 @@ export class ClientHistory implements History {
   async record<T>(
     source: Source,
     step: Step,
-    ask: () => Promise<T>,
-    answered: (answer: T) => Step = () => step,
+    send: () => Promise<T>,
+    withResponse: (response: T) => Step = () => step,
   ): Promise<T> {
     const recording = this.begin(source, step);
     try {
-      const answer = await ask();
-      recording.end('ok', answered(answer));
-      return answer;
+      const response = await send();
+      recording.end('ok', withResponse(response));
+      return response;
     } catch (error) {
       recording.end(hadNoEffect(error) ? 'fail' : 'unknown', step);
       throw error;
     }
   }
 
-  #historyOf(key: string): KeyHistory {
+  #touchHistory(key: string): KeyHistory {
     const known = this.#keys.get(key);
-    const history = known ?? newHistory();
+    const history = known ?? createHistory();
     this.#keys.delete(key);
     this.#keys.set(key, history);
     const [oldest] = this.#keys;
@@ -184,23 +184,23 @@ export class ClientHistory implements History {
   }
 
   #forget(key: string, history: KeyHistory): void {
-    this.#judge(key, history);
+    this.#check(key, history);
     this.#keys.delete(key);
     // A pending write would be missing if the key is used again.
     if (
       history.hasGaps ||
-      history.underWay.size > 0 ||
+      history.pending.size > 0 ||
       history.ended.some(({ outcome }) => outcome === 'unknown')
     )
       this.#seesAll = false;
   }
 
-  #judge(key: string, history: KeyHistory): void {
-    if (history.isJudged) return;
-    history.isJudged = true;
+  #check(key: string, history: KeyHistory): void {
+    if (history.isChecked) return;
+    history.isChecked = true;
     if (this.#contradiction !== undefined || this.#unsure.has(key)) return;
-    const operations = [...history.ended, ...history.underWay];
-    const verdict = judgeHistory(operations, { initialState: 'unknown', stepsMax: STEPS_MAX });
+    const operations = [...history.ended, ...history.pending];
+    const verdict = checkHistory(operations, { initialState: 'unknown', stepsMax: STEPS_MAX });
     if (verdict.kind === 'linearizable') return;
     if (verdict.kind === 'violation' && this.#seesAll && !history.hasGaps)
       this.#contradiction = verdict.explanation;
@@ -209,8 +209,8 @@ export class ClientHistory implements History {
 
   /** Drops all operations before the last response that alone determines the value of the key. */
   #shorten(key: string, history: KeyHistory): void {
-    this.#judge(key, history);
-    const first = lastFixed(history)?.start ?? 0n;
+    this.#check(key, history);
+    const first = findLastDetermining(history)?.start ?? 0n;
     const kept = history.ended.filter(({ outcome, start }) => outcome === 'unknown' || start >= first);
     history.hasGaps ||= kept.length > KEPT_MAX;
     history.ended = kept.slice(-KEPT_MAX);
@@ -219,29 +219,29 @@ export class ClientHistory implements History {
 }
 
 /** Returns the operation as it was before its response. A pending read is dropped, because it does not constrain the order. */
-function unanswered(operation: Operation): readonly Operation[] {
+function withoutResponse(operation: Operation): readonly Operation[] {
   return operation.action.kind === 'get' ? [] : [{ ...operation, end: undefined, outcome: 'unknown' }];
 }
 
-function newHistory(): KeyHistory {
-  return { ended: [], endedMax: 2 * KEPT_MIN, underWay: new Set(), hasGaps: false, isJudged: true };
+function createHistory(): KeyHistory {
+  return { ended: [], endedMax: 2 * KEPT_MIN, pending: new Set(), hasGaps: false, isChecked: true };
 }
 
 /**
  * Finds the last operation after which the value of the key was certain, because no other was pending. The latest `KEPT_MIN`
  * operations are excluded.
  */
-function lastFixed({ ended, underWay }: KeyHistory): Operation | undefined {
+function findLastDetermining({ ended, pending }: KeyHistory): Operation | undefined {
   const certain = ended.filter(({ outcome }) => outcome === 'ok');
-  let nextStart = [...underWay].reduce<bigint | undefined>(
+  let nextStart = [...pending].reduce<bigint | undefined>(
     (first, { start }) => earlier(first, start),
     undefined,
   );
   for (const [i, operation] of [...certain.entries()].toReversed()) {
     const isAlone =
-      (nextStart === undefined || endOf(operation) < nextStart) &&
-      (i === 0 || endOf(at(certain, i - 1)) < operation.start);
-    if (isAlone && i < certain.length - KEPT_MIN && fixes(operation.action)) return operation;
+      (nextStart === undefined || getEnd(operation) < nextStart) &&
+      (i === 0 || getEnd(at(certain, i - 1)) < operation.start);
+    if (isAlone && i < certain.length - KEPT_MIN && isValueDetermining(operation.action)) return operation;
     nextStart = earlier(nextStart, operation.start);
   }
   return undefined;
@@ -252,33 +252,33 @@ function earlier(a: bigint | undefined, b: bigint): bigint {
 }
 
 /** Whether this operation determines the value of its key. */
-function fixes(action: Action): boolean {
+function isValueDetermining(action: Action): boolean {
   return action.kind !== 'txn' && (action.kind !== 'cas' || action.swapped === true);
 }
 
 /** Truncates the long keys and values of a step, and keeps its other fields. */
-export function shortened(step: Step): Step {
-  const key = shortText(step.key);
+export function shortenStep(step: Step): Step {
+  const key = shortenText(step.key);
   switch (step.kind) {
     case 'get':
-      return { ...step, key, value: step.value && shortText(step.value) };
+      return { ...step, key, value: step.value && shortenText(step.value) };
     case 'set':
-      return { ...step, key, value: shortText(step.value) };
+      return { ...step, key, value: shortenText(step.value) };
     case 'delete':
       return { ...step, key };
     case 'cas':
       return {
         ...step,
         key,
-        expected: step.expected && shortText(step.expected),
-        value: shortText(step.value),
+        expected: step.expected && shortenText(step.expected),
+        value: shortenText(step.value),
       };
     default:
       return unreachable(step);
   }
 }
 
-function shortText(text: string): string {
+function shortenText(text: string): string {
   if (text.length <= CHARACTERS_MAX) return text;
   return `${text.slice(0, CHARACTERS_MAX)}… ${crc32(utf8(text)).toString(16)}`;
 }

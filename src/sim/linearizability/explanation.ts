@@ -3,9 +3,9 @@
  * stuck. This code runs only after a check has found a violation.
  */
 import { unreachable } from '../../lib/assert.ts';
-import { compareTimes, type Operation, type Step, stepsOf } from './history.ts';
+import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
 import { type InitialState, compile, type Moves } from './moves.ts';
-import { deadEnd } from './search.ts';
+import { findDeadEnd } from './search.ts';
 import { shrink, type Suspect, type Suspects } from './shrink.ts';
 
 /** Why a history is not linearizable. */
@@ -39,37 +39,37 @@ interface Violation {
 export function explain({ operations, initialState, steps, history }: Violation): Explanation {
   const suspects = shrink(operations, steps, initialState);
   // A value that no operation wrote may be an initial one, unless the keys were absent at first.
-  const unexplained = initialState === 'empty' ? unexplainedValue(suspects.list, history) : undefined;
-  return unexplained ?? { lines: suspects.list.map(line), reason: stuckReason(suspects) };
+  const unexplained = initialState === 'empty' ? findUnexplainedValue(suspects.list, history) : undefined;
+  return unexplained ?? { lines: suspects.list.map(createLine), reason: describeDeadEnd(suspects) };
 }
 
-function line({ original, weaker }: Suspect): ExplanationLine {
+function createLine({ original, weaker }: Suspect): ExplanationLine {
   const hasResponse = original.outcome === 'ok';
-  const steps = stepsOf(weaker.action);
-  const texts = steps.map((step) => stepText(step, hasResponse));
-  const left = stepsOf(original.action).length - steps.length;
+  const steps = listSteps(weaker.action);
+  const texts = steps.map((step) => formatStep(step, hasResponse));
+  const left = listSteps(original.action).length - steps.length;
   if (left > 0) texts.push(`${left} more`);
   const text = `${original.action.kind === 'txn' ? 'at one moment: ' : ''}${texts.join(', ')}`;
-  return { operation: original, text: hasResponse ? text : `${text}: ${outcomeText(original)}` };
+  return { operation: original, text: hasResponse ? text : `${text}: ${formatOutcome(original)}` };
 }
 
-function outcomeText({ outcome }: Operation): string {
+function formatOutcome({ outcome }: Operation): string {
   return outcome === 'unknown' ? 'outcome unknown' : 'certainly without effect';
 }
 
-function stepText(step: Step, hasResponse: boolean): string {
-  const key = quoted(step.key);
+function formatStep(step: Step, hasResponse: boolean): string {
+  const key = quote(step.key);
   switch (step.kind) {
     case 'get':
-      return hasResponse ? `get ${key} saw ${quoted(step.value)}` : `get ${key}`;
+      return hasResponse ? `get ${key} saw ${quote(step.value)}` : `get ${key}`;
     case 'set':
-      return `set ${key} to ${quoted(step.value)}`;
+      return `set ${key} to ${quote(step.value)}`;
     case 'delete': {
       const answer = step.existed === true ? ', which was there' : ', which was not there';
       return `delete ${key}${hasResponse && step.existed !== undefined ? answer : ''}`;
     }
     case 'cas': {
-      const text = `cas ${key} from ${quoted(step.expected)} to ${quoted(step.value)}`;
+      const text = `cas ${key} from ${quote(step.expected)} to ${quote(step.value)}`;
       return hasResponse && step.swapped !== undefined
         ? `${text} ${step.swapped ? 'done' : 'refused'}`
         : text;
@@ -81,39 +81,39 @@ function stepText(step: Step, hasResponse: boolean): string {
 
 const SHOWN_CHARACTERS_MAX = 40;
 
-function quoted(value: string | undefined): string {
+function quote(value: string | undefined): string {
   if (value === undefined) return 'nothing';
   const isLong = value.length > SHOWN_CHARACTERS_MAX;
   return JSON.stringify(isLong ? `${value.slice(0, SHOWN_CHARACTERS_MAX)}…` : value);
 }
 
 /** Looks for the simplest explanation, which is a value that no operation can have written in time. */
-function unexplainedValue(
+function findUnexplainedValue(
   suspects: readonly Suspect[],
   history: readonly Operation[],
 ): Explanation | undefined {
   for (const suspect of suspects) {
     const { original, weaker } = suspect;
     if (original.outcome !== 'ok') continue;
-    for (const [index, step] of stepsOf(weaker.action).entries()) {
-      const value = neededValue(step);
-      const own = stepsOf(weaker.action).slice(0, index);
+    for (const [index, step] of listSteps(weaker.action).entries()) {
+      const value = getRequiredValue(step);
+      const own = listSteps(weaker.action).slice(0, index);
       if (value === undefined || own.some((earlier) => earlier.key === step.key)) continue;
-      const writers = history.filter((other) => other !== original && mayWrite(other, step.key, value));
+      const writers = history.filter((other) => other !== original && canWrite(other, step.key, value));
       const origins = writers.filter(hasEffect);
       if (origins.some(({ start }) => start <= (original.end ?? start))) continue;
       const [origin] = origins.length > 0 ? origins.toSorted(byStart) : writers;
       const witness = origin === undefined ? [] : [{ original: origin, weaker: origin }];
       const shown = [suspect, ...witness].toSorted((a, b) => byStart(a.original, b.original));
       const [by, of] = [shown.indexOf(suspect) + 1, shown.length - shown.indexOf(suspect)];
-      const found = `#${by} found ${quoted(value)} in ${quoted(step.key)}`;
-      return { lines: shown.map(line), reason: `${found}, ${originText(origin, of)}` };
+      const found = `#${by} found ${quote(value)} in ${quote(step.key)}`;
+      return { lines: shown.map(createLine), reason: `${found}, ${describeOrigin(origin, of)}` };
     }
   }
   return undefined;
 }
 
-function originText(origin: Operation | undefined, number: number): string {
+function describeOrigin(origin: Operation | undefined, number: number): string {
   if (origin === undefined) return 'which no operation wrote';
   if (!hasEffect(origin)) return `and #${number}, which would have written it, certainly had no effect`;
   return `and ended before #${number} began to write it`;
@@ -130,13 +130,13 @@ function byStart(a: Operation, b: Operation): number {
 }
 
 /** Returns the value that the key certainly had at this step, or undefined if the value is unknown or the key was absent. */
-function neededValue(step: Step): string | undefined {
+function getRequiredValue(step: Step): string | undefined {
   if (step.kind === 'get') return step.value;
   return step.kind === 'cas' && step.swapped === true ? step.expected : undefined;
 }
 
-function mayWrite({ action }: Operation, key: string, value: string): boolean {
-  return stepsOf(action).some(
+function canWrite({ action }: Operation, key: string, value: string): boolean {
+  return listSteps(action).some(
     (step) => (step.kind === 'set' || step.kind === 'cas') && step.key === key && step.value === value,
   );
 }
@@ -144,40 +144,44 @@ function mayWrite({ action }: Operation, key: string, value: string): boolean {
 const DEAD_END_STEPS_MAX = 500_000;
 
 /** Describes the longest valid order, and why no operation can come next. */
-function stuckReason({ list: suspects, initialState }: Suspects): string {
+function describeDeadEnd({ list: suspects, initialState }: Suspects): string {
   const operations = suspects.map(({ weaker }) => weaker);
   const moves = compile(operations, initialState);
-  const end = deadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });
+  const end = findDeadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });
   if (end === undefined) return `No order of these ${suspects.length} operations fits their responses`;
   const number = (index: number): string => {
     const operation = moves.moves[index]?.operation;
     return `#${suspects.findIndex(({ weaker }) => weaker === operation) + 1}`;
   };
   const list = (indexes: readonly number[]): string => indexes.map(number).join(', ');
-  const held = heldAt(moves, end.held);
+  const held = decodeHeldValues(moves, end.held);
   const order = end.order.length === 0 ? 'First' : `The longest is ${list(end.order)}. Next`;
   const [only, ...others] = end.pending;
   const obstacles = end.pending.map((index) => {
     const who = others.length === 0 ? 'it' : number(index);
-    return `${who} ${obstacle(moves, index, held)}`;
+    return `${who} ${describeObstacle(moves, index, held)}`;
   });
   const due = only !== undefined && others.length === 0 ? number(only) : `one of ${list(end.pending)}`;
   const before = initialState === 'unknown' ? '. It makes no difference what was there before' : '';
   return `No order fits. ${order} must be ${due}, but ${obstacles.join('; ')}${before}`;
 }
 
-function heldAt({ keys, values }: Moves, held: readonly number[]): Map<string, string | undefined> {
+function decodeHeldValues({ keys, values }: Moves, held: readonly number[]): Map<string, string | undefined> {
   return new Map(held.map((pair, key) => [keys[key] ?? '', values[pair]]));
 }
 
 /** Describes the response of a move that contradicts the current values of the keys. */
-function obstacle({ moves }: Moves, index: number, held: ReadonlyMap<string, string | undefined>): string {
+function describeObstacle(
+  { moves }: Moves,
+  index: number,
+  held: ReadonlyMap<string, string | undefined>,
+): string {
   const now = new Map(held);
   const action = moves[index]?.operation.action;
-  for (const step of action === undefined ? [] : stepsOf(action)) {
+  for (const step of action === undefined ? [] : listSteps(action)) {
     const value = now.get(step.key);
-    const response = contradiction(step, value);
-    if (response !== undefined) return `${response} and ${quoted(step.key)} holds ${quoted(value)}`;
+    const response = describeMismatch(step, value);
+    if (response !== undefined) return `${response} and ${quote(step.key)} holds ${quote(value)}`;
     if (step.kind === 'set') now.set(step.key, step.value);
     if (step.kind === 'delete') now.set(step.key, undefined);
     if (step.kind === 'cas' && value === step.expected) now.set(step.key, step.value);
@@ -186,10 +190,10 @@ function obstacle({ moves }: Moves, index: number, held: ReadonlyMap<string, str
 }
 
 /** Describes the response of the step if it contradicts this value of its key. */
-function contradiction(step: Step, value: string | undefined): string | undefined {
+function describeMismatch(step: Step, value: string | undefined): string | undefined {
   switch (step.kind) {
     case 'get':
-      return step.value === value ? undefined : `saw ${quoted(step.value)}`;
+      return step.value === value ? undefined : `saw ${quote(step.value)}`;
     case 'set':
       return undefined;
     case 'delete': {
@@ -200,7 +204,7 @@ function contradiction(step: Step, value: string | undefined): string | undefine
     case 'cas': {
       const holds = value === step.expected;
       if (step.swapped === undefined || step.swapped === holds) return undefined;
-      return holds ? 'was refused' : `replaced ${quoted(step.expected)}`;
+      return holds ? 'was refused' : `replaced ${quote(step.expected)}`;
     }
     default:
       return unreachable(step);

@@ -116,12 +116,12 @@ export class HistoryClock {
   }
 }
 
-export function stepsOf(action: Action): readonly Step[] {
+export function listSteps(action: Action): readonly Step[] {
   return action.kind === 'txn' ? action.steps : [action];
 }
 
 /** Returns the end time of an operation, which must have a response. */
-export function endOf(operation: Operation): bigint {
+export function getEnd(operation: Operation): bigint {
   return defined(operation.end, 'end of an operation that has a response');
 }
 
@@ -135,13 +135,13 @@ export function formatOperation({ process, action, start, end, outcome }: Operat
   const hasResponse = outcome === 'ok';
   const what =
     action.kind === 'txn'
-      ? { op: 'txn', ops: action.steps.map((step) => stepFields(step, hasResponse)) }
-      : stepFields(action, hasResponse);
+      ? { op: 'txn', ops: action.steps.map((step) => encodeStep(step, hasResponse)) }
+      : encodeStep(action, hasResponse);
   const times = { start: String(start), ...(end === undefined ? {} : { end: String(end) }) };
   return JSON.stringify({ process, ...what, ...times, outcome });
 }
 
-function stepFields(step: Step, hasResponse: boolean): object {
+function encodeStep(step: Step, hasResponse: boolean): object {
   const { kind: op, key } = step;
   switch (step.kind) {
     case 'get':
@@ -151,8 +151,8 @@ function stepFields(step: Step, hasResponse: boolean): object {
     case 'delete':
       return { op, key, ...(hasResponse && step.existed !== undefined ? { existed: step.existed } : {}) };
     case 'cas': {
-      const answer = hasResponse ? { swapped: defined(step.swapped, 'response to a cas') } : {};
-      return { op, key, value: step.value, expected: step.expected ?? null, ...answer };
+      const response = hasResponse ? { swapped: defined(step.swapped, 'response to a cas') } : {};
+      return { op, key, value: step.value, expected: step.expected ?? null, ...response };
     }
     default:
       return unreachable(step);
@@ -201,7 +201,7 @@ export class HistoryReader {
     if (json === undefined) throw new HistoryError(this.#lineCount, 'it is not UTF-8');
     if (json.trim() === '') return;
     const operation = this.#parse(json);
-    this.#stepCount += stepsOf(operation.action).length;
+    this.#stepCount += listSteps(operation.action).length;
     const { operationsMax, stepsMax } = this.#limits;
     if (this.count === operationsMax)
       throw new HistoryError(this.#lineCount, `more than ${operationsMax} operations`);
@@ -214,7 +214,7 @@ export class HistoryReader {
     const value = parseJson(json);
     if (value === undefined) throw new HistoryError(this.#lineCount, 'it is not JSON');
     try {
-      return operationOf(value);
+      return parseOperation(value);
     } catch (error) {
       if (error instanceof CorruptionError) throw new HistoryError(this.#lineCount, error.message);
       throw error;
@@ -222,7 +222,7 @@ export class HistoryReader {
   }
 }
 
-const outcomeOf = expectEnum('ok', 'fail', 'unknown');
+const parseOutcome = expectEnum('ok', 'fail', 'unknown');
 const actionKind = expectEnum('get', 'set', 'delete', 'cas', 'txn');
 const stepKind = expectEnum('get', 'set', 'delete', 'cas');
 const anyText = expectText();
@@ -233,7 +233,7 @@ const integer: Validator<number> = (value, name) =>
 const textOrNull: Validator<string | undefined> = (value, name) =>
   value === null ? undefined : anyText(value, name);
 
-function timeOf(value: unknown, name: string): bigint {
+function parseTime(value: unknown, name: string): bigint {
   const isTime = typeof value === 'string' ? /^-?[0-9]{1,19}$/.test(value) : Number.isSafeInteger(value);
   return isTime
     ? BigInt(String(value))
@@ -241,23 +241,23 @@ function timeOf(value: unknown, name: string): bigint {
 }
 
 /** Parses an operation. Ignores fields that its kind does not have. */
-function operationOf(json: unknown): Operation {
+function parseOperation(json: unknown): Operation {
   const fields = expectObject(json, 'it');
-  const outcome = outcomeOf(fields['outcome'], 'outcome');
+  const outcome = parseOutcome(fields['outcome'], 'outcome');
   const process = integer(fields['process'], 'process');
   const hasResponse = outcome === 'ok';
-  const start = timeOf(fields['start'], 'start');
+  const start = parseTime(fields['start'], 'start');
   const end =
-    hasResponse || (fields['end'] ?? undefined) !== undefined ? timeOf(fields['end'], 'end') : undefined;
+    hasResponse || (fields['end'] ?? undefined) !== undefined ? parseTime(fields['end'], 'end') : undefined;
   if (end !== undefined && end < start) throw new CorruptionError(`end is ${end}, before start ${start}`);
   const kind = actionKind(fields['op'], 'op');
-  const steps = expectList((step) => stepOf(expectObject(step, 'a step'), hasResponse));
+  const steps = expectList((step) => parseStep(expectObject(step, 'a step'), hasResponse));
   const action: Action =
-    kind === 'txn' ? { kind, steps: steps(fields['ops'], 'ops') } : stepOf(fields, hasResponse);
+    kind === 'txn' ? { kind, steps: steps(fields['ops'], 'ops') } : parseStep(fields, hasResponse);
   return { process, action, start, end, outcome };
 }
 
-function stepOf(fields: Readonly<Record<string, unknown>>, hasResponse: boolean): Step {
+function parseStep(fields: Readonly<Record<string, unknown>>, hasResponse: boolean): Step {
   const kind = stepKind(fields['op'], 'op');
   const key = anyText(fields['key'], 'key');
   switch (kind) {

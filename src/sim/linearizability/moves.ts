@@ -3,7 +3,7 @@
  * writes on numbered keys and values, and their starts and ends become positions in one sequence.
  */
 import { at, defined, unreachable } from '../../lib/assert.ts';
-import { compareTimes, endOf, type Operation, type Step, stepsOf } from './history.ts';
+import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
 
 /**
  * An instruction of an operation. A *pair* is a number that stands for a key with one value, or for an absent key.
@@ -24,7 +24,7 @@ export interface Move {
   readonly instructions: readonly Instruction[];
   readonly isCertain: boolean;
   /** Whether the move is certain and never changes anything. */
-  readonly isObserver: boolean;
+  readonly isReadOnly: boolean;
   /** The position of the move's start in the sequence of starts and ends, counted from 1. */
   readonly start: number;
   /** The position of the move's end. It is Infinity for an uncertain move, which may never take effect. */
@@ -55,9 +55,9 @@ export type InitialState = 'empty' | 'unknown';
 export const UNKNOWN = -1;
 
 /** Whether the operation can restrict an order. It can if it succeeded, or if it is a write with an unknown outcome. */
-export function matters({ action, outcome }: Operation): boolean {
+export function isRelevant({ action, outcome }: Operation): boolean {
   if (outcome === 'fail') return false;
-  return outcome === 'ok' || stepsOf(action).some(({ kind }) => kind !== 'get');
+  return outcome === 'ok' || listSteps(action).some(({ kind }) => kind !== 'get');
 }
 
 /**
@@ -66,23 +66,23 @@ export function matters({ action, outcome }: Operation): boolean {
  */
 export function compile(operations: readonly Operation[], initialState: InitialState = 'empty'): Moves {
   const pairs = new Pairs();
-  const kept = operations.filter(matters);
-  const since = offsets(kept);
+  const kept = operations.filter(isRelevant);
+  const since = createTimeMapper(kept);
   const signatures = new Map<string, number>();
   const drafts = kept.map((operation): Draft => {
     const isCertain = operation.outcome === 'ok';
-    const instructions = stepsOf(operation.action).flatMap((step) => instructionsOf(step, isCertain, pairs));
+    const instructions = listSteps(operation.action).flatMap((step) => compileStep(step, isCertain, pairs));
     return {
       operation,
       instructions,
       isCertain,
-      isObserver: isCertain && !instructions.some(writes),
+      isReadOnly: isCertain && !instructions.some(isWriting),
       start: since(operation.start),
-      end: isCertain ? since(endOf(operation)) : Infinity,
-      signature: isCertain ? -1 : signatureOf(instructions, signatures),
+      end: isCertain ? since(getEnd(operation)) : Infinity,
+      signature: isCertain ? -1 : internSignature(instructions, signatures),
     };
   });
-  const moves = withoutUnseen(drafts).toSorted((a, b) => a.start - b.start);
+  const moves = removeUselessMoves(drafts).toSorted((a, b) => a.start - b.start);
   const positions = replaceTimes(moves);
   const { keys, values } = pairs;
   const first = keys.map((_, key) => (initialState === 'unknown' ? UNKNOWN : pairs.pair(key, undefined)));
@@ -107,7 +107,7 @@ function replaceTimes(moves: readonly Draft[]): number {
 }
 
 /** Maps times to numbers in the same order, which are much faster to sort than bigints. */
-function offsets(operations: readonly Operation[]): (time: bigint) => number {
+function createTimeMapper(operations: readonly Operation[]): (time: bigint) => number {
   let first = operations[0]?.start ?? 0n;
   let last = first;
   for (const { start, end } of operations) {
@@ -122,11 +122,11 @@ function offsets(operations: readonly Operation[]): (time: bigint) => number {
 }
 
 /** Whether the instruction can change the value of its key. */
-export function writes(instruction: Instruction): boolean {
+export function isWriting(instruction: Instruction): boolean {
   return instruction.kind === 'write' || instruction.kind === 'swap';
 }
 
-function signatureOf(instructions: readonly Instruction[], known: Map<string, number>): number {
+function internSignature(instructions: readonly Instruction[], known: Map<string, number>): number {
   const text = instructions.map(
     (instruction) =>
       `${instruction.kind} ${instruction.pair} ${instruction.kind === 'swap' ? instruction.expected : ''}`,
@@ -165,7 +165,7 @@ class Pairs {
 }
 
 /** Compiles a step. A response becomes a test, and a step without a response contributes only its possible writes. */
-function instructionsOf(step: Step, isCertain: boolean, pairs: Pairs): readonly Instruction[] {
+function compileStep(step: Step, isCertain: boolean, pairs: Pairs): readonly Instruction[] {
   const key = pairs.key(step.key);
   switch (step.kind) {
     case 'get':
@@ -249,13 +249,13 @@ export class Demand {
   isUseful(instructions: readonly Instruction[]): boolean {
     return instructions.some(
       (instruction) =>
-        writes(instruction) &&
+        isWriting(instruction) &&
         (count(this.#looks, instruction.pair) > 0 || count(this.#avoids, instruction.key) > 0),
     );
   }
 
   /** Whether a remaining move needs this pair, which its key does not have, and no remaining move can write it. */
-  isDoomed(pair: number): boolean {
+  isUnsatisfiable(pair: number): boolean {
     return count(this.#needs, pair) > 0 && count(this.#gives, pair) === 0;
   }
 }
@@ -272,14 +272,14 @@ function count(table: Int32Array, index: number): number {
  * Swaps with unknown outcomes may depend on each other's values. After this many rounds of removal, the remaining moves are kept,
  * which only costs time.
  */
-const UNSEEN_ROUNDS_MAX = 8;
+const REMOVAL_ROUNDS_MAX = 8;
 
 /** Removes uncertain moves that make no other one possible, so that the search never tries them. */
-function withoutUnseen(drafts: readonly Draft[]): readonly Draft[] {
+function removeUselessMoves(drafts: readonly Draft[]): readonly Draft[] {
   if (drafts.every(({ isCertain }) => isCertain)) return drafts;
   let kept = drafts;
-  const demand = demandOf(kept);
-  for (let round = 0; round < UNSEEN_ROUNDS_MAX; round++) {
+  const demand = computeDemand(kept);
+  for (let round = 0; round < REMOVAL_ROUNDS_MAX; round++) {
     const useful = kept.filter(({ instructions, isCertain }) => {
       const isKept = isCertain || demand.isUseful(instructions);
       if (!isKept) demand.count(instructions, -1);
@@ -291,7 +291,7 @@ function withoutUnseen(drafts: readonly Draft[]): readonly Draft[] {
   return kept;
 }
 
-export function demandOf(moves: readonly { readonly instructions: readonly Instruction[] }[]): Demand {
+export function computeDemand(moves: readonly { readonly instructions: readonly Instruction[] }[]): Demand {
   let pairs = 0;
   let keys = 0;
   for (const { instructions } of moves) {

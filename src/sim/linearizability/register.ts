@@ -10,14 +10,14 @@
 import { at } from '../../lib/assert.ts';
 import { type Move, type Moves, UNKNOWN } from './moves.ts';
 
-export type RegisterVerdict =
+export type RegisterResult =
   /** The check does not apply, because there are several keys, conditions or deletions, or a value was set twice. */
   | { readonly kind: 'inapplicable' }
   | { readonly kind: 'linearizable' }
   /** The moves with these indexes are enough to prove the violation. */
   | { readonly kind: 'violation'; readonly culprits: readonly number[] };
 
-export function judgeRegister({ keys, moves, first }: Moves): RegisterVerdict {
+export function checkRegister({ keys, moves, first }: Moves): RegisterResult {
   if (keys.length !== 1 || at(first, 0) === UNKNOWN) return { kind: 'inapplicable' };
   // The initial value counts as written before everything else.
   const initial: Cluster = { write: undefined, firstEnd: -1, lastStart: -2, members: [] };
@@ -27,7 +27,7 @@ export function judgeRegister({ keys, moves, first }: Moves): RegisterVerdict {
     if (instruction === undefined || others.length > 0) return { kind: 'inapplicable' };
     if (instruction.kind === 'require') continue;
     if (instruction.kind !== 'write' || clusters.has(instruction.pair)) return { kind: 'inapplicable' };
-    clusters.set(instruction.pair, clusterOf(index, move));
+    clusters.set(instruction.pair, createCluster(index, move));
   }
   for (const [index, move] of moves.entries()) {
     const [instruction] = move.instructions;
@@ -38,7 +38,7 @@ export function judgeRegister({ keys, moves, first }: Moves): RegisterVerdict {
       return { kind: 'violation', culprits: [cluster.write, index] };
     join(cluster, index, move, moves);
   }
-  const culprits = conflict([...clusters.values()]);
+  const culprits = findConflict([...clusters.values()]);
   return culprits === undefined ? { kind: 'linearizable' } : { kind: 'violation', culprits };
 }
 
@@ -50,7 +50,7 @@ interface Cluster {
   members: readonly number[];
 }
 
-function clusterOf(index: number, { start, end }: Move): Cluster {
+function createCluster(index: number, { start, end }: Move): Cluster {
   return { write: index, firstEnd: end, lastStart: start, members: [index] };
 }
 
@@ -66,7 +66,7 @@ function join(cluster: Cluster, index: number, { start, end }: Move, moves: read
 }
 
 /** Finds two clusters that exclude each other, and returns their members. */
-function conflict(clusters: readonly Cluster[]): readonly number[] | undefined {
+function findConflict(clusters: readonly Cluster[]): readonly number[] | undefined {
   const certain = clusters.filter(({ firstEnd, lastStart }) => firstEnd < lastStart);
   certain.sort((a, b) => a.firstEnd - b.firstEnd);
   for (const [i, cluster] of certain.entries()) {
@@ -75,7 +75,7 @@ function conflict(clusters: readonly Cluster[]): readonly number[] | undefined {
   }
   for (const cluster of clusters) {
     if (cluster.firstEnd < cluster.lastStart) continue;
-    const holder = lastBefore(certain, cluster.lastStart);
+    const holder = findLastBefore(certain, cluster.lastStart);
     if (holder !== undefined && cluster.firstEnd < holder.lastStart)
       return [...cluster.members, ...holder.members];
   }
@@ -83,7 +83,7 @@ function conflict(clusters: readonly Cluster[]): readonly number[] | undefined {
 }
 
 /** Finds the last of these disjoint intervals that begins before this position. */
-function lastBefore(certain: readonly Cluster[], position: number): Cluster | undefined {
+function findLastBefore(certain: readonly Cluster[], position: number): Cluster | undefined {
   let low = 0;
   let high = certain.length;
   while (low < high) {

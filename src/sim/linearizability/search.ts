@@ -17,12 +17,12 @@ import {
   compile,
   type Instruction,
   type Demand,
-  demandOf,
+  computeDemand,
   type Move,
   type Moves,
   UNKNOWN,
 } from './moves.ts';
-import { judgeRegister } from './register.ts';
+import { checkRegister } from './register.ts';
 import { FailedConfigurations, Remaining } from './search-state.ts';
 
 export interface SearchLimits {
@@ -57,7 +57,7 @@ export function decide(
   initialState: InitialState = 'empty',
 ): SearchResult {
   const moves = compile(operations, initialState);
-  const quick = judgeRegister(moves);
+  const quick = checkRegister(moves);
   return quick.kind === 'inapplicable' ? search(moves, limits) : { kind: quick.kind, steps: 1 };
 }
 
@@ -69,7 +69,7 @@ export function search(moves: Moves, limits: SearchLimits): SearchResult {
  * Finds the longest valid prefix of an order for moves that are not linearizable. Returns undefined if the limits are too low to
  * find it.
  */
-export function deadEnd(moves: Moves, limits: SearchLimits): DeadEnd | undefined {
+export function findDeadEnd(moves: Moves, limits: SearchLimits): DeadEnd | undefined {
   const exhaustive = new Search(moves, limits, true);
   return exhaustive.run().kind === 'violation' ? exhaustive.furthest : undefined;
 }
@@ -80,7 +80,7 @@ class Search {
   readonly #moves: readonly Move[];
   readonly #limits: SearchLimits;
   /** Whether the search follows every order to its end and keeps the longest, as an explanation needs. */
-  readonly #isThorough: boolean;
+  readonly #isExhaustive: boolean;
   readonly #demand: Demand;
   readonly #remaining: Remaining;
   readonly #failed: FailedConfigurations;
@@ -95,18 +95,18 @@ class Search {
   #nextCheck = 0;
   furthest: DeadEnd = { order: [], pending: [], held: [] };
 
-  constructor({ moves, first, positions }: Moves, limits: SearchLimits, isThorough: boolean) {
+  constructor({ moves, first, positions }: Moves, limits: SearchLimits, isExhaustive: boolean) {
     this.#moves = moves;
     this.#limits = limits;
-    this.#isThorough = isThorough;
-    this.#demand = demandOf(moves);
+    this.#isExhaustive = isExhaustive;
+    this.#demand = computeDemand(moves);
     this.#remaining = new Remaining(moves, positions);
     this.#held = Int32Array.from(first);
     this.#failed = new FailedConfigurations(this.#held, moves.length);
   }
 
   run(): SearchResult {
-    if (!this.#isThorough && this.#isHopeless()) return { kind: 'violation', steps: 0 };
+    if (!this.#isExhaustive && this.#hasUnsatisfiableMove()) return { kind: 'violation', steps: 0 };
     const configurations: Configuration[] = [];
     let configuration = this.#enter();
     for (;;) {
@@ -118,7 +118,7 @@ class Search {
         configuration = this.#enter();
         continue;
       }
-      if (this.#isThorough) this.#keepFurthest(configuration);
+      if (this.#isExhaustive) this.#keepFurthest(configuration);
       if (!configuration.isKnown) this.#failed.add(configuration.firstEnd, configuration.pending, this.#used);
       this.#leave(configuration);
       configuration = configurations.pop();
@@ -128,13 +128,13 @@ class Search {
   }
 
   /** Whether some move needs a value that is neither there at first nor ever written. */
-  #isHopeless(): boolean {
+  #hasUnsatisfiableMove(): boolean {
     return this.#moves.some(({ instructions }) =>
       instructions.some(
         (instruction) =>
           instruction.kind === 'require' &&
           !this.#canHold(instruction.key, instruction.pair) &&
-          this.#demand.isDoomed(instruction.pair),
+          this.#demand.isUnsatisfiable(instruction.pair),
       ),
     );
   }
@@ -148,7 +148,7 @@ class Search {
     for (; !remaining.isEnd(position); position = remaining.after(position)) {
       const index = remaining.moveAt(position);
       const move = at(this.#moves, index);
-      if (move.isObserver && this.#isPossible(move.instructions)) this.#place(index, move);
+      if (move.isReadOnly && this.#isPossible(move.instructions)) this.#place(index, move);
       else pending.push(index);
     }
     if (remaining.isEmpty) return undefined;
@@ -197,15 +197,15 @@ class Search {
       return false;
     }
     this.#place(index, move);
-    if (this.#isThorough || !this.#isDoomedSince(undoFrom)) return true;
+    if (this.#isExhaustive || !this.#hasLostNeededValue(undoFrom)) return true;
     this.#unplace();
     this.#revert(undoFrom);
     return false;
   }
 
   /** An observer that is not placed yet is impossible now, unless it can determine the unknown initial value of a key. */
-  #isCandidate({ isObserver, instructions }: Move): boolean {
-    return !isObserver || instructions.some(({ key }) => this.#held[key] === UNKNOWN);
+  #isCandidate({ isReadOnly, instructions }: Move): boolean {
+    return !isReadOnly || instructions.some(({ key }) => this.#held[key] === UNKNOWN);
   }
 
   #canHold(key: number, pair: number): boolean {
@@ -268,10 +268,10 @@ class Search {
     return false;
   }
 
-  #isDoomedSince(undoFrom: number): boolean {
+  #hasLostNeededValue(undoFrom: number): boolean {
     for (let i = undoFrom; i < this.#undo.length; i += 2) {
       const old = at(this.#undo, i + 1);
-      if (this.#held[at(this.#undo, i)] !== old && this.#demand.isDoomed(old)) return true;
+      if (this.#held[at(this.#undo, i)] !== old && this.#demand.isUnsatisfiable(old)) return true;
     }
     return false;
   }

@@ -5,10 +5,10 @@
  * history stays linearizable when it is weakened, so a violation in the weakened history is also one in the original.
  */
 import { at, unreachable } from '../../lib/assert.ts';
-import { compareTimes, endOf, type Operation, type Step, stepsOf } from './history.ts';
+import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
 import { decide } from './search.ts';
-import { type InitialState, compile, matters, type Moves } from './moves.ts';
-import { judgeRegister } from './register.ts';
+import { type InitialState, compile, isRelevant, type Moves } from './moves.ts';
+import { checkRegister } from './register.ts';
 
 /** An operation that contributes to the violation, and the weakest form of it that does. */
 export interface Suspect {
@@ -21,7 +21,7 @@ export interface Suspect {
  */
 const WORK_MAX = 3_000_000;
 /** A check may take this many steps, or twice as many as the first one. Beyond that it counts as "no violation". */
-const JUDGEMENT_STEPS = 10_000;
+const CHECK_STEPS = 10_000;
 
 /** Operations that are not linearizable. */
 export interface Suspects {
@@ -42,7 +42,7 @@ export function shrink(
   initialState: InitialState,
 ): Suspects {
   const suspects = operations.map((original) => ({ original, weaker: original }));
-  const shrinker = new Shrinker(suspects, initialState, Math.max(JUDGEMENT_STEPS, 2 * steps));
+  const shrinker = new Shrinker(suspects, initialState, Math.max(CHECK_STEPS, 2 * steps));
   shrinker.run();
   const list = shrinker.suspects.toSorted((a, b) => compareTimes(a.original.start, b.original.start));
   return { list, initialState: shrinker.initialState };
@@ -63,25 +63,25 @@ class Shrinker {
   run(): void {
     if (!this.#takeCulprits()) {
       this.#cutEnd();
-      if (this.suspects.every(canFollowAnything)) this.#cutBeginning();
+      if (this.suspects.every(canStartUnknown)) this.#cutBeginning();
     }
     // Reads are removed first. Without them, many writes of unknown outcome make no other move possible, and can be removed, too.
     for (const isWriter of [false, true]) {
-      this.#inParts(
+      this.#weakenInParts(
         () =>
           this.suspects.filter(
-            ({ weaker }) => weaker.outcome === 'ok' && stepsOf(weaker.action).some(isWrite) === isWriter,
+            ({ weaker }) => weaker.outcome === 'ok' && listSteps(weaker.action).some(isWrite) === isWriter,
           ),
-        (suspect, chosen) => (chosen.has(suspect) ? forgotten(suspect) : suspect),
+        (suspect, chosen) => (chosen.has(suspect) ? dropResponse(suspect) : suspect),
       );
     }
-    this.#inParts(() => this.suspects.flatMap(({ weaker }) => sights(weaker)), withoutSteps);
+    this.#weakenInParts(() => this.suspects.flatMap(({ weaker }) => listReadSteps(weaker)), withoutSteps);
   }
 
   /** For one key with plain reads and writes, the fast check returns the operations that exclude each other. */
   #takeCulprits(): boolean {
-    const moves = compiled(this.suspects, this.initialState);
-    const quick = judgeRegister(moves);
+    const moves = compileSuspects(this.suspects, this.initialState);
+    const quick = checkRegister(moves);
     if (quick.kind !== 'violation') return false;
     const culprits = new Set(quick.culprits.map((index) => at(moves.moves, index).operation));
     return this.#accept(this.suspects.filter(({ weaker }) => culprits.has(weaker)));
@@ -89,17 +89,17 @@ class Shrinker {
 
   /** Finds the first end up to which there is no order, and drops the operations after it. */
   #cutEnd(): void {
-    const ends = this.suspects.flatMap(({ weaker }) => (weaker.outcome === 'ok' ? [endOf(weaker)] : []));
+    const ends = this.suspects.flatMap(({ weaker }) => (weaker.outcome === 'ok' ? [getEnd(weaker)] : []));
     ends.sort(compareTimes);
     let low = 0;
     let high = ends.length - 1;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#isBad(until(this.suspects, at(ends, middle)))) high = middle;
+      if (this.#isViolation(takePrefix(this.suspects, at(ends, middle)))) high = middle;
       else low = middle + 1;
     }
     const end = ends[high];
-    if (end !== undefined) this.#accept(until(this.suspects, end));
+    if (end !== undefined) this.#accept(takePrefix(this.suspects, end));
   }
 
   /**
@@ -111,27 +111,30 @@ class Shrinker {
     const starts = this.suspects.map(({ weaker }) => weaker.start).toSorted(compareTimes);
     // Short suffixes are fast to check, so the length is doubled until there is no order, and then bisected.
     let length = 1;
-    while (length < starts.length && !this.#isBadSince(starts, length)) length *= 2;
+    while (length < starts.length && !this.#isViolationSince(starts, length)) length *= 2;
     let low = Math.floor(length / 2);
     let high = Math.min(length, starts.length);
     while (low + 1 < high) {
       const middle = (low + high) >>> 1;
-      if (this.#isBadSince(starts, middle)) high = middle;
+      if (this.#isViolationSince(starts, middle)) high = middle;
       else low = middle;
     }
-    if (!this.#isBadSince(starts, high)) return;
-    const cut = since(this.suspects, at(starts, starts.length - high));
+    if (!this.#isViolationSince(starts, high)) return;
+    const cut = takeSuffix(this.suspects, at(starts, starts.length - high));
     this.initialState = 'unknown';
     this.#accept(cut);
   }
 
   /** Whether there is no order of the operations since the last `length` starts. */
-  #isBadSince(starts: readonly bigint[], length: number): boolean {
-    return this.#isBad(since(this.suspects, at(starts, starts.length - length)), 'unknown');
+  #isViolationSince(starts: readonly bigint[], length: number): boolean {
+    return this.#isViolation(takeSuffix(this.suspects, at(starts, starts.length - length)), 'unknown');
   }
 
   /** Weakens ever smaller parts of the list, and keeps what still has no order (Zeller's delta debugging). */
-  #inParts<T>(list: () => readonly T[], weaken: (suspect: Suspect, chosen: ReadonlySet<T>) => Suspect): void {
+  #weakenInParts<T>(
+    list: () => readonly T[],
+    weaken: (suspect: Suspect, chosen: ReadonlySet<T>) => Suspect,
+  ): void {
     for (let size = list().length; size >= 1; size = Math.floor(size / 2)) {
       const all = list();
       for (let to = all.length; to > 0; to -= size) {
@@ -143,14 +146,14 @@ class Shrinker {
   }
 
   #accept(suspects: readonly Suspect[]): boolean {
-    if (!this.#isBad(suspects)) return false;
-    const { moves } = compiled(suspects, this.initialState);
+    if (!this.#isViolation(suspects)) return false;
+    const { moves } = compileSuspects(suspects, this.initialState);
     const needed = new Set(moves.map(({ operation }) => operation));
     this.suspects = suspects.filter(({ weaker }) => needed.has(weaker));
     return true;
   }
 
-  #isBad(suspects: readonly Suspect[], initialState: InitialState = this.initialState): boolean {
+  #isViolation(suspects: readonly Suspect[], initialState: InitialState = this.initialState): boolean {
     if (this.#work > WORK_MAX) return false;
     const operations = suspects.map(({ weaker }) => weaker);
     const result = decide(operations, { stepsMax: this.#stepsMax }, initialState);
@@ -159,7 +162,7 @@ class Shrinker {
   }
 }
 
-function compiled(suspects: readonly Suspect[], initialState: InitialState): Moves {
+function compileSuspects(suspects: readonly Suspect[], initialState: InitialState): Moves {
   return compile(
     suspects.map(({ weaker }) => weaker),
     initialState,
@@ -170,36 +173,36 @@ function compiled(suspects: readonly Suspect[], initialState: InitialState): Mov
  * Returns the history as it was known at this time, without later operations and without the responses of pending ones. Every
  * such prefix of a linearizable history is linearizable.
  */
-export function until(suspects: readonly Suspect[], end: bigint): readonly Suspect[] {
+export function takePrefix(suspects: readonly Suspect[], end: bigint): readonly Suspect[] {
   return suspects
     .filter(({ weaker }) => weaker.start <= end)
     .map((suspect) => {
       const { weaker } = suspect;
-      return weaker.outcome === 'ok' && endOf(weaker) > end ? forgotten(suspect) : suspect;
+      return weaker.outcome === 'ok' && getEnd(weaker) > end ? dropResponse(suspect) : suspect;
     })
-    .filter(({ weaker }) => matters(weaker));
+    .filter(({ weaker }) => isRelevant(weaker));
 }
 
 /**
  * Returns the history since this time, without operations that ended before and without the responses of those that were pending
  * then. Every such suffix of a linearizable history is linearizable for some initial values.
  */
-export function since(suspects: readonly Suspect[], start: bigint): readonly Suspect[] {
+export function takeSuffix(suspects: readonly Suspect[], start: bigint): readonly Suspect[] {
   return suspects
-    .filter(({ weaker }) => weaker.outcome === 'unknown' || endOf(weaker) >= start)
-    .map((suspect) => (suspect.weaker.start < start ? forgotten(suspect) : suspect))
-    .filter(({ weaker }) => matters(weaker));
+    .filter(({ weaker }) => weaker.outcome === 'unknown' || getEnd(weaker) >= start)
+    .map((suspect) => (suspect.weaker.start < start ? dropResponse(suspect) : suspect))
+    .filter(({ weaker }) => isRelevant(weaker));
 }
 
 /** Whether the search supports this operation with unknown initial values; see {@link InitialState}. */
-function canFollowAnything({ weaker: { action, outcome } }: Suspect): boolean {
+function canStartUnknown({ weaker: { action, outcome } }: Suspect): boolean {
   if (action.kind === 'txn') return action.steps.every(({ kind }) => kind !== 'cas');
   return action.kind !== 'cas' || outcome === 'unknown' || action.swapped !== undefined;
 }
 
 /** Drops the response of an operation. Its writes may then have happened at any time or never, and its reads are removed. */
-function forgotten({ original, weaker }: Suspect): Suspect {
-  const steps = stepsOf(weaker.action).filter(isWrite);
+function dropResponse({ original, weaker }: Suspect): Suspect {
+  const steps = listSteps(weaker.action).filter(isWrite);
   if (steps.length === 0) return { original, weaker: { ...weaker, outcome: 'fail' } };
   const action = weaker.action.kind === 'txn' ? { ...weaker.action, steps } : weaker.action;
   return { original, weaker: { ...weaker, action, end: undefined, outcome: 'unknown' } };
@@ -222,7 +225,7 @@ function isWrite(step: Step): boolean {
 }
 
 /** Returns the read-only steps of a transaction, which can be dropped one by one. */
-function sights({ action, outcome }: Operation): readonly Step[] {
+function listReadSteps({ action, outcome }: Operation): readonly Step[] {
   if (outcome !== 'ok' || action.kind !== 'txn' || action.steps.length < 2) return [];
   return action.steps.filter(
     (step) => step.kind === 'get' || (step.kind === 'cas' && step.swapped === false),
@@ -233,6 +236,6 @@ function withoutSteps(suspect: Suspect, forgottenSteps: ReadonlySet<Step>): Susp
   const { original, weaker } = suspect;
   if (weaker.outcome !== 'ok' || weaker.action.kind !== 'txn') return suspect;
   if (!weaker.action.steps.some((step) => forgottenSteps.has(step))) return suspect;
-  const steps = stepsOf(weaker.action).filter((step) => !forgottenSteps.has(step));
+  const steps = listSteps(weaker.action).filter((step) => !forgottenSteps.has(step));
   return { original, weaker: { ...weaker, action: { kind: 'txn', steps } } };
 }

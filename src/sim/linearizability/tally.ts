@@ -3,7 +3,7 @@
 /** Times are kept for this many of the latest events, about as many as a run keeps requests. */
 const TIMES_MAX = 100_000;
 
-export class WriteTally {
+export class RewindableCounter {
   /** The number of events whose times were dropped. */
   #earlierCount = 0;
   /** The times of the latest events, in ascending order. */

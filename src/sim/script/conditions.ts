@@ -6,7 +6,7 @@ import type { TimeControl } from '../time-travel/api.ts';
 import { findEntry, isSameEntry } from '../time-travel/safety.ts';
 import type { Message, SafetyProperty } from '../time-travel/trace.ts';
 import type { ShownView } from '../time-travel/view.ts';
-import type { HistoryVerdict } from '../linearizability/client-history.ts';
+import type { HistoryStatus } from '../linearizability/client-history.ts';
 import { parseNodeId } from '../engine/selectors.ts';
 import { type FollowedWrite, listHolders } from './write-fate.ts';
 
@@ -34,7 +34,7 @@ export interface ConditionContext {
   /** The trace of the run, which only lessons record. */
   readonly time?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
   /** Checks all replies so far for linearizability. */
-  readonly history: () => HistoryVerdict;
+  readonly history: () => HistoryStatus;
 }
 
 /** Returns the mismatch, if there is one. `a`, `b` and `c` are the numbers in the typed condition, in order. */

@@ -21,12 +21,12 @@ import {
   performAction,
 } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
-import { ClientHistory, type History, type Observed } from '../linearizability/client-history.ts';
+import { ClientHistory, type History, type ObservedStep } from '../linearizability/client-history.ts';
 import { parseCommand } from './commands.ts';
 import type { Condition, ConditionResult, ConditionContext } from './conditions.ts';
 import { expireLease } from './expire.ts';
 import { RevisionHistory } from './revision-history.ts';
-import { WriteTally } from '../linearizability/tally.ts';
+import { RewindableCounter } from '../linearizability/tally.ts';
 import { createRequestListener } from '../time-travel/visits.ts';
 import { type FollowedWrite, followWrite, updateFollowedWrite } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
@@ -65,7 +65,7 @@ export class Executor implements ActionContext {
   readonly history: History;
   /** The same object as {@link history} if the cluster reports all requests, as a simulated one does. */
   readonly #fullHistory: ClientHistory | undefined;
-  readonly #acknowledged: WriteTally = new WriteTally();
+  readonly #acknowledged: RewindableCounter = new RewindableCounter();
   readonly #loadClient: LogClient;
   /** The clients, keyed by their target node (0 for the leader) and by whether they send a write only once. */
   readonly #clients: Map<string, LogClient> = new Map();
@@ -299,7 +299,7 @@ export function classifyRequestError(error: unknown): 'refused' | 'unknown' {
 /** Sends a request and records it in the history. Returns the reply in a few words. */
 async function sendRequest(request: ClientRequest, client: LogClient, history: History): Promise<string> {
   const { kind, key } = request;
-  const record = <T>(send: () => Promise<T>, addReply: (reply: T) => Observed): Promise<T> =>
+  const record = <T>(send: () => Promise<T>, addReply: (reply: T) => ObservedStep): Promise<T> =>
     history.record('screen', request, send, addReply);
   switch (kind) {
     case 'set': {

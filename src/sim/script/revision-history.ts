@@ -14,12 +14,12 @@ import type { Explanation, ExplanationLine } from '../linearizability/explanatio
 import { HistoryClock, type Step } from '../linearizability/history.ts';
 import {
   type History,
-  type HistoryVerdict,
+  type HistoryStatus,
   KEYS_MAX,
-  type Observed,
+  type ObservedStep,
   PROCESSES,
   type Source,
-  shortened,
+  shortenStep,
 } from '../linearizability/client-history.ts';
 
 /** How many of the latest puts are remembered with their revisions. */
@@ -65,7 +65,7 @@ export class RevisionHistory implements History {
     this.#clock = clock;
   }
 
-  get verdict(): HistoryVerdict {
+  get verdict(): HistoryStatus {
     const unsure: string[] = [];
     for (const [key, { isUnsure }] of this.#keys) if (isUnsure) unsure.push(key);
     return { answerCount: this.#responseCount, contradiction: this.#contradiction, unsure };
@@ -75,9 +75,9 @@ export class RevisionHistory implements History {
     source: Source,
     step: Step,
     send: () => Promise<T>,
-    observe: (response: T) => Observed = () => step,
+    observe: (response: T) => ObservedStep = () => step,
   ): Promise<T> {
-    const state = this.#useKey(shortened(step).key);
+    const state = this.#useKey(shortenStep(step).key);
     const before: StateAtSend = { ...state, newest: this.#newest };
     const start = this.#stamps.stamp(this.#clock.nowMs());
     const unversionedCount = step.kind === 'delete' || step.kind === 'cas' ? 1 : 0;
@@ -94,14 +94,14 @@ export class RevisionHistory implements History {
     }
     this.#responseCount += 1;
     state.unversionedEnded += unversionedCount;
-    const action = shortened(observe(response));
+    const action = shortenStep(observe(response));
     const end = this.#stamps.stamp(this.#clock.nowMs());
     const operation = { process: PROCESSES[source], action, start, end, outcome: 'ok' } as const;
     this.#check(action, { operation, text: describe(action) }, before, state);
     return response;
   }
 
-  #check(reply: Observed, line: ExplanationLine, before: StateAtSend, state: KeyState): void {
+  #check(reply: ObservedStep, line: ExplanationLine, before: StateAtSend, state: KeyState): void {
     const { revision = 0, modRevision = 0 } = reply;
     const { newest } = before;
     switch (reply.kind) {
@@ -148,7 +148,7 @@ export class RevisionHistory implements History {
   }
 
   #checkValue(
-    read: Observed & { kind: 'get' },
+    read: ObservedStep & { kind: 'get' },
     line: ExplanationLine,
     before: StateAtSend,
     state: KeyState,
@@ -233,7 +233,7 @@ function dropOldest<K>(map: Map<K, unknown>, sizeMax: number): void {
   }
 }
 
-function describe(reply: Observed): string {
+function describe(reply: ObservedStep): string {
   const at = reply.revision === undefined ? '' : ` at revision ${reply.revision}`;
   switch (reply.kind) {
     case 'set':

@@ -4,7 +4,7 @@ import type { LogClient } from '../../client/api.ts';
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { History } from '../linearizability/client-history.ts';
-import { WriteTally } from '../linearizability/tally.ts';
+import { RewindableCounter } from '../linearizability/tally.ts';
 
 /** The highest rate of the load, in writes per second. */
 export const RATE_MAX = 500;
@@ -30,7 +30,7 @@ export class DemoLoad {
   #keys: readonly string[] = KEYS;
   #inFlight = 0;
   /** The count of sent writes determines the key and value of the next one, so that a replay sends the same writes. */
-  readonly #sent = new WriteTally();
+  readonly #sent = new RewindableCounter();
 
   /**
    * @param options.getClient returns the client for the next request; the caller closes it

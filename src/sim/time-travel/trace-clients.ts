@@ -3,7 +3,7 @@ import type { Clock } from '../../client/clock.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { Request } from '../../net/protocol.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
-import { ClientHistory, shortened } from '../linearizability/client-history.ts';
+import { ClientHistory, shortenStep } from '../linearizability/client-history.ts';
 import type { Step } from '../linearizability/history.ts';
 import type { LogEntry, Occurrence, Violation } from './trace.ts';
 import { type Attempt, RequestRecorder } from './visits.ts';
@@ -27,7 +27,7 @@ export class TraceClients {
     if (attempt === undefined) return undefined;
     this.#open.set(id, { server, attempt });
     if (this.#open.size > OPEN_MAX) this.#open.delete(this.#open.keys().next().value ?? id);
-    const text = `${describeRequest(shortened(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
+    const text = `${describeRequest(shortenStep(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
     return { kind: 'request', id, server, text };
   }
 
@@ -52,7 +52,7 @@ export class TraceClients {
     if (reply.kind === 'error')
       return { ...response, outcome: 'rejected', text: reply.code.replaceAll('_', ' ') };
     const entry = reply.kind === 'done' ? findEntry(server, reply.index) : undefined;
-    return { ...response, outcome: 'ok', text: describeResponse(shortened(result)), entry };
+    return { ...response, outcome: 'ok', text: describeResponse(shortenStep(result)), entry };
   }
 
   /** Returns a violation if no order of the operations explains the responses so far. */

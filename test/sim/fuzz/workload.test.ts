@@ -9,7 +9,7 @@ import { assert, unreachable } from '../../../src/lib/assert.ts';
 import { fromLatin1, latin1 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
-import { type Operation, stepsOf } from '../../../src/sim/linearizability/history.ts';
+import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
 import type { ClientResponse } from '../../../src/sim/engine/scheduler.ts';
 import { Workload, type WorkloadOptions } from '../../../src/sim/fuzz/workload.ts';
 import { expectViolation } from './story.ts';
@@ -198,7 +198,7 @@ describe('Workload', () => {
     expect(ok).toBe(bench.workload.history.length);
     expect(ok).toBeGreaterThan(500);
     expect([failed, unknown]).toEqual([0, 0]);
-    const keys = new Set(bench.workload.history.flatMap(({ action }) => stepsOf(action).map((s) => s.key)));
+    const keys = new Set(bench.workload.history.flatMap(({ action }) => listSteps(action).map((s) => s.key)));
     expect([...keys].toSorted()).toEqual(['k0', 'k1', 'k2']);
     expect(bench.workload.checkLinearizable()).toBe(true);
   });
@@ -376,7 +376,7 @@ describe('histories', () => {
     const scans = history.filter(({ action }) => action.kind === 'txn');
     expect(scans.length).toBeGreaterThan(5);
     for (const { action } of scans)
-      expect(stepsOf(action).map((step) => step.key)).toEqual(['k0', 'k1', 'k2']);
+      expect(listSteps(action).map((step) => step.key)).toEqual(['k0', 'k1', 'k2']);
     const times = history.flatMap(({ start, end }: Operation) =>
       end === undefined ? [start] : [start, end],
     );

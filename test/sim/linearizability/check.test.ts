@@ -2,16 +2,16 @@
 import { describe, expect, test } from 'vitest';
 import { at, unreachable } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { type Operation, type Step, stepsOf } from '../../../src/sim/linearizability/history.ts';
+import { type Operation, type Step, listSteps } from '../../../src/sim/linearizability/history.ts';
 import type { Explanation } from '../../../src/sim/linearizability/explanation.ts';
-import { judgeHistory } from '../../../src/sim/linearizability/check.ts';
+import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { compile } from '../../../src/sim/linearizability/moves.ts';
-import { judgeRegister } from '../../../src/sim/linearizability/register.ts';
+import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
 import { often } from '../../support/often.ts';
 import { MIXED, type Shape, SMALL, correctHistory, script } from './history-script.ts';
 
-describe('judgeHistory() accepts', () => {
+describe('checkHistory() accepts', () => {
   test.each([
     ['nothing', ''],
     ['a read of nothing', '1 get k - 0-1'],
@@ -56,11 +56,11 @@ describe('judgeHistory() accepts', () => {
     ['a transaction whose cas fails', '1 cas a z y refused & set b x 0-1 \n 2 get a - & get b x 2-3'],
     ['the key __proto__', '1 set __proto__ a 0-1 \n 2 get __proto__ a 2-3 \n 3 get constructor - 0-1'],
   ])('%s', (_, text) => {
-    expect(judgeHistory(script(text))).toEqual({ kind: 'linearizable' });
+    expect(checkHistory(script(text))).toEqual({ kind: 'linearizable' });
   });
 });
 
-describe('judgeHistory() rejects', () => {
+describe('checkHistory() rejects', () => {
   test.each([
     ['a stale read', '1 set k a 0-1 \n 1 set k b 2-3 \n 2 get k a 4-5', 3],
     ['a lost write', '1 set k a 0-1 \n 2 get k - 2-3', 2],
@@ -99,7 +99,7 @@ describe('judgeHistory() rejects', () => {
     ],
     ['write skew', '1 get a - & set b x 0-9 \n 2 get b - & set a x 0-9', 2],
   ])('%s', (_, text, lineCount) => {
-    const verdict = judgeHistory(script(text));
+    const verdict = checkHistory(script(text));
     expect(verdict.kind).toBe('violation');
     if (verdict.kind === 'violation')
       expect(verdict.explanation.lines, verdict.explanation.reason).toHaveLength(lineCount);
@@ -107,7 +107,7 @@ describe('judgeHistory() rejects', () => {
 
   test('a violation on one key among many, and names the key', () => {
     const good = Array.from({ length: 50 }, (_, i) => `1 set g${i} a 0-1 \n 2 get g${i} a 2-3`);
-    const verdict = judgeHistory(script(`${good.join('\n')} \n 1 set bad a 0-1 \n 2 get bad - 2-3`));
+    const verdict = checkHistory(script(`${good.join('\n')} \n 1 set bad a 0-1 \n 2 get bad - 2-3`));
     expect(verdict).toMatchObject({ kind: 'violation', keys: ['bad'] });
   });
 });
@@ -115,7 +115,7 @@ describe('judgeHistory() rejects', () => {
 describe('the explanation', () => {
   test('does not blame an unwritten value when the initial state is unknown', () => {
     const history = script('1 set k b 2-3 \n 2 get k a 4-5');
-    const verdict = judgeHistory(history, { initialState: 'unknown' });
+    const verdict = checkHistory(history, { initialState: 'unknown' });
     if (verdict.kind !== 'violation') throw new Error('No violation');
     expect(verdict.explanation.reason).toMatch(
       /^No order fits. The longest is #1. Next must be #2, but it saw "a"/,
@@ -153,7 +153,7 @@ describe('the explanation', () => {
       'No order fits. First must be #1, but it found something to delete and "k" holds nothing',
     ],
   ])('of %j', (text, lines, reason) => {
-    const verdict = judgeHistory(script(text));
+    const verdict = checkHistory(script(text));
     if (verdict.kind !== 'violation') throw new Error('No violation');
     expect(verdict.explanation.lines.map((line) => line.text)).toEqual(lines);
     expect(verdict.explanation.reason).toBe(reason);
@@ -167,7 +167,7 @@ function hasOrder(left: readonly Operation[], held: ReadonlyMap<string, string>)
   return left.some((next) => {
     if (next.outcome === 'fail' || due.some(({ end }) => end !== undefined && end < next.start)) return false;
     const after = new Map(held);
-    for (const step of stepsOf(next.action)) {
+    for (const step of listSteps(next.action)) {
       if (!perform(step, after, next.outcome === 'ok')) return false;
     }
     return hasOrder(
@@ -203,7 +203,7 @@ function isTrue({ lines, reason }: Explanation): boolean {
   if (!reason.startsWith('No order fits')) return lines.length > 0;
   let initialStates: ReadonlyMap<string, string>[] = [new Map()];
   if (reason.includes('what was there before')) {
-    const keys = new Set(told.flatMap(({ action }) => stepsOf(action).map(({ key }) => key)));
+    const keys = new Set(told.flatMap(({ action }) => listSteps(action).map(({ key }) => key)));
     for (const key of keys) {
       initialStates = initialStates.flatMap((held) => [
         held,
@@ -244,7 +244,7 @@ function spoiled(random: Random, history: readonly Operation[], share: number): 
   });
 }
 
-describe('judgeHistory() agrees with trying every order', () => {
+describe('checkHistory() agrees with trying every order', () => {
   test.each<[string, Shape, number]>([
     ['of everything on one key', SMALL, 2000],
     [
@@ -267,7 +267,7 @@ describe('judgeHistory() agrees with trying every order', () => {
       const random = new Random(`${seed}`);
       const history = spoiled(random, correctHistory(random, shape), 0.3);
       const expected = hasOrder(history, new Map()) ? 'linearizable' : 'violation';
-      const verdict = judgeHistory(history);
+      const verdict = checkHistory(history);
       if (verdict.kind !== expected) expect.fail(`seed ${seed}: ${verdict.kind}, not ${expected}`);
       if (verdict.kind !== 'violation') continue;
       bad += 1;
@@ -289,13 +289,13 @@ describe('judgeHistory() agrees with trying every order', () => {
         ({ action, outcome }) => outcome === 'ok' && action.kind === 'cas' && action.swapped === undefined,
       );
       if (isUntold) continue;
-      const { key } = at(stepsOf(at(history, 0).action), 0);
+      const { key } = at(listSteps(at(history, 0).action), 0);
       const initialStates = [
         new Map(),
         ...['v1', 'v2', 'v3', 'other'].map((value) => new Map([[key, value]])),
       ];
       const isBad = !initialStates.some((held) => hasOrder(history, held));
-      const { kind } = judgeHistory(history, { initialState: 'unknown' });
+      const { kind } = checkHistory(history, { initialState: 'unknown' });
       if (isBad) bad += 1;
       if (kind === 'violation') caught += 1;
       if (kind === 'violation') expect(isBad, `seed ${seed}`).toBe(true);
@@ -317,7 +317,7 @@ describe('judgeHistory() agrees with trying every order', () => {
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`register ${seed}`);
       const moves = compile(staleReads(random, correctHistory(random, shape)));
-      const quick = judgeRegister(moves);
+      const quick = checkRegister(moves);
       const { kind } = search(moves, { stepsMax: 1_000_000 });
       if (quick.kind !== kind) expect.fail(`seed ${seed}: ${quick.kind}, not ${kind}`);
       if (quick.kind === 'violation') bad += 1;
@@ -336,7 +336,7 @@ function staleReads(random: Random, history: readonly Operation[]): readonly Ope
   });
 }
 
-describe('judgeHistory() on runs of a correct store', () => {
+describe('checkHistory() on runs of a correct store', () => {
   test.each<[string, Shape]>([
     ['of 300 operations on a key', MIXED],
     ['with values that come again', { ...MIXED, values: 3 }],
@@ -344,7 +344,7 @@ describe('judgeHistory() on runs of a correct store', () => {
     ['with transactions and scans', { ...MIXED, keys: 4, share: { ...MIXED.share, txn: 0.3 } }],
   ])('accepts all %s', (_, shape) => {
     for (let seed = 1; seed <= often(200); seed++) {
-      const verdict = judgeHistory(correctHistory(new Random(`correct ${seed}`), shape));
+      const verdict = checkHistory(correctHistory(new Random(`correct ${seed}`), shape));
       expect(verdict.kind, `seed ${seed}: ${JSON.stringify(verdict, bigintText)}`).toBe('linearizable');
     }
   });
@@ -357,7 +357,7 @@ describe('judgeHistory() on runs of a correct store', () => {
       const stale = withStaleRead(history);
       if (stale === undefined) continue;
       tried += 1;
-      const verdict = judgeHistory(stale);
+      const verdict = checkHistory(stale);
       expect(verdict.kind, `seed ${seed}`).toBe('violation');
       if (verdict.kind === 'violation')
         expect(verdict.explanation.lines.length, `seed ${seed}`).toBeLessThan(9);
@@ -377,7 +377,7 @@ describe('judgeHistory() on runs of a correct store', () => {
       const failed = history.map((operation): Operation =>
         operation === lost ? { ...operation, outcome: 'fail' } : operation,
       );
-      const verdict = judgeHistory(failed);
+      const verdict = checkHistory(failed);
       expect(verdict.kind, `seed ${seed}`).toBe('violation');
       if (verdict.kind !== 'violation') continue;
       if (verdict.explanation.lines.some(({ operation }) => operation.outcome === 'fail')) caught += 1;

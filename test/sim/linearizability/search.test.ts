@@ -9,13 +9,13 @@ import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { type InitialState, compile } from '../../../src/sim/linearizability/moves.ts';
 import { decide, search } from '../../../src/sim/linearizability/search.ts';
 import { FailedConfigurations } from '../../../src/sim/linearizability/search-state.ts';
-import { type Suspect, since, until } from '../../../src/sim/linearizability/shrink.ts';
-import { judgeHistory } from '../../../src/sim/linearizability/check.ts';
+import { type Suspect, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
+import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { often } from '../../support/often.ts';
 import { leastWorkMs } from '../../support/work.ts';
 import { MIXED, type Shape, SMALL, correctHistory, script } from './history-script.ts';
 
-describe('judgeHistory() within limits', () => {
+describe('checkHistory() within limits', () => {
   /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
   const hard = script(
     [
@@ -28,27 +28,27 @@ describe('judgeHistory() within limits', () => {
 
   test('returns undecided at the step limit, deterministically', () => {
     const easy = script('1 set e a 0-1');
-    const verdict = judgeHistory([...hard, ...easy], { stepsMax: 50_000 });
+    const verdict = checkHistory([...hard, ...easy], { stepsMax: 50_000 });
     expect(verdict).toMatchObject({ kind: 'undecided', keys: ['k'] });
-    expect(judgeHistory([...hard, ...easy], { stepsMax: 50_000 })).toEqual(verdict);
+    expect(checkHistory([...hard, ...easy], { stepsMax: 50_000 })).toEqual(verdict);
     if (verdict.kind === 'undecided') expect(verdict.after).toBeLessThan(50_100);
   });
 
   test('stops when isOver returns true', () => {
     let asked = 0;
-    const verdict = judgeHistory(hard, { isOver: () => ++asked > 40 });
+    const verdict = checkHistory(hard, { isOver: () => ++asked > 40 });
     expect(verdict).toMatchObject({ kind: 'undecided' });
     expect(asked).toBeLessThan(50);
   });
 
   test('finds a violation on another key despite a key that is hard to check', () => {
     const bad = script('1 set bad a 0-1 \n 2 get bad - 2-3');
-    expect(judgeHistory([...hard, ...bad], { stepsMax: 50_000 })).toMatchObject({ keys: ['bad'] });
+    expect(checkHistory([...hard, ...bad], { stepsMax: 50_000 })).toMatchObject({ keys: ['bad'] });
   });
 
   test('reports its progress', () => {
     const judged: number[] = [];
-    judgeHistory(script('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'), {
+    checkHistory(script('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'), {
       onProgress: (count) => judged.push(count),
     });
     expect(judged).toEqual([2, 3]);
@@ -56,17 +56,17 @@ describe('judgeHistory() within limits', () => {
 
   test('handles times that are far apart', () => {
     const far = script('1 set k a 0-1 \n 1 set k b 9007199254740993-9007199254740995 \n 2 get k a 3-4');
-    expect(judgeHistory(far).kind).toBe('linearizable');
+    expect(checkHistory(far).kind).toBe('linearizable');
     const [first, second, third] = [at(far, 0), at(far, 1), at(far, 2)];
     const late = { ...third, start: 9_007_199_254_740_996n, end: 9_007_199_254_740_997n };
-    expect(judgeHistory([first, second, late]).kind).toBe('violation');
-    expect(judgeHistory([first, second, { ...late, start: 9_007_199_254_740_995n }]).kind).toBe(
+    expect(checkHistory([first, second, late]).kind).toBe('violation');
+    expect(checkHistory([first, second, { ...late, start: 9_007_199_254_740_995n }]).kind).toBe(
       'linearizable',
     );
   });
 });
 
-describe('judgeHistory() finishes in time', () => {
+describe('checkHistory() finishes in time', () => {
   // The limits are five times what an idle machine takes, so they catch exponential growth but tolerate load.
   test.each<[string, Shape, number, number]>([
     ['100,000 operations on 500 keys', { ...MIXED, operations: 200 }, 500, 5000],
@@ -82,7 +82,7 @@ describe('judgeHistory() finishes in time', () => {
     const history = Array.from({ length: keys }, (__, i) =>
       correctHistory(new Random(`time ${i}`), shape).map((operation) => withKey(operation, `key ${i}`)),
     ).flat();
-    const judge = (): void => expect(judgeHistory(history)).toEqual({ kind: 'linearizable' });
+    const judge = (): void => expect(checkHistory(history)).toEqual({ kind: 'linearizable' });
     expect(leastWorkMs(limitMs, () => judge)).toBeLessThan(limitMs);
   });
 });
@@ -103,10 +103,10 @@ describe('shrinking', () => {
         const suspects = history.map((original) => ({ original, weaker: original }));
         for (const { start, end } of history) {
           for (const time of end === undefined ? [start] : [start, end]) {
-            expect(orderOf(until(suspects, time), 'empty'), `${name} ${seed}: until ${time}`).toBe(
+            expect(orderOf(takePrefix(suspects, time), 'empty'), `${name} ${seed}: until ${time}`).toBe(
               'linearizable',
             );
-            expect(orderOf(since(suspects, time), 'unknown'), `${name} ${seed}: since ${time}`).toBe(
+            expect(orderOf(takeSuffix(suspects, time), 'unknown'), `${name} ${seed}: since ${time}`).toBe(
               'linearizable',
             );
           }

@@ -5,7 +5,7 @@
 import { wrote } from '../../support/requests.ts';
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
-import { type Operation, stepsOf } from '../../../src/sim/linearizability/history.ts';
+import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
 import type { Clock } from '../../../src/client/clock.ts';
 import type { ClientRequestListener } from '../../../src/sim/time-travel/api.ts';
 import { ClientHistory } from '../../../src/sim/linearizability/client-history.ts';
@@ -26,7 +26,7 @@ function newHistory(): ClientHistory {
 /** Records operations in a history, in the order in which they began and ended. */
 function play(history: ClientHistory, operations: readonly Operation[]): void {
   const moments = operations.flatMap((operation) => {
-    const step = at(stepsOf(operation.action), 0);
+    const step = at(listSteps(operation.action), 0);
     let recording: ReturnType<ClientHistory['begin']> | undefined;
     const begin = { at: operation.start, run: () => void (recording = history.begin('screen', step)) };
     const end = {
@@ -75,7 +75,7 @@ describe('a long history', () => {
       const history = newHistory();
       play(history, operations);
       expect(history.verdict, `seed ${seed}`).toMatchObject({ contradiction: undefined, unsure: [] });
-      const { key } = at(stepsOf(at(operations, 0).action), 0);
+      const { key } = at(listSteps(at(operations, 0).action), 0);
       play(history, script(`1 set ${key} new 0-1 \n 1 get ${key} old 2-3`));
       expect(history.verdict.contradiction, `seed ${seed}`).toBeDefined();
     }

@@ -4,35 +4,40 @@ import type { Clock } from '../../../src/client/clock.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Step } from '../../../src/sim/linearizability/history.ts';
-import type { HistoryVerdict, Observed } from '../../../src/sim/linearizability/client-history.ts';
+import type { HistoryStatus, ObservedStep } from '../../../src/sim/linearizability/client-history.ts';
 import { RevisionHistory } from '../../../src/sim/script/revision-history.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
 
-const put = (key: string, value: string, revision: number): Observed => ({
+const put = (key: string, value: string, revision: number): ObservedStep => ({
   kind: 'set',
   key,
   value,
   revision,
 });
-const got = (key: string, value: string | undefined, modRevision: number, revision: number): Observed => ({
+const got = (
+  key: string,
+  value: string | undefined,
+  modRevision: number,
+  revision: number,
+): ObservedStep => ({
   kind: 'get',
   key,
   value,
   modRevision,
   revision,
 });
-const DELETED: Observed = { kind: 'delete', key: 'k', existed: true };
-const SWAPPED: Observed = { kind: 'cas', key: 'k', expected: 'a', value: 'b', swapped: true };
+const DELETED: ObservedStep = { kind: 'delete', key: 'k', existed: true };
+const SWAPPED: ObservedStep = { kind: 'cas', key: 'k', expected: 'a', value: 'b', swapped: true };
 
-async function checkReplies(replies: readonly Observed[]): Promise<HistoryVerdict> {
+async function checkReplies(replies: readonly ObservedStep[]): Promise<HistoryStatus> {
   const history = new RevisionHistory(CLOCK);
   for (const reply of replies) await history.record('screen', reply, () => Promise.resolve());
   return history.verdict;
 }
 
 describe('a violation', () => {
-  test.each<[string, Observed[]]>([
+  test.each<[string, ObservedStep[]]>([
     ['a stale read', [put('k', 'a', 2), put('k', 'b', 3), got('k', 'a', 2, 2)]],
     ['a read older than another read', [got('k', 'b', 3, 3), got('k', 'a', 2, 2)]],
     ['a lost write, while others write', [put('k', 'a', 2), put('k', 'b', 3), got('k', 'a', 2, 9)]],
@@ -70,7 +75,7 @@ class Store {
   #revision = 1;
   readonly #rows = new Map<string, { value: string; modRevision: number }>();
 
-  apply(step: Step): Observed {
+  apply(step: Step): ObservedStep {
     const row = this.#rows.get(step.key);
     if (step.kind === 'get') return got(step.key, row?.value, row?.modRevision ?? 0, this.#revision);
     if (step.kind === 'delete') {
@@ -99,7 +104,7 @@ test('a correct store has no violation, despite overlapping requests, timeouts a
           { kind: 'delete', key },
           { kind: 'cas', key, expected: random.chance(0.5) ? 'a' : undefined, value },
         ]);
-        const send = async (): Promise<Observed> => {
+        const send = async (): Promise<ObservedStep> => {
           const applied = delay().then(() => store.apply(step));
           if (random.chance(0.05)) throw new OxideError('unknown', 'timed out');
           await applied.then(delay);
