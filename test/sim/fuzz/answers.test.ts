@@ -18,12 +18,12 @@ function set(session?: readonly [id: number, seq: number, ackedBelow?: number]):
 }
 
 /** Creates the response to a compare-and-set at index 5 that found this value instead of the expected one. */
-function saw(text: string): Reply {
+function createFailedCas(text: string): Reply {
   return unmet(5, utf8(text));
 }
 
 /** Creates a checker that has seen these requests and responses in order, with ids counted from 1. */
-function judgeOf(...exchanges: readonly (readonly [Request, Reply])[]): ResponseChecker {
+function createChecker(...exchanges: readonly (readonly [Request, Reply])[]): ResponseChecker {
   const judge = new ResponseChecker();
   for (const [i, [request, reply]] of exchanges.entries()) {
     judge.submitted(i + 1, request);
@@ -34,51 +34,53 @@ function judgeOf(...exchanges: readonly (readonly [Request, Reply])[]): Response
 
 describe('one response', () => {
   test('detects a second response', () => {
-    const judge = judgeOf([set(), wrote(1)]);
+    const judge = createChecker([set(), wrote(1)]);
     expectViolation('one response', () => judge.replied(1, wrote(1)));
   });
 
   test('detects a response to a request that was lost in a crash', () => {
-    const judge = judgeOf();
+    const judge = createChecker();
     judge.submitted(1, set());
     judge.lost(1);
     expectViolation('one response', () => judge.replied(1, wrote(1)));
   });
 
   test('detects a response of the wrong kind, and accepts an error for any request', () => {
-    judgeOf([getOf('k'), { kind: 'error', code: 'unavailable', message: '' }]);
-    expectViolation('one response', () => judgeOf([getOf('k'), wrote(1)]));
-    expectViolation('one response', () => judgeOf([set(), found(undefined)]));
+    createChecker([getOf('k'), { kind: 'error', code: 'unavailable', message: '' }]);
+    expectViolation('one response', () => createChecker([getOf('k'), wrote(1)]));
+    expectViolation('one response', () => createChecker([set(), found(undefined)]));
   });
 });
 
 describe('classified errors', () => {
   test('detects an unknown error code', () => {
     const reply: Reply = JSON.parse('{"kind":"error","code":"EIO","message":"i/o error"}');
-    expectViolation('classified errors', () => judgeOf([set(), reply]));
+    expectViolation('classified errors', () => createChecker([set(), reply]));
   });
 });
 
 describe('exactly once', () => {
   test('requires the same response to a retried command', () => {
-    judgeOf([set([1, 1]), wrote(5)], [set([1, 1]), wrote(5)]);
-    expectViolation('exactly once', () => judgeOf([set([1, 1]), wrote(5)], [set([1, 1]), wrote(6)]));
+    createChecker([set([1, 1]), wrote(5)], [set([1, 1]), wrote(5)]);
+    expectViolation('exactly once', () => createChecker([set([1, 1]), wrote(5)], [set([1, 1]), wrote(6)]));
   });
 
   test('compares responses byte by byte', () => {
     const cas: Request = createWriteRequest(createCas('k', undefined, 'v'), { id: 1, seq: 1, ackedBelow: 0 });
-    judgeOf([cas, saw('a')], [cas, saw('a')]);
-    expectViolation('exactly once', () => judgeOf([cas, saw('a')], [cas, saw('b')]));
+    createChecker([cas, createFailedCas('a')], [cas, createFailedCas('a')]);
+    expectViolation('exactly once', () =>
+      createChecker([cas, createFailedCas('a')], [cas, createFailedCas('b')]),
+    );
   });
 
   test('detects two writes at one index', () => {
-    judgeOf([set(), wrote(5)], [set(), wrote(6)]);
-    expectViolation('exactly once', () => judgeOf([set(), wrote(5)], [set(), wrote(5)]));
-    expectViolation('exactly once', () => judgeOf([set([1, 1]), wrote(5)], [set([1, 2]), wrote(5)]));
+    createChecker([set(), wrote(5)], [set(), wrote(6)]);
+    expectViolation('exactly once', () => createChecker([set(), wrote(5)], [set(), wrote(5)]));
+    expectViolation('exactly once', () => createChecker([set([1, 1]), wrote(5)], [set([1, 2]), wrote(5)]));
   });
 
   test('accepts a snapshot that ends at the index of a write', () => {
     const compact: Request = { kind: 'compact' };
-    expect(() => judgeOf([set(), wrote(5)], [compact, { kind: 'ok', index: 5 }])).not.toThrow();
+    expect(() => createChecker([set(), wrote(5)], [compact, { kind: 'ok', index: 5 }])).not.toThrow();
   });
 });

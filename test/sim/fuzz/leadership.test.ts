@@ -38,9 +38,9 @@ function leader(
 
 describe('a lease of an earlier term', () => {
   test('must have expired when a later leader is elected', () => {
-    const judge = new LeaderChecker({ storageStallMs: 100 });
+    const checker = new LeaderChecker({ storageStallMs: 100 });
     const winner = leader(2, 5);
-    judge.observed(winner, NOTHING, [leader(1, 4, 1000), winner], 1000);
+    checker.observed(winner, NOTHING, [leader(1, 4, 1000), winner], 1000);
     expectViolation('linearizable read', () =>
       new LeaderChecker({ storageStallMs: 100 }).observed(
         winner,
@@ -62,9 +62,9 @@ describe('a lease of an earlier term', () => {
   });
 
   test('is compared once for each election, and not with later terms', () => {
-    const judge = new LeaderChecker({ storageStallMs: 100 });
-    judge.observed(leader(2, 5), NOTHING, [leader(1, 6, 9000)], 0);
-    judge.observed(leader(2, 5), NOTHING, [leader(1, 4, 9000)], 0);
+    const checker = new LeaderChecker({ storageStallMs: 100 });
+    checker.observed(leader(2, 5), NOTHING, [leader(1, 6, 9000)], 0);
+    checker.observed(leader(2, 5), NOTHING, [leader(1, 4, 9000)], 0);
   });
 });
 
@@ -72,12 +72,12 @@ describe('a disk that is too slow for a leader', () => {
   const slow = { diskMs: 101, appended: 1 };
 
   function afterTurn(syncMs: number, turn: typeof slow, voters?: readonly number[]): () => void {
-    const judge = new LeaderChecker({ storageStallMs: 100 });
+    const checker = new LeaderChecker({ storageStallMs: 100 });
     const node = leader(1, 3, 0, voters);
     node.syncMs = syncMs;
     // A node may write in the turn in which it wins, because only then does it learn that its disk is slow.
-    judge.observed(node, slow, [node], 0);
-    return () => judge.observed(node, turn, [node], 10);
+    checker.observed(node, slow, [node], 0);
+    return () => checker.observed(node, turn, [node], 10);
   }
 
   test('is a violation if the leader does not step down', () => {

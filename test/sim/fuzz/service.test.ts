@@ -4,7 +4,7 @@ import { AvailabilityChecker, TrafficMeter } from '../../../src/sim/fuzz/service
 import { expectViolation } from './story.ts';
 
 /** Creates a meter for three nodes that has counted the given messages and appended entries. */
-function meterOf(messages: number, copies = 30): TrafficMeter {
+function createMeter(messages: number, copies = 30): TrafficMeter {
   const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
   meter.recordTurn(1, messages, copies);
   return meter;
@@ -12,10 +12,10 @@ function meterOf(messages: number, copies = 30): TrafficMeter {
 
 describe('bounded traffic', () => {
   test('accepts necessary messages, rejects a flood, and allows more for more time or work', () => {
-    meterOf(1320).check(100);
-    expectViolation('bounded traffic', () => meterOf(1321).check(100));
-    meterOf(2000).check(2000);
-    meterOf(2000, 50).check(100);
+    createMeter(1320).check(100);
+    expectViolation('bounded traffic', () => createMeter(1321).check(100));
+    createMeter(2000).check(2000);
+    createMeter(2000, 50).check(100);
   });
 
   test('counts only the messages since the meter was reset', () => {

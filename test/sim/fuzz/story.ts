@@ -5,16 +5,16 @@ import { Invariants } from '../../../src/sim/fuzz/invariants.ts';
 import { type InvariantName, InvariantViolation } from '../../../src/sim/fuzz/violation.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 
-export class Story {
-  readonly judge: Invariants;
+export class FakeCluster {
+  readonly checker: Invariants;
   readonly nodes: readonly FakeNode[];
-  readonly #lives: Map<number, number> = new Map();
+  readonly #bootIds: Map<number, number> = new Map();
 
   /** Creates `all` nodes, of which the first `count` are voters. */
   constructor(count = 3, all: number = count) {
     const ids = Array.from({ length: all }, (_, i) => i + 1);
     const voters = ids.slice(0, count);
-    this.judge = new Invariants({ voters });
+    this.checker = new Invariants({ voters });
     this.nodes = ids.map((id) => new FakeNode(id, voters));
     for (const id of ids) this.start(id);
   }
@@ -24,20 +24,20 @@ export class Story {
   }
 
   start(id: number): void {
-    const life = (this.#lives.get(id) ?? 0) + 1;
-    this.#lives.set(id, life);
-    this.judge.started(id, life);
+    const bootId = (this.#bootIds.get(id) ?? 0) + 1;
+    this.#bootIds.set(id, bootId);
+    this.checker.started(id, bootId);
     this.node(id).restarts();
   }
 
   /** Lets the checker observe these nodes in order, or all nodes if none are given. */
-  look(...ids: number[]): void {
+  observe(...ids: number[]): void {
     for (const id of ids.length === 0 ? this.nodes.map((node) => node.id) : ids)
-      this.judge.observed(id, { seen: this.node(id).show(), granted: this.node(id).granted.splice(0) });
+      this.checker.observed(id, { seen: this.node(id).show(), granted: this.node(id).granted.splice(0) });
   }
 
   down(id: number, inTurn = false): void {
-    this.judge.wentDown(id, { cause: 'requested', reason: 'crashed', granted: [] }, inTurn);
+    this.checker.wentDown(id, { cause: 'requested', reason: 'crashed', granted: [] }, inTurn);
   }
 
   /**
@@ -46,23 +46,23 @@ export class Story {
    */
   elect(what: string): this {
     for (const id of this.nodes.length > 3 ? [2, 3] : [2]) this.node(id).votes(1, 1);
-    this.look();
+    this.observe();
     this.node(1).leads(1).append(1, what);
-    this.look(1);
+    this.observe(1);
     for (const node of this.nodes) if (node.id !== 1) node.copies(this.node(1));
-    this.look();
+    this.observe();
     return this;
   }
 
   /** Commits all entries of n1 on all nodes. */
   commit(): this {
     for (const node of this.nodes) node.commits(this.node(1).entries.length);
-    this.look();
+    this.observe();
     return this;
   }
 }
 
-function violationOf(run: () => void): string {
+function catchViolation(run: () => void): string {
   try {
     run();
   } catch (error) {
@@ -74,5 +74,5 @@ function violationOf(run: () => void): string {
 
 /** Expects `run` to violate the invariant with this name. */
 export function expectViolation(name: InvariantName, run: () => void): void {
-  expect(violationOf(run)).toBe(name);
+  expect(catchViolation(run)).toBe(name);
 }

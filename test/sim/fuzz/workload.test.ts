@@ -17,7 +17,7 @@ import type { Command } from '../../../src/kv/command.ts';
 import type { Operation as KvOperation } from '../../../src/kv/operation.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 
-interface Ask {
+interface PendingRequest {
   readonly node: number;
   readonly request: Request;
   readonly done: (answer: ClientResponse) => void;
@@ -74,10 +74,10 @@ class Store {
 }
 
 /** Connects clients to a store, and lets the test control the delivery of each request. */
-class Bench {
+class Harness {
   readonly store: Store = new Store();
-  readonly asks: Ask[] = [];
-  readonly all: Ask[] = [];
+  readonly asks: PendingRequest[] = [];
+  readonly all: PendingRequest[] = [];
   readonly workload: Workload;
   nowMs = 0;
 
@@ -103,7 +103,7 @@ class Bench {
   }
 
   /** Advances the time, and passes every request to `answer`. If that returns undefined, the request gets no response. */
-  run(ms: number, answer: (ask: Ask) => Reply | 'lost' | undefined, mayBegin = true): void {
+  run(ms: number, answer: (ask: PendingRequest) => Reply | 'lost' | undefined, mayBegin = true): void {
     for (let t = 0; t < ms; t += 5) {
       this.nowMs += 5;
       for (const ask of this.asks.splice(0)) {
@@ -126,19 +126,22 @@ function isWrite(request: Request): boolean {
 }
 
 /** Returns the value that a set request writes. */
-function valueIn(request: Request): string | undefined {
+function getWrittenValue(request: Request): string | undefined {
   const operation = decodeWriteOperation(request)?.operation;
   return operation?.kind === 'put' && operation.onlyIf === undefined ? operation.value : undefined;
 }
 
 /** Returns the kind of the request's operation or query. */
-function kindOf(request: Request): string {
+function getKind(request: Request): string {
   const asked = request.kind === 'query' ? request.query : decodeWriteOperation(request)?.operation;
   return asked?.kind === 'put' && asked.onlyIf !== undefined ? 'cas' : (asked ?? request).kind;
 }
 
 /** Returns a handler that randomly responds, fails or stays silent, in every possible way. */
-function moody(store: Store, random: Random): (ask: Ask) => Reply | 'lost' | undefined {
+function createUnreliableHandler(
+  store: Store,
+  random: Random,
+): (ask: PendingRequest) => Reply | 'lost' | undefined {
   return ({ request }) => {
     const refusal = { kind: 'error', message: '' } as const;
     switch (random.int(0, 11)) {
@@ -170,44 +173,46 @@ function moody(store: Store, random: Random): (ask: Ask) => Reply | 'lost' | und
 }
 
 /** Returns a function that runs the clients against a store that misbehaves after a while. */
-function broken(wrong: (bench: Bench, ask: Ask) => Reply): () => void {
+function createFaultyRun(wrong: (harness: Harness, ask: PendingRequest) => Reply): () => void {
   return () => {
-    const bench = new Bench();
-    bench.run(1000, ({ request }) => bench.store.answer(request));
-    bench.run(5000, (ask) => wrong(bench, ask));
-    bench.settle();
-    bench.workload.beginFinalReads();
-    bench.act(false);
-    bench.settle();
-    bench.workload.checkLinearizable();
+    const harness = new Harness();
+    harness.run(1000, ({ request }) => harness.store.answer(request));
+    harness.run(5000, (ask) => wrong(harness, ask));
+    harness.settle();
+    harness.workload.beginFinalReads();
+    harness.act(false);
+    harness.settle();
+    harness.workload.checkLinearizable();
   };
 }
 
 describe('Workload', () => {
   test('runs one operation per client at a time, with all keys and all kinds of operations', () => {
-    const bench = new Bench();
+    const harness = new Harness();
     let waiting = 0;
-    bench.run(5000, (ask) => {
-      waiting = Math.max(waiting, bench.asks.length + 1);
-      return bench.store.answer(ask.request);
+    harness.run(5000, (ask) => {
+      waiting = Math.max(waiting, harness.asks.length + 1);
+      return harness.store.answer(ask.request);
     });
     expect(waiting).toBeLessThanOrEqual(4);
-    const kinds = new Set(bench.all.map(({ request }) => kindOf(request)));
+    const kinds = new Set(harness.all.map(({ request }) => getKind(request)));
     expect([...kinds].toSorted()).toEqual(['cas', 'deleteRange', 'page', 'put', 'row', 'write']);
-    const { ok, failed, unknown } = bench.workload.counts;
-    expect(ok).toBe(bench.workload.history.length);
+    const { ok, failed, unknown } = harness.workload.counts;
+    expect(ok).toBe(harness.workload.history.length);
     expect(ok).toBeGreaterThan(500);
     expect([failed, unknown]).toEqual([0, 0]);
-    const keys = new Set(bench.workload.history.flatMap(({ action }) => listSteps(action).map((s) => s.key)));
+    const keys = new Set(
+      harness.workload.history.flatMap(({ action }) => listSteps(action).map((s) => s.key)),
+    );
     expect([...keys].toSorted()).toEqual(['k0', 'k1', 'k2']);
-    expect(bench.workload.checkLinearizable()).toBe(true);
+    expect(harness.workload.checkLinearizable()).toBe(true);
   });
 
   test('is deterministic for a seed', () => {
     const texts = ['x', 'x', 'y'].map((seed) => {
-      const bench = new Bench({ seed });
-      bench.run(500, ({ request }) => bench.store.answer(request));
-      return JSON.stringify(bench.all);
+      const harness = new Harness({ seed });
+      harness.run(500, ({ request }) => harness.store.answer(request));
+      return JSON.stringify(harness.all);
     });
     expect(texts[0]).toBe(texts[1]);
     expect(texts[0]).not.toBe(texts[2]);
@@ -216,25 +221,25 @@ describe('Workload', () => {
   test.each(Array.from({ length: 20 }, (_, i) => i))(
     'records a linearizable history against an unreliable store (seed %i)',
     (seed) => {
-      const bench = new Bench({ seed: `${seed}`, scans: seed % 2 === 0 });
-      bench.run(1500, moody(bench.store, new Random(`mood ${seed}`)));
-      bench.settle();
-      bench.workload.beginFinalReads();
-      bench.act(false);
-      bench.settle();
-      expect(bench.workload.checkLinearizable()).toBe(true);
-      const { ok, failed, unknown } = bench.workload.counts;
+      const harness = new Harness({ seed: `${seed}`, scans: seed % 2 === 0 });
+      harness.run(1500, createUnreliableHandler(harness.store, new Random(`mood ${seed}`)));
+      harness.settle();
+      harness.workload.beginFinalReads();
+      harness.act(false);
+      harness.settle();
+      expect(harness.workload.checkLinearizable()).toBe(true);
+      const { ok, failed, unknown } = harness.workload.counts;
       expect(Math.min(ok, failed, unknown)).toBeGreaterThan(0);
-      expect(bench.workload.history.length).toBeLessThanOrEqual(ok + failed + unknown);
+      expect(harness.workload.history.length).toBeLessThanOrEqual(ok + failed + unknown);
     },
   );
 
   test('retries a write in a session with the same tag, and any other write only if it certainly failed', () => {
-    const bench = new Bench();
-    bench.run(5000, moody(bench.store, new Random('mood')));
-    const attempts = new Map<string, Ask[]>();
-    for (const ask of bench.all) {
-      const value = valueIn(ask.request);
+    const harness = new Harness();
+    harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
+    const attempts = new Map<string, PendingRequest[]>();
+    for (const ask of harness.all) {
+      const value = getWrittenValue(ask.request);
       if (value === undefined) continue;
       attempts.set(value, [...(attempts.get(value) ?? []), ask]);
     }
@@ -247,36 +252,36 @@ describe('Workload', () => {
   });
 
   test('never retries a write without a session if it may have taken effect', () => {
-    const bench = new Bench();
-    bench.run(2000, ({ request }) => (isWrite(request) ? 'lost' : bench.store.answer(request)));
-    const loose = bench.all.filter(
+    const harness = new Harness();
+    harness.run(2000, ({ request }) => (isWrite(request) ? 'lost' : harness.store.answer(request)));
+    const loose = harness.all.filter(
       ({ request }) => isWrite(request) && decodeWriteOperation(request)?.session === undefined,
     );
-    const values = loose.map(({ request }) => valueIn(request));
+    const values = loose.map(({ request }) => getWrittenValue(request));
     const sets = values.filter((value) => value !== undefined);
     expect(sets.length).toBeGreaterThan(10);
     expect(new Set(sets).size).toBe(sets.length);
   });
 
   test('follows the leader hint in an error', () => {
-    const bench = new Bench({ clients: 1 });
+    const harness = new Harness({ clients: 1 });
     let refused = 0;
-    bench.run(1000, ({ node, request }) => {
-      if (node === 3) return bench.store.answer(request);
+    harness.run(1000, ({ node, request }) => {
+      if (node === 3) return harness.store.answer(request);
       refused += 1;
-      expect(bench.all.length).toBeGreaterThan(0);
+      expect(harness.all.length).toBeGreaterThan(0);
       return { kind: 'error', code: 'not_leader', message: '', leader: { id: 3, client: '' } };
     });
-    const first = bench.all.findIndex(({ node }) => node !== 3);
+    const first = harness.all.findIndex(({ node }) => node !== 3);
     expect(refused).toBeGreaterThan(5);
-    expect(bench.all[first + 1]?.node).toBe(3);
+    expect(harness.all[first + 1]?.node).toBe(3);
   });
 
   test('continues as a new process after an operation with an unknown outcome', () => {
-    const bench = new Bench({ clients: 1 });
-    bench.run(20_000, moody(bench.store, new Random('mood')));
+    const harness = new Harness({ clients: 1 });
+    harness.run(20_000, createUnreliableHandler(harness.store, new Random('mood')));
     const open = new Set<number>();
-    for (const { process, outcome } of bench.workload.history) {
+    for (const { process, outcome } of harness.workload.history) {
       expect(open.has(process)).toBe(false);
       if (outcome === 'unknown') open.add(process);
     }
@@ -284,36 +289,36 @@ describe('Workload', () => {
   });
 
   test('times out, ignores late responses, and begins no operation when told not to', () => {
-    const bench = new Bench({ clients: 1, clientTimeoutMs: 100 });
-    bench.run(100, () => undefined);
-    const [first] = bench.all;
+    const harness = new Harness({ clients: 1, clientTimeoutMs: 100 });
+    harness.run(100, () => undefined);
+    const [first] = harness.all;
     assert(first !== undefined, 'a first request');
-    bench.run(2000, () => undefined);
-    expect(bench.all.length).toBeGreaterThan(2);
-    first.done(bench.store.answer(first.request));
+    harness.run(2000, () => undefined);
+    expect(harness.all.length).toBeGreaterThan(2);
+    first.done(harness.store.answer(first.request));
     first.done('lost');
-    bench.settle();
-    const count = bench.all.length;
-    bench.run(500, ({ request }) => bench.store.answer(request), false);
-    expect(bench.all.length).toBe(count);
+    harness.settle();
+    const count = harness.all.length;
+    harness.run(500, ({ request }) => harness.store.answer(request), false);
+    expect(harness.all.length).toBe(count);
   });
 
   test('waits while no node is available', () => {
-    const bench = new Bench();
-    bench.nowMs = 1;
-    bench.workload.tick([], true);
-    expect(bench.all).toEqual([]);
-    expect(bench.workload.deadlineMs).toBeGreaterThan(1);
-    bench.nowMs = 500;
-    bench.act();
-    expect(bench.all.length).toBe(4);
+    const harness = new Harness();
+    harness.nowMs = 1;
+    harness.workload.tick([], true);
+    expect(harness.all).toEqual([]);
+    expect(harness.workload.deadlineMs).toBeGreaterThan(1);
+    harness.nowMs = 500;
+    harness.act();
+    expect(harness.all.length).toBe(4);
   });
 
   test('reports its next deadline', () => {
-    const bench = new Bench({ clients: 1 });
-    bench.act();
-    expect(bench.workload.deadlineMs).toBe(50);
-    expect(bench.workload.isIdle).toBe(false);
+    const harness = new Harness({ clients: 1 });
+    harness.act();
+    expect(harness.workload.deadlineMs).toBe(50);
+    expect(harness.workload.isIdle).toBe(false);
   });
 });
 
@@ -321,10 +326,11 @@ describe('a faulty store is detected', () => {
   test('when it loses an acknowledged write', () => {
     expectViolation(
       'linearizable read',
-      broken((bench, { request }) => {
-        if (valueIn(request) === undefined) return { kind: 'error', code: 'unavailable', message: '' };
-        bench.store.index += 1;
-        return wrote(bench.store.index);
+      createFaultyRun((harness, { request }) => {
+        if (getWrittenValue(request) === undefined)
+          return { kind: 'error', code: 'unavailable', message: '' };
+        harness.store.index += 1;
+        return wrote(harness.store.index);
       }),
     );
   });
@@ -333,9 +339,9 @@ describe('a faulty store is detected', () => {
     const old = new Map<string, Uint8Array>();
     expectViolation(
       'linearizable read',
-      broken((bench, { request }) => {
-        if (old.size === 0) for (const [key, value] of bench.store.rows) old.set(key, value);
-        if (request.kind !== 'query' || request.query.kind !== 'row') return bench.store.answer(request);
+      createFaultyRun((harness, { request }) => {
+        if (old.size === 0) for (const [key, value] of harness.store.rows) old.set(key, value);
+        if (request.kind !== 'query' || request.query.kind !== 'row') return harness.store.answer(request);
         return found(old.get(request.query.key));
       }),
     );
@@ -344,9 +350,11 @@ describe('a faulty store is detected', () => {
   test('when it applies a write that it rejects', () => {
     expectViolation(
       'linearizable read',
-      broken((bench, { request }) => {
-        const answer = bench.store.answer(request);
-        return valueIn(request) !== undefined ? { kind: 'error', code: 'unavailable', message: '' } : answer;
+      createFaultyRun((harness, { request }) => {
+        const answer = harness.store.answer(request);
+        return getWrittenValue(request) !== undefined
+          ? { kind: 'error', code: 'unavailable', message: '' }
+          : answer;
       }),
     );
   });
@@ -354,12 +362,12 @@ describe('a faulty store is detected', () => {
   test('when it rejects a compare-and-set although the key has the expected value', () => {
     expectViolation(
       'state machine safety',
-      broken((bench, { request }) => {
+      createFaultyRun((harness, { request }) => {
         const operation = decodeWriteOperation(request)?.operation;
-        if (operation?.kind !== 'put' || operation.onlyIf === undefined) return bench.store.answer(request);
-        bench.store.index += 1;
+        if (operation?.kind !== 'put' || operation.onlyIf === undefined) return harness.store.answer(request);
+        harness.store.index += 1;
         const { value } = operation.onlyIf;
-        return unmet(bench.store.index, value === undefined ? undefined : fromLatin1(value));
+        return unmet(harness.store.index, value === undefined ? undefined : fromLatin1(value));
       }),
     );
   });
@@ -367,9 +375,9 @@ describe('a faulty store is detected', () => {
 
 describe('histories', () => {
   test('record a write of unknown outcome without an end, and a scan as reads of all keys', () => {
-    const bench = new Bench();
-    bench.run(5000, moody(bench.store, new Random('mood')));
-    const { history } = bench.workload;
+    const harness = new Harness();
+    harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
+    const { history } = harness.workload;
     const unknown = history.filter(({ outcome }) => outcome === 'unknown');
     expect(unknown.length).toBeGreaterThan(5);
     expect(unknown.every(({ end, action }) => end === undefined && action.kind !== 'get')).toBe(true);

@@ -9,7 +9,7 @@ import { compile } from '../../../src/sim/linearizability/moves.ts';
 import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
 import { often } from '../../support/often.ts';
-import { MIXED, type Shape, SMALL, correctHistory, script } from './history-script.ts';
+import { MIXED, type HistoryParams, SMALL, generateCorrectHistory, script } from './history-script.ts';
 
 describe('checkHistory() accepts', () => {
   test.each([
@@ -178,27 +178,27 @@ function hasOrder(left: readonly Operation[], held: ReadonlyMap<string, string>)
 }
 
 /** Applies one step. Returns false if its response is wrong. */
-function perform(step: Step, held: Map<string, string>, isTold: boolean): boolean {
+function perform(step: Step, held: Map<string, string>, hasResponse: boolean): boolean {
   const before = held.get(step.key);
   switch (step.kind) {
     case 'get':
-      return !isTold || before === step.value;
+      return !hasResponse || before === step.value;
     case 'set':
       held.set(step.key, step.value);
       return true;
     case 'delete':
       held.delete(step.key);
-      return !isTold || step.existed === undefined || step.existed === (before !== undefined);
+      return !hasResponse || step.existed === undefined || step.existed === (before !== undefined);
     case 'cas':
       if (before === step.expected) held.set(step.key, step.value);
-      return !isTold || step.swapped === undefined || step.swapped === (before === step.expected);
+      return !hasResponse || step.swapped === undefined || step.swapped === (before === step.expected);
     default:
       return unreachable(step);
   }
 }
 
 /** Whether the operations of an explanation really are not linearizable, for any initial value if the explanation claims so. */
-function isTrue({ lines, reason }: Explanation): boolean {
+function isValidExplanation({ lines, reason }: Explanation): boolean {
   const told = lines.map(({ operation }) => operation);
   if (!reason.startsWith('No order fits')) return lines.length > 0;
   let initialStates: ReadonlyMap<string, string>[] = [new Map()];
@@ -215,7 +215,7 @@ function isTrue({ lines, reason }: Explanation): boolean {
 }
 
 /** Returns the step with a random, possibly wrong response. */
-function lied(random: Random, step: Step): Step {
+function falsifyResponse(random: Random, step: Step): Step {
   switch (step.kind) {
     case 'get':
       return { ...step, value: [undefined, 'v1', 'v2', 'v3'][random.int(0, 3)] };
@@ -231,7 +231,7 @@ function lied(random: Random, step: Step): Step {
 }
 
 /** Returns the history with a few responses, outcomes and times changed. */
-function spoiled(random: Random, history: readonly Operation[], share: number): readonly Operation[] {
+function corruptHistory(random: Random, history: readonly Operation[], share: number): readonly Operation[] {
   return history.map((operation) => {
     if (!random.chance(share)) return operation;
     const { action } = operation;
@@ -239,13 +239,16 @@ function spoiled(random: Random, history: readonly Operation[], share: number): 
       const shift = BigInt(random.int(0, 20_000_000));
       return { ...operation, start: operation.start + shift, end: operation.end + shift };
     }
-    if (action.kind !== 'txn') return { ...operation, action: lied(random, action) };
-    return { ...operation, action: { kind: 'txn', steps: action.steps.map((step) => lied(random, step)) } };
+    if (action.kind !== 'txn') return { ...operation, action: falsifyResponse(random, action) };
+    return {
+      ...operation,
+      action: { kind: 'txn', steps: action.steps.map((step) => falsifyResponse(random, step)) },
+    };
   });
 }
 
 describe('checkHistory() agrees with trying every order', () => {
-  test.each<[string, Shape, number]>([
+  test.each<[string, HistoryParams, number]>([
     ['of everything on one key', SMALL, 2000],
     [
       'of plain reads and writes',
@@ -265,13 +268,14 @@ describe('checkHistory() agrees with trying every order', () => {
     let bad = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`${seed}`);
-      const history = spoiled(random, correctHistory(random, shape), 0.3);
+      const history = corruptHistory(random, generateCorrectHistory(random, shape), 0.3);
       const expected = hasOrder(history, new Map()) ? 'linearizable' : 'violation';
       const verdict = checkHistory(history);
       if (verdict.kind !== expected) expect.fail(`seed ${seed}: ${verdict.kind}, not ${expected}`);
       if (verdict.kind !== 'violation') continue;
       bad += 1;
-      if (!isTrue(verdict.explanation)) expect.fail(`seed ${seed}: the explanation proves nothing`);
+      if (!isValidExplanation(verdict.explanation))
+        expect.fail(`seed ${seed}: the explanation proves nothing`);
       if (verdict.explanation.reason.includes('does not fit'))
         expect.fail(`seed ${seed}: ${verdict.explanation.reason}`);
     }
@@ -284,7 +288,7 @@ describe('checkHistory() agrees with trying every order', () => {
     let [bad, caught] = [0, 0];
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`open ${seed}`);
-      const history = spoiled(random, correctHistory(random, SMALL), 0.3);
+      const history = corruptHistory(random, generateCorrectHistory(random, SMALL), 0.3);
       const isUntold = history.some(
         ({ action, outcome }) => outcome === 'ok' && action.kind === 'cas' && action.swapped === undefined,
       );
@@ -305,7 +309,7 @@ describe('checkHistory() agrees with trying every order', () => {
   });
 
   test('the fast check and the search agree on registers', () => {
-    const shape: Shape = {
+    const shape: HistoryParams = {
       operations: 40,
       processes: 5,
       keys: 1,
@@ -316,7 +320,7 @@ describe('checkHistory() agrees with trying every order', () => {
     let bad = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`register ${seed}`);
-      const moves = compile(staleReads(random, correctHistory(random, shape)));
+      const moves = compile(injectStaleReads(random, generateCorrectHistory(random, shape)));
       const quick = checkRegister(moves);
       const { kind } = search(moves, { stepsMax: 1_000_000 });
       if (quick.kind !== kind) expect.fail(`seed ${seed}: ${quick.kind}, not ${kind}`);
@@ -328,7 +332,7 @@ describe('checkHistory() agrees with trying every order', () => {
 });
 
 /** Makes some reads return the value that another read returned. */
-function staleReads(random: Random, history: readonly Operation[]): readonly Operation[] {
+function injectStaleReads(random: Random, history: readonly Operation[]): readonly Operation[] {
   const reads = history.filter(({ action }) => action.kind === 'get');
   return history.map((operation) => {
     if (operation.action.kind !== 'get' || !random.chance(0.05)) return operation;
@@ -337,14 +341,14 @@ function staleReads(random: Random, history: readonly Operation[]): readonly Ope
 }
 
 describe('checkHistory() on runs of a correct store', () => {
-  test.each<[string, Shape]>([
+  test.each<[string, HistoryParams]>([
     ['of 300 operations on a key', MIXED],
     ['with values that come again', { ...MIXED, values: 3 }],
     ['with many unknown operations', { ...MIXED, share: { ...MIXED.share, unknown: 0.2 } }],
     ['with transactions and scans', { ...MIXED, keys: 4, share: { ...MIXED.share, txn: 0.3 } }],
   ])('accepts all %s', (_, shape) => {
     for (let seed = 1; seed <= often(200); seed++) {
-      const verdict = checkHistory(correctHistory(new Random(`correct ${seed}`), shape));
+      const verdict = checkHistory(generateCorrectHistory(new Random(`correct ${seed}`), shape));
       expect(verdict.kind, `seed ${seed}: ${JSON.stringify(verdict, bigintText)}`).toBe('linearizable');
     }
   });
@@ -353,7 +357,7 @@ describe('checkHistory() on runs of a correct store', () => {
     const count = often(60);
     let tried = 0;
     for (let seed = 1; seed <= count; seed++) {
-      const history = correctHistory(new Random(`mutant ${seed}`), MIXED);
+      const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED);
       const stale = withStaleRead(history);
       if (stale === undefined) continue;
       tried += 1;
@@ -369,7 +373,7 @@ describe('checkHistory() on runs of a correct store', () => {
     const count = often(200);
     let caught = 0;
     for (let seed = 1; seed <= count; seed++) {
-      const history = correctHistory(new Random(`mutant ${seed}`), MIXED);
+      const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED);
       const seen = new Set(history.flatMap(({ action }) => (action.kind === 'get' ? [action.value] : [])));
       const lost = history.find(
         ({ action, outcome }) => action.kind === 'set' && outcome === 'ok' && seen.has(action.value),

@@ -13,14 +13,14 @@ import type { Action, Operation, Outcome, Step } from '../../../src/sim/lineariz
  */
 export function script(text: string): readonly Operation[] {
   const lines = text.split('\n').map((line) => line.trim());
-  return lines.filter((line) => line !== '').map(operationOf);
+  return lines.filter((line) => line !== '').map(parseOperation);
 }
 
-function operationOf(line: string): Operation {
+function parseOperation(line: string): Operation {
   const match = /^(\d+) (.*) (\d+)-(\d+|\?)(!?)$/.exec(line);
   if (match === null) throw new Error(`Cannot read "${line}"`);
   const [, process = '', what = '', start = '', end = '', mark = ''] = match;
-  const steps = what.split(' & ').map(stepOf);
+  const steps = what.split(' & ').map(parseStep);
   const action: Action = steps.length === 1 ? at(steps, 0) : { kind: 'txn', steps };
   let outcome: Outcome = mark === '!' ? 'fail' : 'ok';
   if (end === '?') outcome = 'unknown';
@@ -33,7 +33,7 @@ function operationOf(line: string): Operation {
   };
 }
 
-function stepOf(text: string): Step {
+function parseStep(text: string): Step {
   const [kind = '', key = '', first = '-', second = '-', third] = text.split(' ');
   const value = first === '-' ? undefined : first;
   switch (kind) {
@@ -57,7 +57,7 @@ function stepOf(text: string): Step {
 }
 
 /** The parameters of a random history. */
-export interface Shape {
+export interface HistoryParams {
   readonly operations: number;
   readonly processes: number;
   readonly keys: number;
@@ -75,7 +75,7 @@ export interface Shape {
 }
 
 /** These histories are short enough to try every order, and have every kind of operation on one key. */
-export const SMALL: Shape = {
+export const SMALL: HistoryParams = {
   operations: 6,
   processes: 3,
   keys: 1,
@@ -84,7 +84,7 @@ export const SMALL: Shape = {
 };
 
 /** These histories resemble a part of a real run on one key. */
-export const MIXED: Shape = {
+export const MIXED: HistoryParams = {
   operations: 300,
   processes: 8,
   keys: 1,
@@ -96,24 +96,24 @@ export const MIXED: Shape = {
  * Generates a history of a correct store, in which every operation takes effect at a distinct moment between its start and its
  * end. An operation with an unknown outcome may take effect long after its client gave up, or not at all. All times are distinct.
  */
-export function correctHistory(random: Random, shape: Shape): readonly Operation[] {
+export function generateCorrectHistory(random: Random, params: HistoryParams): readonly Operation[] {
   const held = new Map<string, string>();
   const drafts: Draft[] = [];
   let now = 0;
   let written = 0;
-  const free = Array.from({ length: shape.processes }, () => 0);
-  for (let i = 0; i < shape.operations; i++) {
-    const process = random.int(0, shape.processes - 1);
+  const free = Array.from({ length: params.processes }, () => 0);
+  for (let i = 0; i < params.operations; i++) {
+    const process = random.int(0, params.processes - 1);
     const start = Math.max(at(free, process), now - random.int(0, 20)) + random.ratio();
     const moment = Math.max(now, start) + random.ratio();
     now = moment;
     const end = moment + random.int(0, 20) + random.ratio();
     free[process] = end;
-    const kinds = Array.from({ length: random.chance(shape.share.txn) ? random.int(2, 3) : 1 }, () =>
-      kindOf(random, shape),
+    const kinds = Array.from({ length: random.chance(params.share.txn) ? random.int(2, 3) : 1 }, () =>
+      pickKind(random, params),
     );
-    const asked = kinds.map((kind) => ask(random, shape, held, kind, `v${++written}`));
-    drafts.push({ process, start, moment, end, asked, outcome: outcomeOf(random, shape, asked) });
+    const asked = kinds.map((kind) => generateStep(random, params, held, kind, `v${++written}`));
+    drafts.push({ process, start, moment, end, asked, outcome: pickOutcome(random, params, asked) });
   }
   const late = drafts.map((draft) =>
     draft.outcome === 'unknown' && random.chance(0.5)
@@ -148,29 +148,29 @@ interface Draft {
   readonly outcome: Outcome;
 }
 
-function outcomeOf(random: Random, { share }: Shape, asked: readonly Step[]): Outcome {
+function pickOutcome(random: Random, { share }: HistoryParams, asked: readonly Step[]): Outcome {
   if (asked.every(({ kind }) => kind === 'get')) return 'ok';
   const draw = random.ratio();
   if (draw < share.unknown) return 'unknown';
   return draw < share.unknown + share.fail ? 'fail' : 'ok';
 }
 
-function kindOf(random: Random, { share }: Shape): Step['kind'] {
+function pickKind(random: Random, { share }: HistoryParams): Step['kind'] {
   const draw = random.ratio();
   if (draw < share.set) return 'set';
   if (draw < share.set + share.delete) return 'delete';
   return draw < share.set + share.delete + share.cas ? 'cas' : 'get';
 }
 
-function ask(
+function generateStep(
   random: Random,
-  shape: Shape,
+  params: HistoryParams,
   held: Map<string, string>,
   kind: Step['kind'],
   unique: string,
 ): Step {
-  const key = `k${random.int(1, shape.keys)}`;
-  const value = shape.values === 0 ? unique : `v${random.int(1, shape.values)}`;
+  const key = `k${random.int(1, params.keys)}`;
+  const value = params.values === 0 ? unique : `v${random.int(1, params.values)}`;
   if (kind === 'get') return { kind, key, value: undefined };
   if (kind === 'delete') {
     held.delete(key);

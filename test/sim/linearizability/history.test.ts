@@ -11,10 +11,10 @@ import {
   HistoryReader,
 } from '../../../src/sim/linearizability/history.ts';
 import { often } from '../../support/often.ts';
-import { type Shape, correctHistory, script } from './history-script.ts';
+import { type HistoryParams, generateCorrectHistory, script } from './history-script.ts';
 import { formatHistory, parseHistory } from '../../support/history.ts';
 
-const SHAPE: Shape = {
+const SHAPE: HistoryParams = {
   operations: 60,
   processes: 5,
   keys: 3,
@@ -63,7 +63,7 @@ describe('formatOperation() and parseHistory()', () => {
   test('round-trip random histories, in chunks of any size', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const random = new Random(seed);
-      const history = correctHistory(random, SHAPE);
+      const history = generateCorrectHistory(random, SHAPE);
       const bytes = utf8(formatHistory(history));
       const told = parseHistory(bytes);
       expect(formatHistory(told)).toBe(formatHistory(history));
@@ -181,7 +181,7 @@ function thrownBy(run: () => unknown): unknown {
 }
 
 test('parseHistory() throws only HistoryError for any input', () => {
-  const seeds = utf8(formatHistory(correctHistory(new Random('fuzz'), { ...SHAPE, operations: 6 })));
+  const seeds = utf8(formatHistory(generateCorrectHistory(new Random('fuzz'), { ...SHAPE, operations: 6 })));
   const pieces = [
     '"',
     '{',

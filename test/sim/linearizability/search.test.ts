@@ -13,7 +13,7 @@ import { type Suspect, takeSuffix, takePrefix } from '../../../src/sim/lineariza
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { often } from '../../support/often.ts';
 import { leastWorkMs } from '../../support/work.ts';
-import { MIXED, type Shape, SMALL, correctHistory, script } from './history-script.ts';
+import { MIXED, type HistoryParams, SMALL, generateCorrectHistory, script } from './history-script.ts';
 
 describe('checkHistory() within limits', () => {
   /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
@@ -68,7 +68,7 @@ describe('checkHistory() within limits', () => {
 
 describe('checkHistory() finishes in time', () => {
   // The limits are five times what an idle machine takes, so they catch exponential growth but tolerate load.
-  test.each<[string, Shape, number, number]>([
+  test.each<[string, HistoryParams, number, number]>([
     ['100,000 operations on 500 keys', { ...MIXED, operations: 200 }, 500, 5000],
     ['3,000 operations of 8 clients on a key', { ...MIXED, operations: 3000 }, 1, 500],
     [
@@ -80,7 +80,9 @@ describe('checkHistory() finishes in time', () => {
     ['300 operations of 32 clients on a key', { ...MIXED, processes: 32 }, 1, 500],
   ])('%s', (_, shape, keys, limitMs) => {
     const history = Array.from({ length: keys }, (__, i) =>
-      correctHistory(new Random(`time ${i}`), shape).map((operation) => withKey(operation, `key ${i}`)),
+      generateCorrectHistory(new Random(`time ${i}`), shape).map((operation) =>
+        withKey(operation, `key ${i}`),
+      ),
     ).flat();
     const judge = (): void => expect(checkHistory(history)).toEqual({ kind: 'linearizable' });
     expect(leastWorkMs(limitMs, () => judge)).toBeLessThan(limitMs);
@@ -99,16 +101,17 @@ describe('shrinking', () => {
       two: { ...SMALL, keys: 2 },
     })) {
       for (let seed = 1; seed <= often(300); seed++) {
-        const history = correctHistory(new Random(`${name} ${seed}`), shape);
+        const history = generateCorrectHistory(new Random(`${name} ${seed}`), shape);
         const suspects = history.map((original) => ({ original, weaker: original }));
         for (const { start, end } of history) {
           for (const time of end === undefined ? [start] : [start, end]) {
-            expect(orderOf(takePrefix(suspects, time), 'empty'), `${name} ${seed}: until ${time}`).toBe(
+            expect(checkSuspects(takePrefix(suspects, time), 'empty'), `${name} ${seed}: until ${time}`).toBe(
               'linearizable',
             );
-            expect(orderOf(takeSuffix(suspects, time), 'unknown'), `${name} ${seed}: since ${time}`).toBe(
-              'linearizable',
-            );
+            expect(
+              checkSuspects(takeSuffix(suspects, time), 'unknown'),
+              `${name} ${seed}: since ${time}`,
+            ).toBe('linearizable');
           }
         }
       }
@@ -127,11 +130,11 @@ describe('shrinking', () => {
     ['1 get k a & get m b 0-1 \n 2 get m c 2-3', 'violation'],
   ])('checks %j against the values that the keys may have had before', (text, verdict) => {
     const suspects = script(text).map((original) => ({ original, weaker: original }));
-    expect(orderOf(suspects, 'unknown')).toBe(verdict);
+    expect(checkSuspects(suspects, 'unknown')).toBe(verdict);
   });
 });
 
-function orderOf(suspects: readonly Suspect[], initialState: InitialState): string {
+function checkSuspects(suspects: readonly Suspect[], initialState: InitialState): string {
   const operations = suspects.map(({ weaker }) => weaker);
   return decide(operations, { stepsMax: 1_000_000 }, initialState).kind;
 }
@@ -156,7 +159,7 @@ test('FailedConfigurations tells configurations apart even if their hashes are e
 
 test('the search prunes a move that overwrites a value that a later operation needs', () => {
   // Without pruning, the search takes ten times as many steps.
-  const history = correctHistory(new Random('3'), { ...MIXED, operations: 3000, processes: 32 });
+  const history = generateCorrectHistory(new Random('3'), { ...MIXED, operations: 3000, processes: 32 });
   const result = search(compile(history), { stepsMax: 1_000_000 });
   expect(result.kind).toBe('linearizable');
   expect(result.steps).toBeLessThan(60_000);

@@ -12,7 +12,7 @@ import { ClientHistory } from '../../../src/sim/linearizability/client-history.t
 import { createRequestListener } from '../../../src/sim/time-travel/visits.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { correctHistory, MIXED, script } from '../linearizability/history-script.ts';
+import { generateCorrectHistory, MIXED, script } from '../linearizability/history-script.ts';
 import { often } from '../../support/often.ts';
 import { leastWorkMs } from '../../support/work.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
@@ -71,7 +71,11 @@ describe('a long history', () => {
   test('has no violation for a correct store, and still reveals a late contradiction', () => {
     for (let seed = 1; seed <= often(40); seed++) {
       const random = new Random(`long ${seed}`);
-      const operations = correctHistory(random, { ...MIXED, processes: 3, values: seed % 2 === 0 ? 3 : 0 });
+      const operations = generateCorrectHistory(random, {
+        ...MIXED,
+        processes: 3,
+        values: seed % 2 === 0 ? 3 : 0,
+      });
       const history = newHistory();
       play(history, operations);
       expect(history.verdict, `seed ${seed}`).toMatchObject({ contradiction: undefined, unsure: [] });

@@ -9,7 +9,7 @@ import { ModelLog } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
 import { RequestTracker } from '../../../../src/sim/fuzz/core/requests.ts';
 
-const founders = bootstrapConfig([1, 2, 3]);
+const initialConfig = bootstrapConfig([1, 2, 3]);
 
 function entry(index: number, term: number, text = 'abcd') {
   return makeEntry({ index, term, kind: 'command', payload: new TextEncoder().encode(text) });
@@ -43,9 +43,9 @@ const committed = (id: number | undefined, index: number) =>
 
 describe('ModelLog', () => {
   it('gives equal logs the same hash, and logs that differ in any earlier entry different hashes', () => {
-    const one = new ModelLog(founders);
-    const two = new ModelLog(founders);
-    const other = new ModelLog(founders);
+    const one = new ModelLog(initialConfig);
+    const two = new ModelLog(initialConfig);
+    const other = new ModelLog(initialConfig);
     for (const log of [one, two, other]) log.push(entry(1, 1, log === other ? 'efgh' : 'abcd'));
     for (const log of [one, two, other]) log.push(entry(2, 2));
     expect(one.lastHash).toBe(two.lastHash);
@@ -54,7 +54,7 @@ describe('ModelLog', () => {
   });
 
   it('keeps its hashes through truncation, compaction and copying', () => {
-    const log = new ModelLog(founders);
+    const log = new ModelLog(initialConfig);
     expect(log.write(write(1, 0, entry(1, 1), entry(2, 1), entry(3, 1)), undefined)).toBe(0);
     expect(log.write(write(2, 1, entry(2, 2)), undefined)).toBe(1);
     const { lastHash } = log;
@@ -65,7 +65,7 @@ describe('ModelLog', () => {
   });
 
   it('tracks the configuration in effect, also when its entry is truncated', () => {
-    const log = new ModelLog(founders);
+    const log = new ModelLog(initialConfig);
     const config = bootstrapConfig([1, 2]);
     const change = makeEntry({ index: 2, term: 1, kind: 'config', payload: encodeConfig(config) });
     log.write(write(1, 0, entry(1, 1), change, entry(3, 1)), undefined);
@@ -77,7 +77,7 @@ describe('ModelLog', () => {
 
 describe('ModelDisk', () => {
   it('keeps synced writes, and loses the others in a power cut', () => {
-    const disk = new ModelDisk(founders);
+    const disk = new ModelDisk(initialConfig);
     disk.submit(write(1, 0, entry(1, 1)), undefined);
     disk.submit(write(2, 1, entry(2, 3)), undefined);
     expect(disk.log.lastIndex).toBe(0);
@@ -90,8 +90,8 @@ describe('ModelDisk', () => {
 
 describe('isQuorum()', () => {
   it('requires a majority of the voters, and also of the outgoing voters', () => {
-    expect(isQuorum(founders, agree(1, 2))).toBe(true);
-    expect(isQuorum(founders, agree(1))).toBe(false);
+    expect(isQuorum(initialConfig, agree(1, 2))).toBe(true);
+    expect(isQuorum(initialConfig, agree(1))).toBe(false);
     expect(isQuorum(bootstrapConfig([1, 2]), agree(1))).toBe(false);
     const joint = { ...bootstrapConfig([3, 4, 5]), outgoing: [1, 2, 3] };
     expect(isQuorum(joint, agree(3, 4, 5))).toBe(false);
@@ -103,7 +103,7 @@ describe('isQuorum()', () => {
 
 describe('applyPromotions()', () => {
   it('counts a learner that is being promoted as a voter, once', () => {
-    const config = { ...founders, learners: [4, 5], promoting: [4] };
+    const config = { ...initialConfig, learners: [4, 5], promoting: [4] };
     expect(applyPromotions(config).voters).toEqual([1, 2, 3, 4]);
     // Two nodes are a majority of three, but not of four.
     expect(isQuorum(applyPromotions(config), agree(1, 2))).toBe(false);
@@ -113,7 +113,7 @@ describe('applyPromotions()', () => {
 
 describe('Replica', () => {
   it('uses the last reported configuration, and ignores those before a snapshot in the same output', () => {
-    const node = new Replica(1, founders);
+    const node = new Replica(1, initialConfig);
     node.configChanged(members(7, 'appended', 1, 2), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
     node.configChanged(members(9, 'committed', 1), undefined);

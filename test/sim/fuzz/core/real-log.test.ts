@@ -15,12 +15,12 @@ import type { Write } from '../../../../src/raft/messages.ts';
 import { often } from '../../../support/often.ts';
 
 /** The node is the only voter, so everything on its disk may be committed. */
-const founders = bootstrapConfig([1]);
+const initialConfig = bootstrapConfig([1]);
 const WRITES = 60;
 
 /** A node that writes what random leaders send, whose disk has both a model and the real log. */
 class Follower {
-  readonly node: Replica = new Replica(1, founders);
+  readonly node: Replica = new Replica(1, initialConfig);
   readonly real: RealLog;
   readonly checker: CoreChecker = new CoreChecker([this.node]);
   readonly #random: Random;
@@ -67,7 +67,7 @@ class Follower {
     if (disk.pendingCount > 0 || term === undefined || hash === undefined) return;
     const position = { index, term };
     this.checker.committed(this.node, index, () => undefined);
-    disk.keepSnapshot({ position, hash, config: founders }, index);
+    disk.keepSnapshot({ position, hash, config: initialConfig }, index);
     memory.compact(index);
     this.real.compact(position, index);
   }
@@ -150,10 +150,10 @@ describe('the comparison detects a log', () => {
     const old = { after: 0, entries: [1, 2, 3, 4, 5].map((index) => entry(index, 1)) };
     disk.submit({ seq: 1, mark, hard: { term: 1, vote: 0, commit: 0 }, append: old }, undefined);
     const position = { index: 4, term: 2 };
-    const snapshot = { position, config: founders, keepLog: true };
+    const snapshot = { position, config: initialConfig, keepLog: true };
     const append = { after: 4, entries: [entry(5, 2), entry(6, 2)] };
     const write = { seq: 2, mark, hard: { term: 2, vote: 0, commit: 4 }, snapshot, append };
-    disk.submit(write, { position, hash: 1, config: founders });
+    disk.submit(write, { position, hash: 1, config: initialConfig });
     expect(real.write(disk.listPendingUpTo(2))).toBe(true);
     while (disk.pendingCount > 0) disk.sync();
     expect(() => compareLogs(node, real.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');

@@ -110,7 +110,7 @@ function withLeases(seed: number, leaseDrift: number): CorePlan {
   };
 }
 
-function failureOf(seed: number, drift: number): string | undefined {
+function findFailure(seed: number, drift: number): string | undefined {
   return runPlan(withLeases(seed, drift), { seed }, mutantRegistry).failure?.invariant;
 }
 
@@ -119,11 +119,11 @@ describe('lease reads', () => {
     'are stale when clocks drift further than allowed, and never within the bound',
     () => {
       const seeds = Array.from({ length: 60 }, (_, i) => i + 1);
-      const unsafe = seeds.find((seed) => failureOf(seed, 0) === 'linearizable read');
+      const unsafe = seeds.find((seed) => findFailure(seed, 0) === 'linearizable read');
       expect(unsafe).toBeDefined();
       // The fastest clock is 1.4 / 0.6 times as fast as the slowest, so a lease must be shorter by that factor.
       const safe = [...seeds.slice(0, 5), unsafe ?? 0];
-      expect(safe.map((seed) => failureOf(seed, 1 - 0.6 / 1.4))).toEqual(safe.map(() => undefined));
+      expect(safe.map((seed) => findFailure(seed, 1 - 0.6 / 1.4))).toEqual(safe.map(() => undefined));
     },
     TIMEOUT_MS,
   );
