@@ -16,7 +16,7 @@ export const CLIENT_PORT_OPTION: Options = {
     'Client port of the first node; the others use the next ports (default 9001; 0: any free ports)',
 };
 
-export function clientPortOf(args: Args): number {
+export function parseClientPort(args: Args): number {
   return args.integer('client-port', { min: 0, max: 65_535 }, 9001);
 }
 
@@ -25,7 +25,7 @@ export const CONNECTIONS_OPTION: Options = {
     'Limit of connections to a node from one remote address; raise it behind a proxy (default 256)',
 };
 
-export function connectionsOf(args: Args): { readonly connectionsPerAddress?: number } {
+export function parseConnectionLimit(args: Args): { readonly connectionsPerAddress?: number } {
   return omitUndefined({
     connectionsPerAddress: args.integer('connections-per-address', { min: 1, max: 1024 }, undefined),
   });
@@ -37,7 +37,7 @@ export const PROBES_OPTION: Options = {
     'An extra http://HOST:PORT, without TLS, that serves only /readyz, /livez, /health and /metrics. PORT alone means 127.0.0.1:PORT. Several nodes use consecutive ports (default: only the client port serves these paths)',
 };
 
-export function probesOf(args: Args): { readonly probes?: string } {
+export function parseProbeAddress(args: Args): { readonly probes?: string } {
   const url = args.text('listen-metrics-urls');
   if (url === undefined) return {};
   const place = url.replace(/^http:\/\//, '').replace(/\/$/, '');
@@ -49,7 +49,7 @@ export function probesOf(args: Args): { readonly probes?: string } {
 }
 
 /** Parses a node id such as `4` or `n4`. `what` names the command in the error message. */
-export function nodeId(text: string, what: string): number {
+export function parseNodeId(text: string, what: string): number {
   if (text === '')
     throw new UsageError(`"${what}" needs ID`, 'The id of a node, as "oxide-kv member list" shows it');
   const digits = /^n?([1-9]\d{0,9})$/.exec(text)?.[1];
@@ -72,21 +72,21 @@ export function parseAddress(text: string, what: string): Address {
 }
 
 /** Parses `HOST` or `HOST:PORT`, with defaults from `otherwise`. An IPv6 host without a port needs no brackets. */
-export function parsePlace(text: string | undefined, otherwise: Address, what: string): Address {
+export function parseListenAddress(text: string | undefined, otherwise: Address, what: string): Address {
   if (text === undefined) return otherwise;
-  const address = tryParseAddress(text) ?? hostAt(text, otherwise.port);
+  const address = tryParseAddress(text) ?? createAddress(text, otherwise.port);
   if (address !== undefined) return address;
   throw new UsageError(`${what} is "${text}", expected HOST or HOST:PORT with a port from 1 to 65535`);
 }
 
 /** Parses a `HOST` without a port. */
 export function parseHost(text: string, what: string): string {
-  const address = hostAt(text, 1);
+  const address = createAddress(text, 1);
   if (address !== undefined) return address.host;
   throw new UsageError(`${what} is "${text}", expected a name or an address without a port`);
 }
 
-function hostAt(text: string, port: number): Address | undefined {
+function createAddress(text: string, port: number): Address | undefined {
   return tryParseAddress(formatAddress({ host: text.replace(/^\[(.*)\]$/, '$1'), port }));
 }
 
@@ -110,7 +110,11 @@ export function checkListen(
 }
 
 /** Waits until a host name resolves, which takes a moment in a new container. Returns false if the command is stopped first. */
-export async function isKnownInTime(host: string, err: CliOutput, stopped: Promise<void>): Promise<boolean> {
+export async function waitUntilResolvable(
+  host: string,
+  err: CliOutput,
+  stopped: Promise<void>,
+): Promise<boolean> {
   for (let attempt = 0; ; attempt++) {
     const code = await lookup(host).then(() => undefined, getErrorCode);
     // The node reports any other error when it starts to listen.
@@ -137,7 +141,7 @@ export function assignIds(
 ): { readonly self: Member; readonly peers: readonly Member[] } {
   const ownAddress = parseAddress(own, 'Option --addr');
   const ownText = formatAddress(ownAddress);
-  const listed = distinct(peers.map(parsePeer));
+  const listed = checkDistinct(peers.map(parsePeer));
   const named = listed.filter((peer) => formatAddress(peer.address) !== ownText);
   if (named.length > 0 && isWildcardHost(ownAddress.host)) {
     // The set of all addresses identifies the cluster, so the peers would reject a node that uses a different set.
@@ -152,7 +156,7 @@ export function assignIds(
     if (listedId !== undefined && ownId !== undefined && ownId !== listedId) {
       throw new UsageError(`Option --id is ${ownId}, but the peers give ${ownText} id ${listedId}`);
     }
-    return explicitIds(ownText, named, ownId ?? listedId);
+    return useExplicitIds(ownText, named, ownId ?? listedId);
   }
   const before = named.filter((peer) => compareAddresses(peer.address, ownAddress) < 0);
   const id = ownId ?? before.length + 1;
@@ -161,7 +165,7 @@ export function assignIds(
       `Option --id is ${id}, but there are ${named.length + 1} nodes`,
       'Write the peers as ID=HOST:PORT',
     );
-  return { self: { id, addr: ownText }, peers: numbered(named, id) };
+  return { self: { id, addr: ownText }, peers: numberPeers(named, id) };
 }
 
 /**
@@ -183,9 +187,9 @@ export function assignJoinIds(
   if (isListed || isCounted) return { ...assignIds(own, peers, ownId), wasFounder: true };
   if (listed.length === 0)
     throw new UsageError('Option --join needs --peers', 'List nodes of the cluster to join');
-  const named = distinct(listed);
-  if (hasIds || ownId === undefined) return explicitIds(ownText, named, ownId);
-  return { self: { id: ownId, addr: ownText }, peers: numbered(named, ownId) };
+  const named = checkDistinct(listed);
+  if (hasIds || ownId === undefined) return useExplicitIds(ownText, named, ownId);
+  return { self: { id: ownId, addr: ownText }, peers: numberPeers(named, ownId) };
 }
 
 interface NamedPeer {
@@ -194,7 +198,7 @@ interface NamedPeer {
 }
 
 /** Numbers the peers from 1 in the order of their addresses, skipping the id `taken`. */
-function numbered(peers: readonly NamedPeer[], taken: number): readonly Member[] {
+function numberPeers(peers: readonly NamedPeer[], taken: number): readonly Member[] {
   return peers
     .map((peer) => peer.address)
     .toSorted(compareAddresses)
@@ -202,7 +206,7 @@ function numbered(peers: readonly NamedPeer[], taken: number): readonly Member[]
 }
 
 /** Returns the peers unchanged, or throws if an address occurs twice. */
-function distinct(peers: readonly NamedPeer[]): readonly NamedPeer[] {
+function checkDistinct(peers: readonly NamedPeer[]): readonly NamedPeer[] {
   const seen = new Set<string>();
   for (const { address } of peers) {
     const text = formatAddress(address);
@@ -218,7 +222,7 @@ function parsePeer(text: string): NamedPeer {
   return { id: Number(match[1]), address: parseAddress(match[2] ?? '', 'A peer') };
 }
 
-function explicitIds(
+function useExplicitIds(
   ownText: string,
   named: readonly NamedPeer[],
   ownId: number | undefined,

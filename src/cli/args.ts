@@ -20,7 +20,7 @@ interface OptionSpec {
   readonly isVariadic: boolean;
 }
 
-function specsOf(options: Options): readonly OptionSpec[] {
+function parseOptionSpecs(options: Options): readonly OptionSpec[] {
   return Object.keys(options).map((shown) => {
     const [, short, name = '', value, more] = /^(?:-(\w), )?--([\w-]+)(?: (.+?)(…)?)?$/.exec(shown) ?? [];
     return { name, short, value, isVariadic: more !== undefined };
@@ -85,11 +85,16 @@ export class Args {
   }
 }
 
-/** Rejects arguments beyond `count`, and the options in `unfit`, which have no meaning for this action of a command. */
-export function checkAction(args: Args, action: string, count: number, unfit: readonly string[]): void {
+/** Rejects arguments beyond `count`, and the options in `inapplicable`, which have no meaning for this action of a command. */
+export function checkAction(
+  args: Args,
+  action: string,
+  count: number,
+  inapplicable: readonly string[],
+): void {
   const extra = args.positionals[count];
   if (extra !== undefined) throw new UsageError(`Unexpected argument "${extra}" for "${action}"`);
-  const name = unfit.find((each) => args.has(each));
+  const name = inapplicable.find((each) => args.has(each));
   if (name !== undefined)
     throw new UsageError(`Option --${name} does nothing for "${action}"`, 'Leave it out');
 }
@@ -103,14 +108,14 @@ export function splitList(texts: readonly string[]): readonly string[] {
 }
 
 /** Whether `--help` appears before any `--`. A request for help takes precedence over all errors. */
-export function asksForHelp(argv: readonly string[]): boolean {
+export function hasHelpFlag(argv: readonly string[]): boolean {
   const end = argv.indexOf('--');
   return (end < 0 ? argv : argv.slice(0, end)).some((word) => word === '--help' || word === '-h');
 }
 
 /** Parses the words after a command's name. Throws a {@link UsageError} unless they match its syntax. */
 export function readArgs(syntax: Syntax, argv: readonly string[]): Args {
-  const specs = specsOf(syntax.options);
+  const specs = parseOptionSpecs(syntax.options);
   const config = Object.fromEntries(
     specs.map(({ name, short, value }) => {
       const type: 'boolean' | 'string' = value === undefined ? 'boolean' : 'string';
@@ -135,9 +140,9 @@ export function readArgs(syntax: Syntax, argv: readonly string[]): Args {
       (variadic ?? positionals).push(token.value);
     } else {
       const spec = specs.find(({ name }) => name === token.name);
-      if (spec === undefined) throw unknownOption(syntax, token.rawName);
+      if (spec === undefined) throw createUnknownOptionError(syntax, token.rawName);
       const texts = values.get(spec.name) ?? [];
-      texts.push(valueOf(spec, token));
+      texts.push(readOptionValue(spec, token));
       values.set(spec.name, texts);
       variadic = spec.isVariadic ? texts : undefined;
     }
@@ -152,7 +157,7 @@ interface OptionToken {
   readonly inlineValue?: boolean | undefined;
 }
 
-function valueOf(spec: OptionSpec, token: OptionToken): string {
+function readOptionValue(spec: OptionSpec, token: OptionToken): string {
   if (spec.value === undefined) {
     if (token.value === undefined) return '';
     throw new UsageError(`Option ${token.rawName} takes no value, got "${token.value}"`);
@@ -170,8 +175,8 @@ function valueOf(spec: OptionSpec, token: OptionToken): string {
   );
 }
 
-function unknownOption(syntax: Syntax, rawName: string): UsageError {
-  const names = specsOf(syntax.options).map(({ name }) => name);
+function createUnknownOptionError(syntax: Syntax, rawName: string): UsageError {
+  const names = parseOptionSpecs(syntax.options).map(({ name }) => name);
   const word = rawName.replace(/^--/, '');
   const near = rawName.startsWith('--')
     ? (findNearestWord(word, names) ?? names.find((name) => name.split('-').includes(word)))
@@ -189,14 +194,17 @@ function unknownOption(syntax: Syntax, rawName: string): UsageError {
 function checkCount(syntax: Syntax, positionals: readonly string[]): void {
   const missing = syntax.positionals[positionals.length];
   if (missing !== undefined && !missing.startsWith('[')) {
-    throw new UsageError(`Command "${syntax.name}" needs ${missing}`, `Usage: ${usageLine(syntax)}`);
+    throw new UsageError(`Command "${syntax.name}" needs ${missing}`, `Usage: ${formatUsage(syntax)}`);
   }
   const extra = positionals[syntax.positionals.length];
   if (extra === undefined) return;
-  throw new UsageError(`Unexpected argument "${extra}" for "${syntax.name}"`, `Usage: ${usageLine(syntax)}`);
+  throw new UsageError(
+    `Unexpected argument "${extra}" for "${syntax.name}"`,
+    `Usage: ${formatUsage(syntax)}`,
+  );
 }
 
 /** Formats a line such as `oxide-kv get KEY [options]`. */
-export function usageLine(syntax: Syntax): string {
+export function formatUsage(syntax: Syntax): string {
   return ['oxide-kv', syntax.name, ...syntax.positionals, '[options]'].join(' ');
 }

@@ -6,7 +6,7 @@ import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
 /** At most this many seeds are listed in a summary. */
 const NAMES_MAX = 12;
 
-export function progressText(totals: Totals, seedCount: number, elapsedMs: number): string {
+export function formatProgress(totals: Totals, seedCount: number, elapsedMs: number): string {
   const share = totals.seeds / seedCount;
   const filled = Math.round(share * 24);
   const leftSeconds = Math.round((elapsedMs / 1000) * (1 / Math.max(share, 1e-9) - 1));
@@ -30,8 +30,8 @@ export function describeTotals(
     `  events      ${totals.events}`,
     `  operations  ${totals.ok} ok, ${totals.failed} failed, ${totals.unknown} unknown`,
     // The faults are sorted by name, so that two reports can be compared line by line.
-    `  faults      ${listed([...totals.faults].toSorted(([a], [b]) => (a < b ? -1 : 1)))}`,
-    `  rare paths  ${totals.paths.size} reached; least often: ${rarest(totals.paths)}`,
+    `  faults      ${formatCounts([...totals.faults].toSorted(([a], [b]) => (a < b ? -1 : 1)))}`,
+    `  rare paths  ${totals.paths.size} reached; least often: ${formatRarest(totals.paths)}`,
     `  run twice   ${totals.doubled} seeds, compared event by event`,
     `  vacuous     ${totals.vacuous} seeds (${vacuous} %)`,
   ];
@@ -77,7 +77,7 @@ export function describeFailure(
   return lines;
 }
 
-export function jsonTotals(totals: Totals): Readonly<Record<string, unknown>> {
+export function convertTotalsToJson(totals: Totals): Readonly<Record<string, unknown>> {
   return {
     seedsRun: totals.seeds,
     clusterHours: totals.simulatedMs / 3_600_000,
@@ -91,11 +91,11 @@ export function jsonTotals(totals: Totals): Readonly<Record<string, unknown>> {
   };
 }
 
-function listed(counts: readonly (readonly [name: string, count: number])[]): string {
+function formatCounts(counts: readonly (readonly [name: string, count: number])[]): string {
   return counts.map(([name, count]) => `${name} ${count}`).join(', ') || 'none';
 }
 
-function rarest(counts: ReadonlyMap<string, number>): string {
+function formatRarest(counts: ReadonlyMap<string, number>): string {
   const sorted = [...counts].toSorted((a, b) => a[1] - b[1] || (a[0] < b[0] ? -1 : 1));
-  return listed(sorted.slice(0, 3));
+  return formatCounts(sorted.slice(0, 3));
 }

@@ -15,7 +15,7 @@ export const CLIENT_TLS_OPTIONS: Options = {
 };
 
 /** Reads the files named by {@link CLIENT_TLS_OPTIONS} or the environment. The result is empty if TLS is not used. */
-export function clientTlsOf(args: Args, env: NodeJS.ProcessEnv): Certificates {
+export function readClientTls(args: Args, env: NodeJS.ProcessEnv): Certificates {
   return readCertificates({
     ca: args.text('ca') ?? env['OXIDE_KV_CA'],
     cert: args.text('cert') ?? env['OXIDE_KV_CERT'],
@@ -30,7 +30,7 @@ export const SERVER_TLS_OPTIONS: Options = {
 };
 
 /** Reads the files named by {@link SERVER_TLS_OPTIONS}. */
-export function serverTlsOf(args: Args): { readonly tls?: Certificates } {
+export function readServerTls(args: Args): { readonly tls?: Certificates } {
   const files = { ca: args.text('client-ca'), cert: args.text('cert'), key: args.text('key') };
   if (files.cert !== undefined && files.key !== undefined) return { tls: readCertificates(files) };
   if (Object.keys(omitUndefined(files)).length === 0) return {};
@@ -46,7 +46,7 @@ export function warnOfExpiry(tls: Certificates | undefined, err: CliOutput): voi
 /**
  * Formats the TLS options for a suggested client command, or nothing without TLS. `ca` is that client's name for the CA option.
  */
-export function tlsWords(args: Args, ca: '--ca' | '--cacert'): string {
+export function formatTlsFlags(args: Args, ca: '--ca' | '--cacert'): string {
   if (!args.has('cert')) return '';
   return args.has('client-ca') ? ` ${ca} CA --cert CERT --key KEY` : ` ${ca} CA`;
 }

@@ -51,7 +51,7 @@ export const DATA_OPTIONS: Options = {
 };
 
 /** Reports success in one sentence, or as JSON. @returns the exit code */
-export function done(args: Args, { out }: Context, json: object, sentence: string): number {
+export function reportSuccess(args: Args, { out }: Context, json: object, sentence: string): number {
   if (args.has('json')) out.json({ ok: true, ...json });
   else out.line(sentence);
   return EXIT.ok;

@@ -17,14 +17,14 @@ export async function runAndExit(run: Program): Promise<void> {
   // Log rotation may send these signals. Without listeners, SIGUSR1 opens a debugger in which every user of the machine could run
   // code, and SIGUSR2 ends the process.
   for (const signal of ['SIGUSR1', 'SIGUSR2']) process.on(signal, () => undefined);
-  const context = processContext();
+  const context = createProcessContext();
   const exitCode = await run(process.argv.slice(2), context);
   await Promise.all([context.out.flush(), context.err.flush()]);
   process.exit(exitCode);
 }
 
 /** Must be called only once in a process, because it installs error handlers on the standard streams. */
-function processContext(): Context {
+function createProcessContext(): Context {
   const signals: NodeJS.Signals[] = ['SIGINT', 'SIGTERM'];
   const terminals = [0, 1, 2].filter((descriptor) => isatty(descriptor));
   // Without a listener, SIGHUP would end Node.js.
@@ -34,10 +34,10 @@ function processContext(): Context {
   process.once('exit', () => {
     for (const terminal of terminals) if (!isatty(terminal)) closeSync(terminal);
   });
-  const isOfNpm = process.env['npm_command'] !== undefined;
+  const isStartedByNpm = process.env['npm_command'] !== undefined;
   return {
-    out: new CliOutput(sinkOf(process.stdout, 1), isOfNpm),
-    err: new CliOutput(sinkOf(process.stderr, 2), isOfNpm),
+    out: new CliOutput(createSink(process.stdout, 1), isStartedByNpm),
+    err: new CliOutput(createSink(process.stderr, 2), isStartedByNpm),
     env: process.env,
     stdinIsTty: isatty(0),
     readStdin: (bytesMax) => readAll(process.stdin, bytesMax),
@@ -46,7 +46,7 @@ function processContext(): Context {
 }
 
 /** Uses Node's own stream for terminals, pipes and sockets, and a {@link FileSink} for all others. */
-function sinkOf(stream: Sink, descriptor: number): Sink {
+function createSink(stream: Sink, descriptor: number): Sink {
   const found = fstatSync(descriptor);
   const isStream = isatty(descriptor) || found.isFIFO() || found.isSocket();
   return isStream ? stream : new FileSink(descriptor);
@@ -78,7 +78,7 @@ function hasNohup(terminals: readonly number[]): boolean {
  * Calls back when the parent npx process has ended, because npx does not forward signals. Other parents are not watched, since
  * they may end on purpose. Returns a function that stops watching.
  */
-function onceOrphaned(callBack: () => void): () => void {
+function watchParentExit(callBack: () => void): () => void {
   if (process.env['npm_command'] !== 'exec') return () => undefined;
   const parent = process.ppid;
   const timer = setInterval(() => {
@@ -104,9 +104,9 @@ function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
       resolve();
     };
     for (const signal of signals) process.on(signal, onSignal);
-    const stopLooking = onceOrphaned(() => onSignal('SIGTERM'));
+    const stopWatching = watchParentExit(() => onSignal('SIGTERM'));
     listening.signal.addEventListener('abort', () => {
-      stopLooking();
+      stopWatching();
       for (const signal of signals) process.off(signal, onSignal);
     });
   });

@@ -9,10 +9,10 @@ import type { Context } from './command.ts';
 import { UsageError } from './failure.ts';
 
 export function readKey(text: string, args: Args): Uint8Array {
-  return args.has('base64-key') ? fromBase64(text, 'KEY') : utf8(wellFormed(text, 'KEY'));
+  return args.has('base64-key') ? fromBase64(text, 'KEY') : utf8(checkWellFormed(text, 'KEY'));
 }
 
-export function ttlOf(args: Args): SetOptions {
+export function parseTtl(args: Args): SetOptions {
   const ttlMs = args.time('ttl');
   if (ttlMs === undefined) return {};
   const daysMax = Math.floor(LEASE_TTL_SECONDS_MAX / 86_400);
@@ -27,7 +27,7 @@ export async function readValue(
   args: Args,
   context: Context,
 ): Promise<Uint8Array> {
-  if (text !== '-') return args.has('base64') ? fromBase64(text, what) : utf8(wellFormed(text, what));
+  if (text !== '-') return args.has('base64') ? fromBase64(text, what) : utf8(checkWellFormed(text, what));
   if (!args.has('base64')) return context.readStdin(LIMITS.requestBytesMax);
   // Base64 takes four characters for three bytes, and may contain line breaks.
   const encoded = await context.readStdin(LIMITS.requestBytesMax * 2);
@@ -35,7 +35,7 @@ export async function readValue(
 }
 
 /** Prepares bytes for output. They are encoded as base64 if requested, sanitized for a terminal, and otherwise left unchanged. */
-export function shown(bytes: Uint8Array, options: ShowOptions): Uint8Array | string {
+export function formatForOutput(bytes: Uint8Array, options: ShowOptions): Uint8Array | string {
   if (options.base64) return toBase64(bytes);
   return options.exact ? bytes : sanitize(decodeUtf8Lossy(bytes));
 }
@@ -47,13 +47,17 @@ export interface ShowOptions {
 }
 
 /** Returns `{ key: 'text' }`, or `{ keyBase64: '…' }` if base64 is requested or the bytes are not text. */
-export function jsonField(name: 'key' | 'value', bytes: Uint8Array, base64: boolean): Record<string, string> {
+export function createJsonField(
+  name: 'key' | 'value',
+  bytes: Uint8Array,
+  base64: boolean,
+): Record<string, string> {
   const text = base64 ? undefined : decodeUtf8(bytes);
   if (text === undefined) return { [`${name}Base64`]: toBase64(bytes) };
   return { [name]: text };
 }
 
-function wellFormed(text: string, what: string): string {
+function checkWellFormed(text: string, what: string): string {
   // Node.js replaces invalid bytes by U+FFFD, so that two keys could become one.
   if (!/[\p{Surrogate}\ufffd]/u.test(text)) return text;
   throw new UsageError(`${what} is not well-formed text`, 'Use base64 for other bytes');

@@ -132,9 +132,9 @@ class BackupConnection {
     const chunks: Uint8Array[] = [];
     const messages: Uint8Array[] = [];
     const splitter = new MessageSplitter(LIMITS.resultBytesMax, (message) => messages.push(message));
-    let refusal: Failure | undefined;
+    let rejection: Failure | undefined;
     const stream = calls.open(SNAPSHOT_PATH, {
-      head: (fields) => (refusal ??= parseFailure(fields)),
+      head: (fields) => (rejection ??= parseFailure(fields)),
       data: (chunk) => {
         chunks.push(chunk);
         this.#wake();
@@ -151,7 +151,7 @@ class BackupConnection {
       yield* messages.splice(0);
       if (chunks.length === 0) stream.resume();
     }
-    if (refusal !== undefined) throw new Error(refusal.text);
+    if (rejection !== undefined) throw new Error(rejection.text);
   }
 
   /** Waits for the next event. Throws if the connection is closed. */

@@ -17,7 +17,7 @@ export const HISTORY_OPTION: Options = {
     'Number of old revisions to keep for reads and watches; fewer if they take too much space (default 100000)',
 };
 
-export function engineOf(args: Args): { readonly engine?: 'memory' | 'lsm' } {
+export function parseEngine(args: Args): { readonly engine?: 'memory' | 'lsm' } {
   const engine = args.text('engine');
   if (engine === undefined) return {};
   if (engine !== 'memory' && engine !== 'lsm')
@@ -25,13 +25,13 @@ export function engineOf(args: Args): { readonly engine?: 'memory' | 'lsm' } {
   return { engine };
 }
 
-export function clusterNameOf(args: Args): string | undefined {
+export function parseClusterName(args: Args): string | undefined {
   const name = args.text('cluster');
   if (name === undefined || CLUSTER_NAME.test(name)) return name;
   throw new UsageError(`Option --cluster is "${name}", expected 1 to 64 letters, digits, ".", "_" or "-"`);
 }
 
-export function historyOf(args: Args): { readonly historyRevisions?: number } {
+export function parseHistoryRevisions(args: Args): { readonly historyRevisions?: number } {
   return omitUndefined({
     historyRevisions: args.integer('history-revisions', { min: 1, max: HISTORY_MAX }, undefined),
   });

@@ -15,12 +15,12 @@ const WARNINGS: ReadonlySet<string> = new Set(['disk', 'ports']);
 export function printWarnings(source: Source, startedMs: number, err: CliOutput): void {
   source.onEvent((event) => {
     if (!WARNINGS.has(event.kind)) return;
-    err.line(event.node === 0 ? `Warning: ${event.text}` : lineOf(event, startedMs));
+    err.line(event.node === 0 ? `Warning: ${event.text}` : formatEventLine(event, startedMs));
   });
 }
 
 /** Formats a line such as `2026-01-31T12:00:00.000Z n2 candidate ⇒ leader in term 1: …`. */
-function lineOf(event: ClusterEvent, startedMs: number): string {
+function formatEventLine(event: ClusterEvent, startedMs: number): string {
   const who = event.node === 0 ? '' : `n${event.node} `;
   return `${new Date(startedMs + event.atMs).toISOString()} ${who}${formatEvent(event)}`;
 }
@@ -46,6 +46,6 @@ export function printEvents(source: Source, startedMs: number, args: Args, conte
   const out = args.has('json') ? context.err : context.out;
   return source.onEvent((event) => {
     if (event.level <= 1 && !WARNINGS.has(event.kind) && shouldPrintEvent(event))
-      out.line(lineOf(event, startedMs));
+      out.line(formatEventLine(event, startedMs));
   });
 }

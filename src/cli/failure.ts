@@ -52,14 +52,14 @@ export interface Explanation {
 }
 
 /** Maps any error to its report. An unexpected error is reported as a bug in Oxide-KV. */
-export function explain(error: unknown): Explanation {
+export function explainError(error: unknown): Explanation {
   if (error instanceof UsageError) return { exitCode: EXIT.usage, code: 'usage', message: error.message };
   if (error instanceof CommandError) {
     const { exitCode, code, message } = error;
     return { exitCode, code, message };
   }
   if (error instanceof OxideError)
-    return { exitCode: EXIT.failed, code: error.code, message: sentence(error) };
+    return { exitCode: EXIT.failed, code: error.code, message: formatErrorMessage(error) };
   if (error instanceof CorruptionError)
     return { exitCode: EXIT.failed, code: 'corrupt', message: error.message };
   // An error of the operating system, such as a deleted directory or a full disk, is not a bug.
@@ -69,7 +69,7 @@ export function explain(error: unknown): Explanation {
   return { exitCode: EXIT.internal, code: 'internal', message };
 }
 
-function sentence(error: OxideError): string {
+function formatErrorMessage(error: OxideError): string {
   if (error.code !== 'unknown' || error.message.includes('may or may not')) return error.message;
   return `Outcome unknown, it may or may not have happened: ${error.message}`;
 }
@@ -86,18 +86,18 @@ const BUGS: ReadonlySet<string> = new Set([
  * Converts the error of a cluster or node that did not start. Errors from another thread have lost their class, so bugs are
  * recognized by name.
  */
-export function startFailure(error: unknown): unknown {
+export function convertStartError(error: unknown): unknown {
   if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError)
     return error;
   if (!(error instanceof Error) || BUGS.has(error.name)) return error;
   return new CommandError('start_failed', error.message, { cause: error });
 }
 
-/** Waits until a cluster or node has started. Converts an error with {@link startFailure}. */
-export async function orStartFailure<T>(starting: Promise<T>): Promise<T> {
+/** Waits until a cluster or node has started. Converts an error with {@link convertStartError}. */
+export async function awaitStart<T>(starting: Promise<T>): Promise<T> {
   try {
     return await starting;
   } catch (error) {
-    throw startFailure(error);
+    throw convertStartError(error);
   }
 }

@@ -1,16 +1,19 @@
 /** Builds the text of `--help` from the declarations of the commands. */
-import { usageLine } from './args.ts';
+import { formatUsage } from './args.ts';
 import type { CliCommand } from './command.ts';
 
 const WIDTH = 96;
 
-export function commandHelp(command: Omit<CliCommand, 'run'>, usage: string = usageLine(command)): string {
+export function formatCommandHelp(
+  command: Omit<CliCommand, 'run'>,
+  usage: string = formatUsage(command),
+): string {
   const lines = [`Usage: ${usage}`, ''];
   for (const paragraph of command.description) lines.push(...wrap(paragraph, WIDTH), '');
   const options = Object.entries({ ...command.options, '-h, --help': 'Show this help' });
   lines.push(
     'Options:',
-    ...columns(options.map(([name, help]) => [name.replace(/^--/, '    --'), help])),
+    ...formatColumns(options.map(([name, help]) => [name.replace(/^--/, '    --'), help])),
     '',
   );
   lines.push('Examples:');
@@ -18,7 +21,7 @@ export function commandHelp(command: Omit<CliCommand, 'run'>, usage: string = us
   return `${lines.join('\n')}\n`;
 }
 
-export function programHelp(
+export function formatProgramHelp(
   version: string,
   commands: readonly (readonly [name: string, summary: string, ...unknown[]])[],
 ): string {
@@ -28,10 +31,10 @@ export function programHelp(
     'Usage: oxide-kv COMMAND [options]',
     '',
     'Commands:',
-    ...columns(commands),
+    ...formatColumns(commands),
     '',
     'Options:',
-    ...columns([
+    ...formatColumns([
       ['-h, --help', 'Show this help; for one command: oxide-kv help COMMAND'],
       ['    --version', 'Print the version'],
     ]),
@@ -54,7 +57,7 @@ export function programHelp(
   return `${lines.join('\n')}\n`;
 }
 
-function columns(rows: readonly (readonly [string, string, ...unknown[]])[]): readonly string[] {
+function formatColumns(rows: readonly (readonly [string, string, ...unknown[]])[]): readonly string[] {
   const left = Math.max(...rows.map(([name]) => name.length)) + 4;
   return rows.flatMap(([name, text]) => {
     const [first = '', ...rest] = wrap(text, WIDTH - left);

@@ -8,9 +8,9 @@ import { formatBytes, formatCount } from '../lib/units.ts';
 const KEY_CHARACTERS_MAX = 24;
 
 /** Formats a report as lines. `holder` is the process that currently uses the directory, if there is one. */
-export function inspectionLines(report: NodeReport, holder: Holder | undefined): readonly string[] {
+export function formatInspection(report: NodeReport, holder: Holder | undefined): readonly string[] {
   const rows: (readonly [string, string])[] = [
-    ['owner', ownerText(report)],
+    ['owner', formatOwner(report)],
     ['format', `${report.format ?? 'unknown'}, engine ${report.engine ?? 'unknown'}`],
   ];
   if (holder !== undefined)
@@ -27,19 +27,19 @@ export function inspectionLines(report: NodeReport, holder: Holder | undefined):
   return [
     `Data directory ${report.path}`,
     ...rows.map(([name, text]) => `  ${name.padEnd(12)}${text}`),
-    ...logLines(log, holder !== undefined),
-    ...report.snapshots.map((snapshot) => `  ${'snapshot'.padEnd(12)}${snapshotText(snapshot)}`),
-    ...treeLines(report.tree),
+    ...formatLog(log, holder !== undefined),
+    ...report.snapshots.map((snapshot) => `  ${'snapshot'.padEnd(12)}${formatSnapshot(snapshot)}`),
+    ...formatTree(report.tree),
     ...report.leftovers.map((name) => `  ${'left over'.padEnd(12)}${name}`),
     ...report.findings
       .map(({ file, message }) => (message.includes(file) ? message : `${file}: ${message}`))
       .map((text) => `  ${'DAMAGE'.padEnd(12)}${text}`),
-    `  ${verdictText(report)}`,
+    `  ${formatVerdict(report)}`,
   ];
 }
 
 /** Formats a report as JSON. Keys that are not text are encoded as base64. */
-export function inspectionJson(report: NodeReport, holder: Holder | undefined): object {
+export function convertInspectionToJson(report: NodeReport, holder: Holder | undefined): object {
   const { tree, ...rest } = report;
   const levels = tree?.levels.map(({ firstKey, lastKey, ...level }) => ({
     ...level,
@@ -54,30 +54,30 @@ export function inspectionJson(report: NodeReport, holder: Holder | undefined): 
   };
 }
 
-function ownerText({ identity }: NodeReport): string {
+function formatOwner({ identity }: NodeReport): string {
   if (identity === undefined) return 'unknown';
   const { nodeId, cluster, incarnation } = identity;
   const of = cluster === undefined ? '' : ` of cluster "${cluster}"`;
   return `node ${nodeId}${of}, incarnation ${incarnation}`;
 }
 
-function logLines(log: LogReport | undefined, isRunning: boolean): readonly string[] {
+function formatLog(log: LogReport | undefined, isRunning: boolean): readonly string[] {
   if (log === undefined || log.segments.length === 0) return [`  ${'log'.padEnd(12)}empty`];
   const bytes = log.segments.reduce((sum, segment) => sum + segment.bytes, 0);
   const held =
     log.lastIndex === 0
       ? 'no entries'
-      : `entries ${log.firstIndex} to ${log.lastIndex}, ${termsText(log.firstTerm, log.lastTerm)}`;
+      : `entries ${log.firstIndex} to ${log.lastIndex}, ${formatTerms(log.firstTerm, log.lastTerm)}`;
   return [
     `  ${'log'.padEnd(12)}${held}, ${formatCount(log.segments.length, 'segment')}, ${formatBytes(bytes)}`,
-    ...log.segments.flatMap((segment) => segmentLines(segment, isRunning)),
+    ...log.segments.flatMap((segment) => formatSegment(segment, isRunning)),
   ];
 }
 
-function segmentLines(segment: SegmentReport, isRunning: boolean): readonly string[] {
+function formatSegment(segment: SegmentReport, isRunning: boolean): readonly string[] {
   const { name, bytes, records, entries, firstIndex, lastIndex, firstTerm, lastTerm, tornBytes } = segment;
   const lines = [`    wal/${name}  ${formatBytes(bytes)}, ${formatCount(records, 'record')}`];
-  const terms = termsText(firstTerm, lastTerm);
+  const terms = formatTerms(firstTerm, lastTerm);
   if (entries > 0)
     lines.push(`      ${formatCount(entries, 'entry', 'entries')}, ${firstIndex} to ${lastIndex}, ${terms}`);
   const what = isRunning ? 'still being written' : 'never durable, removed at the next start';
@@ -85,16 +85,16 @@ function segmentLines(segment: SegmentReport, isRunning: boolean): readonly stri
   return lines;
 }
 
-function termsText(first: number, last: number): string {
+function formatTerms(first: number, last: number): string {
   return first === last ? `term ${first}` : `terms ${first} to ${last}`;
 }
 
-function snapshotText({ name, bytes, format, index, term, versions }: SnapshotReport): string {
+function formatSnapshot({ name, bytes, format, index, term, versions }: SnapshotReport): string {
   const held = versions === undefined ? '' : `, ${formatCount(versions, 'version')}`;
   return `${name}: index ${index}, term ${term}${held}, ${formatBytes(bytes)}, format ${format}`;
 }
 
-function treeLines(tree: TreeReport | undefined): readonly string[] {
+function formatTree(tree: TreeReport | undefined): readonly string[] {
   if (tree === undefined) return [];
   const horizon = tree.horizon === 0 ? '' : `, history before ${tree.horizon} may be gone`;
   const lines = [`  ${'tree'.padEnd(12)}lsm/${tree.manifest}${horizon}`];
@@ -106,19 +106,19 @@ function treeLines(tree: TreeReport | undefined): readonly string[] {
     const { tables, bytes, versions, revisionMin, revisionMax } = level;
     lines.push(
       `    L${level.level}: ${formatCount(tables, 'table')}, ${formatBytes(bytes)}, ${formatCount(versions, 'version')}, ` +
-        `keys ${keyText(level.firstKey)} to ${keyText(level.lastKey)}, revisions ${revisionMin} to ${revisionMax}`,
+        `keys ${formatKey(level.firstKey)} to ${formatKey(level.lastKey)}, revisions ${revisionMin} to ${revisionMax}`,
     );
   }
   return lines;
 }
 
-function keyText(key: string): string {
+function formatKey(key: string): string {
   const text = decodeUtf8Lossy(fromLatin1(key));
   const short = text.slice(0, KEY_CHARACTERS_MAX);
   return `"${short}${short === text ? '' : '…'}"`;
 }
 
-function verdictText({ findings, verified, files, bytes }: NodeReport): string {
+function formatVerdict({ findings, verified, files, bytes }: NodeReport): string {
   const size = `${formatCount(files, 'file')}, ${formatBytes(bytes)}`;
   if (findings.length > 0) return `Not valid: ${formatCount(findings.length, 'problem')} in ${size}`;
   return verified

@@ -8,7 +8,7 @@ const LEASES_AT_ONCE = 1000;
 /**
  * Fetches the leases of `rows`, by id. A lease that has expired meanwhile gets 1 ms, so that the copies of its keys expire, too.
  */
-export async function leasesOf(
+export async function fetchLeases(
   rows: readonly { readonly lease: bigint }[],
   store: StoreScan['store'],
 ): Promise<Map<bigint, { readonly ttlMs: number }>> {

@@ -45,17 +45,17 @@ export interface OutputFile {
  */
 export function openOutput(path: string, context: Context, signal: StopSignal): OutputFile {
   if (path === '') throw new UsageError('FILE is empty');
-  if (STANDARD_OUTPUT.has(path)) return standardOutput(context);
+  if (STANDARD_OUTPUT.has(path)) return openStandardOutput(context);
   const found = attempt('open', path, () => statSync(path, { throwIfNoEntry: false }));
   // A file below /dev is not replaced because it is already in use. For example, a shell may have redirected /dev/stderr to it.
   const isReplaced = found === undefined || (found.isFile() && !/^\/(?:dev|proc)\//.test(path));
   if (!isReplaced) return new StreamFile(path, context, signal);
   if (found !== undefined) attempt('write', path, () => accessSync(path, constants.W_OK));
-  return new PartFile(linkTarget(path), found, context);
+  return new PartFile(resolveLinks(path), found, context);
 }
 
 /** Follows all symbolic links to a file or directory, which need not exist. */
-export function linkTarget(path: string): string {
+export function resolveLinks(path: string): string {
   let target = path;
   for (let links = 0; links < LINKS_MAX; links++) {
     try {
@@ -72,7 +72,7 @@ export function linkTarget(path: string): string {
  * Removes an incomplete file or directory when the process exits, even after a second Ctrl-C. Returns a function that removes it
  * at once.
  */
-export function unfinished(path: string): () => void {
+export function removeOnExit(path: string): () => void {
   const remove = (): void => {
     process.off('exit', remove);
     rmSync(path, { recursive: true, force: true });
@@ -81,7 +81,7 @@ export function unfinished(path: string): () => void {
   return remove;
 }
 
-function standardOutput({ out, err }: Context): OutputFile {
+function openStandardOutput({ out, err }: Context): OutputFile {
   const check = (): void => {
     const why = out.isClosed ? 'the reader has closed the pipe' : out.failure && getErrorMessage(out.failure);
     if (why !== undefined)
@@ -148,8 +148,8 @@ class StreamFile implements OutputFile {
       return writeSync(this.#descriptor, bytes);
     } catch (error) {
       const code = getErrorCode(error);
-      const isLate = code === 'EAGAIN' || (code === 'ENXIO' && statSync(this.#path).isFIFO());
-      if (isLate) return 0;
+      const shouldRetry = code === 'EAGAIN' || (code === 'ENXIO' && statSync(this.#path).isFIFO());
+      if (shouldRetry) return 0;
       throw error;
     }
   }
@@ -172,7 +172,7 @@ class PartFile implements OutputFile {
     // The name is unique because two commands may write the same file at the same time.
     this.#part = `${path}.part-${crypto.randomUUID().slice(0, 8)}`;
     this.#descriptor = attempt('create', path, () => openSync(this.#part, 'wx', 0o600));
-    this.#remove = unfinished(this.#part);
+    this.#remove = removeOnExit(this.#part);
   }
 
   async write(chunk: string | Uint8Array): Promise<void> {

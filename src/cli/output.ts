@@ -48,7 +48,7 @@ export function writeAll(descriptor: number, chunk: string | Uint8Array): void {
 }
 
 /** Matches a command in a message that the user may copy. */
-const TYPED = /(?<![\w/.-]|npx )oxide-kv (?=[a-z])/g;
+const COMMAND_PATTERN = /(?<![\w/.-]|npx )oxide-kv (?=[a-z])/g;
 
 /** Writes to one stream. After a broken pipe it drops all output, and {@link CliOutput.closed} resolves. */
 export class CliOutput {
@@ -56,15 +56,15 @@ export class CliOutput {
   /** Resolves when the reader has closed the pipe. It never rejects. */
   readonly closed: Promise<void>;
   readonly #sink: Sink;
-  readonly #isOfNpm: boolean;
+  readonly #isStartedByNpm: boolean;
   #isClosed = false;
   #failure: Error | undefined;
   #close: () => void = () => {};
 
-  /** @param isOfNpm whether npm has started the program, in which case the commands in messages need `npx` */
-  constructor(sink: Sink, isOfNpm = false) {
+  /** @param isStartedByNpm whether npm has started the program, in which case the commands in messages need `npx` */
+  constructor(sink: Sink, isStartedByNpm = false) {
     this.#sink = sink;
-    this.#isOfNpm = isOfNpm;
+    this.#isStartedByNpm = isStartedByNpm;
     this.isTty = sink.isTTY === true;
     this.closed = new Promise((resolve) => {
       this.#close = resolve;
@@ -107,12 +107,12 @@ export class CliOutput {
 
   /** Writes one line of text, sanitized. */
   line(text: string): void {
-    const typed = this.#isOfNpm ? text.replaceAll(TYPED, 'npx $&') : text;
+    const typed = this.#isStartedByNpm ? text.replaceAll(COMMAND_PATTERN, 'npx $&') : text;
     this.write(`${sanitize(typed)}\n`);
   }
 
   json(value: unknown): void {
-    this.write(`${jsonText(value)}\n`);
+    this.write(`${formatSafeJson(value)}\n`);
   }
 
   /** Resolves when all output has been written, or the pipe is closed. */
@@ -123,7 +123,7 @@ export class CliOutput {
 }
 
 /** Formats a value as JSON with escaped control characters, so that it is safe for a terminal. */
-export function jsonText(value: unknown): string {
+export function formatSafeJson(value: unknown): string {
   return replaceUnsafe(JSON.stringify(value), (character) =>
     character.replaceAll(/[^]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`),
   );

@@ -37,7 +37,7 @@ export class ProgressLine {
 }
 
 /** Formats a line such as `▓▓▓▓▓░░░░░░░░░░░░░░░  25%  3.0 of 12.0 MiB  wal/000001.wal`. `done` may exceed `total`. */
-export function progressBar(done: number, total: number, name: string): string {
+export function formatProgressBar(done: number, total: number, name: string): string {
   const share = total <= 0 ? 1 : Math.min(1, done / total);
   const cells = Math.floor(share * BAR_CELLS);
   const bar = '▓'.repeat(cells) + '░'.repeat(BAR_CELLS - cells);

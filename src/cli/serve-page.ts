@@ -4,7 +4,7 @@ import { PageServer } from '../demo/web/server/page-server.ts';
 import { isLoopback, parseHost } from './addresses.ts';
 import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
-import { EXIT, orStartFailure } from './failure.ts';
+import { EXIT, awaitStart } from './failure.ts';
 import { openBrowser } from './open-browser.ts';
 import { watchForStop } from './show-cluster.ts';
 
@@ -26,7 +26,7 @@ export async function servePage(args: Args, context: Context, fragment?: string)
   const port = args.integer('port', { min: 0, max: 65_535 }, undefined);
   const givenName = args.text('name');
   const name = givenName && parseHost(givenName, 'Option --name');
-  const server = await orStartFailure(PageServer.start({ host, port, name }));
+  const server = await awaitStart(PageServer.start({ host, port, name }));
   const { stopped, release } = watchForStop(context);
   try {
     const [address, ...otherAddresses] = server.addresses;

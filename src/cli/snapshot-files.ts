@@ -8,12 +8,12 @@ import type { ReadProgress } from './offline/report.ts';
 import { SnapshotToRestore } from './offline/restore.ts';
 import type { Args } from './args.ts';
 import type { Context, StopSignal } from './command.ts';
-import { clusterNameOf, engineOf } from './engine-option.ts';
+import { parseClusterName, parseEngine } from './engine-option.ts';
 import { CommandError, EXIT, UsageError } from './failure.ts';
 import { readIfStream } from './input-file.ts';
-import { linkTarget, openOutput, unfinished } from './output-file.ts';
-import { ProgressLine, progressBar } from './progress.ts';
-import { clusterOf, connectOptionsOf, timeoutOf, withCluster } from './store.ts';
+import { resolveLinks, openOutput, removeOnExit } from './output-file.ts';
+import { ProgressLine, formatProgressBar } from './progress.ts';
+import { parseSingleCluster, readConnectOptions, parseTimeoutMs, withCluster } from './store.ts';
 import { formatBytes, formatCount } from '../lib/units.ts';
 
 const NODES_DEFAULT = 3;
@@ -31,10 +31,14 @@ const CLOCK_ERROR_MS = 3_600_000;
 /** Runs `snapshot save FILE`. An interrupted command leaves no file. */
 export async function save(args: Args, context: Context): Promise<number> {
   const path = args.positional(1);
-  const endpoints = clusterOf(args, context.env);
+  const endpoints = parseSingleCluster(args, context.env);
   const { downloadBackup } = await import('./download-backup.ts');
   const abort = new AbortController();
-  const options = { ...connectOptionsOf(args, context), timeoutMs: timeoutOf(args), signal: abort.signal };
+  const options = {
+    ...readConnectOptions(args, context),
+    timeoutMs: parseTimeoutMs(args),
+    signal: abort.signal,
+  };
   const signal = context.watchSignals();
   void signal.stopped.then(() => abort.abort());
   const file = openOutput(path, context, signal);
@@ -46,7 +50,7 @@ export async function save(args: Args, context: Context): Promise<number> {
       for await (const part of downloadBackup(endpoints, options)) {
         await file.write(part.bytes);
         bytes += part.bytes.length;
-        progress.show(progressBar(bytes, bytes + part.remainingBytes, formatBytes(bytes)));
+        progress.show(formatProgressBar(bytes, bytes + part.remainingBytes, formatBytes(bytes)));
       }
     });
     if (signal.isStopped) return EXIT.interrupted;
@@ -71,10 +75,10 @@ export async function restore(args: Args, context: Context): Promise<number> {
   const data = args.text('data');
   if (data === undefined)
     throw new UsageError('"snapshot restore" needs --data DIR', 'DIR is the directory to create');
-  const directory = linkTarget(resolve(data));
+  const directory = resolveLinks(resolve(data));
   const nodes = args.integer('nodes', { min: 1, max: 9 }, NODES_DEFAULT);
-  const { engine = 'memory' } = engineOf(args);
-  const name = clusterNameOf(args);
+  const { engine = 'memory' } = parseEngine(args);
+  const name = parseClusterName(args);
   const isTaken = (): boolean =>
     existsSync(directory) && (!statSync(directory).isDirectory() || readdirSync(directory).length > 0);
   const taken = `Cannot restore to "${directory}": it exists, and is not an empty directory`;
@@ -86,12 +90,12 @@ export async function restore(args: Args, context: Context): Promise<number> {
   const signal = context.watchSignals();
   // The directory gets its final name once it is complete. The suffix is random, since process ids repeat in containers.
   const part = `${directory}.part-${crypto.randomUUID().slice(0, 8)}`;
-  const remove = unfinished(part);
+  const remove = removeOnExit(part);
   const progress = new ProgressLine(context, args);
   let done = 0;
   const show = ({ bytes: more, file }: ReadProgress): void => {
     done += more;
-    progress.show(progressBar(done, source.totalBytes * (nodes + 1), file));
+    progress.show(formatProgressBar(done, source.totalBytes * (nodes + 1), file));
   };
   try {
     const found = await run(source.verify(), signal, show);
@@ -101,7 +105,7 @@ export async function restore(args: Args, context: Context): Promise<number> {
       const work = source.restore({
         directory: identity.getNodeDirectory(nodeId),
         nodeId,
-        founders: identity.initialMembers,
+        initialMembers: identity.initialMembers,
         cluster: identity.cluster,
         engine,
         epochMs,
@@ -155,18 +159,18 @@ function report(
   const { directory, cluster, nodes, engine, keys, leases, revision } = restored;
   const what = `${formatCount(keys, 'key')} and ${formatCount(leases, 'lease')} as of revision ${revision}`;
   out.line(`Restored ${what} to ${directory}: cluster ${cluster} of ${formatCount(nodes, 'node')}`);
-  out.line(`Start it: oxide-kv serve --data ${shellWord(directory)}`);
+  out.line(`Start it: oxide-kv serve --data ${quoteForShell(directory)}`);
   if (nodes === 1) return;
   const peers = Array.from({ length: nodes - 1 }, (_, i) => `${i + 2}=HOST:PORT`).join(' ');
   // The directory records its engine, but the same command must also work on an empty directory after the loss of a disk.
   const kept = engine === 'memory' ? '' : ` --engine ${engine}`;
-  const first = `--data ${shellWord(`${directory}/node-1`)} --id 1 --cluster ${cluster}${kept}`;
+  const first = `--data ${quoteForShell(`${directory}/node-1`)} --id 1 --cluster ${cluster}${kept}`;
   out.line(
     `Or start each node on its own machine, the first with: oxide-kv node ${first} --addr HOST:PORT --peers ${peers}`,
   );
 }
 
-function shellWord(text: string): string {
+function quoteForShell(text: string): string {
   return /^[\w./:@%+=-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 

@@ -6,19 +6,19 @@ import { sanitize } from '../lib/text.ts';
 import { ETCD_PREFIX, formatAddress, describeConnectFailure, splitEndpoint } from '../net/address.ts';
 import { parseAddress } from './addresses.ts';
 import { type Args, splitList } from './args.ts';
-import { clientTlsOf } from './certificates.ts';
+import { readClientTls } from './certificates.ts';
 import type { Context } from './command.ts';
-import { CommandError, EXIT, UsageError, explain } from './failure.ts';
+import { CommandError, EXIT, UsageError, explainError } from './failure.ts';
 import { reportWait } from './waiting.ts';
 
 /** This is the first node of `oxide-kv serve`. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
 
 /** The timeout of the readiness check that finds out why a command waits. */
-const LOOK_MS_MAX = 900;
+const READINESS_MS_MAX = 900;
 
 /** The exit codes of errors that say nothing about the keys. Scripts must be able to distinguish them from "not found". */
-const NO_ANSWER: ReadonlyMap<ErrorCode, number> = new Map([
+const NO_RESPONSE_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unavailable', EXIT.unavailable],
   ['overloaded', EXIT.unavailable],
   ['paused', EXIT.unavailable],
@@ -27,7 +27,7 @@ const NO_ANSWER: ReadonlyMap<ErrorCode, number> = new Map([
 ]);
 
 /** Parses the endpoints from `--endpoint` or OXIDE_KV_ENDPOINT, or returns the default. `+` separates clusters. */
-export function clustersOf(args: Args, env: Context['env']): readonly (readonly string[])[] {
+export function parseClusters(args: Args, env: Context['env']): readonly (readonly string[])[] {
   const fromEnv = splitList([env['OXIDE_KV_ENDPOINT'] ?? '']);
   if (!args.has('endpoint') && fromEnv.length === 0) return [[DEFAULT_ENDPOINT]];
   const what = args.has('endpoint') ? 'Option --endpoint' : 'OXIDE_KV_ENDPOINT';
@@ -44,26 +44,26 @@ export function clustersOf(args: Args, env: Context['env']): readonly (readonly 
 }
 
 /** Parses the endpoints of a command that needs a single cluster. */
-export function clusterOf(args: Args, env: Context['env']): readonly string[] {
-  const [cluster = [], ...others] = clustersOf(args, env);
+export function parseSingleCluster(args: Args, env: Context['env']): readonly string[] {
+  const [cluster = [], ...others] = parseClusters(args, env);
   if (others.length === 0) return cluster;
   const hint = `Choose one, for example with -e ${cluster.join(',')}`;
   throw new UsageError(`This command needs a single cluster, but there are ${others.length + 1}`, hint);
 }
 
-export function timeoutOf(args: Args): number {
+export function parseTimeoutMs(args: Args): number {
   return args.integer('timeout', { min: 1, max: 3_600_000 }, 10_000);
 }
 
-export function connectOptionsOf(
+export function readConnectOptions(
   args: Args,
   { env }: Context,
-  timeoutMs: number = timeoutOf(args),
+  timeoutMs: number = parseTimeoutMs(args),
 ): ConnectOptions {
-  return { timeoutMs, ...clientTlsOf(args, env), ...loginOf(args, env) };
+  return { timeoutMs, ...readClientTls(args, env), ...parseCredentials(args, env) };
 }
 
-function loginOf(args: Args, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {
+function parseCredentials(args: Args, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {
   const text = args.text('user') ?? env['OXIDE_KV_USER'] ?? '';
   if (text === '') return {};
   const [, user = '', password] = /^([^:]*):(.*)$/s.exec(text) ?? [];
@@ -79,25 +79,27 @@ export async function withStore<T>(
   context: Context,
   use: (client: RemoteCluster | RemoteShards) => Promise<T>,
 ): Promise<T> {
-  const clusters = clustersOf(args, context.env);
+  const clusters = parseClusters(args, context.env);
   let client: RemoteCluster | RemoteShards | undefined;
-  const reasonNow = async (): Promise<string | undefined> => {
+  const findReason = async (): Promise<string | undefined> => {
     const change = client !== undefined && 'pendingChange' in client ? client.pendingChange : undefined;
-    return change ?? (await unservedAmong(clusters, connectOptionsOf(args, context, LOOK_MS_MAX)));
+    return (
+      change ?? (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_MS_MAX)))
+    );
   };
-  const stopWaiting = reportWait(context, reasonNow);
+  const stopWaiting = reportWait(context, findReason);
   try {
-    client = await open(clusters, connectOptionsOf(args, context)).catch((error: unknown) => {
-      throw connectError(error) ?? error;
+    client = await open(clusters, readConnectOptions(args, context)).catch((error: unknown) => {
+      throw convertConnectError(error) ?? error;
     });
     return await use(client);
   } catch (error) {
-    const exitCode = error instanceof OxideError ? NO_ANSWER.get(error.code) : undefined;
+    const exitCode = error instanceof OxideError ? NO_RESPONSE_EXIT_CODES.get(error.code) : undefined;
     if (!(error instanceof OxideError) || exitCode === undefined) throw error;
     // A cluster without a majority only times out, so the message points to `status`, which shows more.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
     const where = args.has('endpoint') ? ` -e ${endpoints}` : '';
-    const message = `${explain(error).message}. For the state of the nodes, run \`oxide-kv status${where}\``;
+    const message = `${explainError(error).message}. For the state of the nodes, run \`oxide-kv status${where}\``;
     throw new CommandError(error.code, message, { cause: error, exitCode });
   } finally {
     stopWaiting();
@@ -106,16 +108,16 @@ export async function withStore<T>(
 }
 
 /** Returns the reason why one of the clusters cannot serve clients, or undefined if all can. */
-async function unservedAmong(
+async function findUnavailableReason(
   clusters: readonly (readonly string[])[],
   options: ConnectOptions,
 ): Promise<string | undefined> {
-  const unready = await Promise.all(clusters.map((endpoints) => unreadyAmong(endpoints, options)));
+  const unready = await Promise.all(clusters.map((endpoints) => listUnreadyEndpoints(endpoints, options)));
   return unready.find((whys, i) => whys.length === clusters[i]?.length)?.[0];
 }
 
 /** Returns a line with the reason for each endpoint that is not ready. */
-export async function unreadyAmong(
+export async function listUnreadyEndpoints(
   endpoints: readonly string[],
   options: ConnectOptions,
 ): Promise<readonly string[]> {
@@ -133,7 +135,7 @@ export async function unreadyAmong(
 }
 
 /** Adds a remedy to the error of a failed connection. Returns undefined for all other errors. */
-export function connectError(error: unknown): CommandError | undefined {
+export function convertConnectError(error: unknown): CommandError | undefined {
   if (!(error instanceof OxideError) || error.code !== 'unavailable') return undefined;
   // If another server listens there, or TLS is required, starting a store would not help.
   const remedy = describeConnectFailure(error) === undefined ? '' : '. Start one with `oxide-kv serve`';
@@ -149,8 +151,8 @@ export async function withCluster<T>(
   context: Context,
   use: (client: RemoteCluster) => Promise<T>,
 ): Promise<T> {
-  clusterOf(args, context.env);
-  return await withStore(args, context, (client) => use(onlyOne(client)));
+  parseSingleCluster(args, context.env);
+  return await withStore(args, context, (client) => use(assertSingleCluster(client)));
 }
 
 /** Runs `use` with a client of one node. Rejects if the node does not answer. */
@@ -159,11 +161,11 @@ export async function withNode<T>(
   options: ConnectOptions,
   use: (client: RemoteCluster) => Promise<T>,
 ): Promise<T> {
-  const client = onlyOne(await open([[endpoint]], options));
+  const client = assertSingleCluster(await open([[endpoint]], options));
   return await use(client).finally(() => void client.close());
 }
 
-function onlyOne(client: RemoteCluster | RemoteShards): RemoteCluster {
+function assertSingleCluster(client: RemoteCluster | RemoteShards): RemoteCluster {
   assert('query' in client, 'There is one cluster');
   return client;
 }

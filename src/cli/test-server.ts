@@ -4,7 +4,7 @@ import { type Address, isWildcardHost } from '../net/address.ts';
 import type { TestStore, TestStoreOptions } from '../sim/script/test-server.ts';
 import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
-import { EXIT, UsageError, orStartFailure } from './failure.ts';
+import { EXIT, UsageError, awaitStart } from './failure.ts';
 
 /** The setting is also available as an environment variable, because a test fixture often controls the flags. */
 export const TIME_OPTION: Options = {
@@ -46,7 +46,7 @@ export async function runTestServer(
   try {
     // The server is imported on demand, so that the help and usage errors appear quickly.
     const loaded = await import('../sim/script/test-server.ts');
-    store = await orStartFailure(loaded.TestStore.start(options));
+    store = await awaitStart(loaded.TestStore.start(options));
     announce(store);
     await signal.stopped;
     return EXIT.ok;

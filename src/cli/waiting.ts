@@ -8,15 +8,15 @@ const PAUSE_MS_MAX = 8000;
 /**
  * Reports why a command waits, and reports again when the reason changes.
  *
- * @param reasonNow returns the current reason, or undefined while the command makes progress
+ * @param findReason returns the current reason, or undefined while the command makes progress
  * @returns a function that stops the reports
  */
-export function reportWait(context: Context, reasonNow: () => Promise<string | undefined>): () => void {
+export function reportWait(context: Context, findReason: () => Promise<string | undefined>): () => void {
   let timer: NodeJS.Timeout | undefined;
   let isOver = false;
   let reported: string | undefined;
-  const look = async (ms: number): Promise<void> => {
-    const reason = await reasonNow();
+  const poll = async (ms: number): Promise<void> => {
+    const reason = await findReason();
     if (isOver) return;
     if (reason !== undefined && reason !== reported) {
       // Clears a progress line.
@@ -24,12 +24,12 @@ export function reportWait(context: Context, reasonNow: () => Promise<string | u
       context.err.line(`Waiting: ${reason}`);
     }
     reported = reason;
-    lookIn(Math.min(2 * ms, PAUSE_MS_MAX));
+    schedulePoll(Math.min(2 * ms, PAUSE_MS_MAX));
   };
-  const lookIn = (ms: number): void => {
-    timer = setTimeout(() => void look(ms), ms);
+  const schedulePoll = (ms: number): void => {
+    timer = setTimeout(() => void poll(ms), ms);
   };
-  lookIn(PAUSE_MS_MIN);
+  schedulePoll(PAUSE_MS_MIN);
   return () => {
     isOver = true;
     clearTimeout(timer);

@@ -1,7 +1,7 @@
 /** Tests the parser for command lines. */
 import { describe, expect, test } from 'vitest';
 import type { Syntax } from '../../src/cli/args.ts';
-import { Args, asksForHelp, readArgs, splitList, usageLine } from '../../src/cli/args.ts';
+import { Args, hasHelpFlag, readArgs, splitList, formatUsage } from '../../src/cli/args.ts';
 import { UsageError } from '../../src/cli/failure.ts';
 
 const SYNTAX: Syntax = {
@@ -122,16 +122,16 @@ test('Args.time() needs a unit', () => {
     expect(() => timeOf(text)).toThrow(`Option --wait is "${text}", expected a time such as 500ms`);
 });
 
-test('asksForHelp() finds --help anywhere before "--"', () => {
-  expect(asksForHelp(['a', '--bogus', '-h'])).toBe(true);
-  expect(asksForHelp(['--help'])).toBe(true);
-  expect(asksForHelp(['set', '--', '--help'])).toBe(false);
+test('hasHelpFlag() finds --help anywhere before "--"', () => {
+  expect(hasHelpFlag(['a', '--bogus', '-h'])).toBe(true);
+  expect(hasHelpFlag(['--help'])).toBe(true);
+  expect(hasHelpFlag(['set', '--', '--help'])).toBe(false);
 });
 
 test('splitList() drops blanks', () => {
   expect(splitList([' a, b', '', ',c,'])).toEqual(['a', 'b', 'c']);
 });
 
-test('usageLine() names the arguments', () => {
-  expect(usageLine(SYNTAX)).toBe('oxide-kv get KEY [VALUE] [options]');
+test('formatUsage() names the arguments', () => {
+  expect(formatUsage(SYNTAX)).toBe('oxide-kv get KEY [VALUE] [options]');
 });

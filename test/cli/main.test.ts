@@ -3,14 +3,19 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import type { Args } from '../../src/cli/args.ts';
 import { readArgs } from '../../src/cli/args.ts';
-import { jsonField, readKey, readValue, shown } from '../../src/cli/data.ts';
+import { createJsonField, readKey, readValue, formatForOutput } from '../../src/cli/data.ts';
 import type { SingleNodeOptions } from '../../src/cluster/standalone-node.ts';
-import { readPlan } from '../../src/cli/commands/node.ts';
+import { parseNodeOptions } from '../../src/cli/commands/node.ts';
 import { command as node } from '../../src/cli/commands/node.ts';
 import { command as set } from '../../src/cli/commands/set.ts';
-import { explain, startFailure, UsageError } from '../../src/cli/failure.ts';
+import { explainError, convertStartError, UsageError } from '../../src/cli/failure.ts';
 import { CLI_COMMANDS } from '../../src/cli/main.ts';
-import { DEFAULT_ENDPOINT, clusterOf, clustersOf, connectError } from '../../src/cli/store.ts';
+import {
+  DEFAULT_ENDPOINT,
+  parseSingleCluster,
+  parseClusters,
+  convertConnectError,
+} from '../../src/cli/store.ts';
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
 import { type Ended, fakeContext, runHere } from './fake-context.ts';
 
@@ -161,30 +166,30 @@ describe('explain()', () => {
     [new TypeError('x'), 70, 'internal'],
     ['thrown text', 70, 'internal'],
   ])('%s', (error, exitCode, code) => {
-    expect(explain(error)).toMatchObject({ exitCode, code });
+    expect(explainError(error)).toMatchObject({ exitCode, code });
   });
 
   test('the message says exactly once that an outcome is unknown', () => {
     const message = 'The write may or may not have happened: no answer in time';
-    expect(explain(new OxideError('unknown', message)).message).toBe(message);
-    expect(explain(new OxideError('unknown', 'leader lost')).message).toBe(
+    expect(explainError(new OxideError('unknown', message)).message).toBe(message);
+    expect(explainError(new OxideError('unknown', 'leader lost')).message).toBe(
       'Outcome unknown, it may or may not have happened: leader lost',
     );
   });
 
   test('an error during startup is reported as a failure, unless it is a bug', () => {
-    expect(explain(startFailure(new Error('Cannot open data directory: in use')))).toEqual({
+    expect(explainError(convertStartError(new Error('Cannot open data directory: in use')))).toEqual({
       exitCode: 1,
       code: 'start_failed',
       message: 'Cannot open data directory: in use',
     });
-    expect(explain(startFailure(new TypeError('x is not a function'))).exitCode).toBe(70);
-    expect(explain(startFailure(new StorageError('disk'))).exitCode).toBe(1);
+    expect(explainError(convertStartError(new TypeError('x is not a function'))).exitCode).toBe(70);
+    expect(explainError(convertStartError(new StorageError('disk'))).exitCode).toBe(1);
   });
 });
 
 function endpoints(argv: readonly string[], env: Record<string, string> = {}): readonly string[] {
-  return clusterOf(readArgs(set, ['k', 'v', ...argv]), env);
+  return parseSingleCluster(readArgs(set, ['k', 'v', ...argv]), env);
 }
 
 describe('endpoints', () => {
@@ -199,9 +204,9 @@ describe('endpoints', () => {
 
   test('may be of several clusters, with a + between them', () => {
     const shards = [['a:1', 'b:2'], ['c:3']];
-    expect(clustersOf(args('-e', 'a:1,b:2+c:3'), {})).toEqual(shards);
-    expect(clustersOf(args(), { OXIDE_KV_ENDPOINT: 'a:1, b:2 + c:3' })).toEqual(shards);
-    expect(() => clustersOf(args('-e', 'a:1+'), {})).toThrow('Option --endpoint is empty');
+    expect(parseClusters(args('-e', 'a:1,b:2+c:3'), {})).toEqual(shards);
+    expect(parseClusters(args(), { OXIDE_KV_ENDPOINT: 'a:1, b:2 + c:3' })).toEqual(shards);
+    expect(() => parseClusters(args('-e', 'a:1+'), {})).toThrow('Option --endpoint is empty');
     expect(() => endpoints(['-e', 'a:1+c:3'])).toThrow(
       'This command needs a single cluster, but there are 2',
     );
@@ -210,8 +215,8 @@ describe('endpoints', () => {
   test('only a refused connection gets the remedy of starting a store', () => {
     const refused = Object.assign(new Error('connect'), { code: 'ECONNREFUSED' });
     const error = new OxideError('unavailable', 'Nobody there', { cause: new AggregateError([refused]) });
-    expect(connectError(error)?.message).toBe('Nobody there. Start one with `oxide-kv serve`');
-    expect(connectError(new OxideError('unavailable', 'no leader'))?.message).toBe('no leader');
+    expect(convertConnectError(error)?.message).toBe('Nobody there. Start one with `oxide-kv serve`');
+    expect(convertConnectError(new OxideError('unavailable', 'no leader'))?.message).toBe('no leader');
   });
 });
 
@@ -245,37 +250,37 @@ describe('data', () => {
 
   test('a terminal gets sanitized text, and a pipe gets the exact bytes', () => {
     const bytes = Buffer.from('\u001b[31mred');
-    expect(shown(bytes, { base64: false, exact: false })).toBe('␛[31mred');
-    expect(shown(bytes, { base64: false, exact: true })).toBe(bytes);
-    expect(shown(new Uint8Array([0]), { base64: true, exact: true })).toBe('AA==');
+    expect(formatForOutput(bytes, { base64: false, exact: false })).toBe('␛[31mred');
+    expect(formatForOutput(bytes, { base64: false, exact: true })).toBe(bytes);
+    expect(formatForOutput(new Uint8Array([0]), { base64: true, exact: true })).toBe('AA==');
   });
 
   test('JSON says when it had to use base64', () => {
-    expect(jsonField('value', Buffer.from('é'), false)).toEqual({ value: 'é' });
-    expect(jsonField('value', Buffer.from('é'), true)).toEqual({ valueBase64: 'w6k=' });
-    expect(jsonField('key', new Uint8Array([255]), false)).toEqual({ keyBase64: '/w==' });
+    expect(createJsonField('value', Buffer.from('é'), false)).toEqual({ value: 'é' });
+    expect(createJsonField('value', Buffer.from('é'), true)).toEqual({ valueBase64: 'w6k=' });
+    expect(createJsonField('key', new Uint8Array([255]), false)).toEqual({ keyBase64: '/w==' });
   });
 });
 
 function planOf(line: string): SingleNodeOptions {
-  return readPlan(readArgs(node, `--addr a:1 --insecure-listen ${line}`.split(' ')));
+  return parseNodeOptions(readArgs(node, `--addr a:1 --insecure-listen ${line}`.split(' ')));
 }
 
 /** Parses the options of a node on this machine. */
 function read(...more: readonly string[]): SingleNodeOptions {
-  return readPlan(readArgs(node, ['--addr', 'localhost:1', ...more]));
+  return parseNodeOptions(readArgs(node, ['--addr', 'localhost:1', ...more]));
 }
 
 function placesOf(...words: readonly string[]): readonly unknown[] {
-  const plan = readPlan(readArgs(node, ['--addr', 'kv-0:8001', '--insecure-listen', ...words]));
+  const plan = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--insecure-listen', ...words]));
   expect([plan.addr, plan.clientAddr]).toEqual(['kv-0:8001', 'kv-0:9001']);
   return [plan.listen, plan.clientListen];
 }
 
-describe('node: readPlan()', () => {
+describe('node: parseNodeOptions()', () => {
   test('derives ids, client address and data directory', () => {
     const line = '--addr 127.0.0.1:8002 --peers 127.0.0.1:8001 127.0.0.1:8003,127.0.0.1:10001';
-    const plan = readPlan(readArgs(node, line.split(' ')));
+    const plan = parseNodeOptions(readArgs(node, line.split(' ')));
     expect(plan).toMatchObject({ id: 2, addr: '127.0.0.1:8002' });
     expect(plan.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual([
       '1 127.0.0.1:8001',
@@ -319,7 +324,7 @@ describe('node: readPlan()', () => {
   });
 
   test('a short election timeout shortens the heartbeat with it', () => {
-    const plan = readPlan(readArgs(node, ['--addr', '[::1]:8001', '--election-ms', '100']));
+    const plan = parseNodeOptions(readArgs(node, ['--addr', '[::1]:8001', '--election-ms', '100']));
     expect(plan).toMatchObject({ electionMs: 100, heartbeatMs: 20, clientAddr: '[::1]:9001' });
   });
 
@@ -357,7 +362,7 @@ describe('node: readPlan()', () => {
     expect(() => placesOf('--listen', 'h:1', '--client-listen', 'h:1')).toThrow('cannot both use h:1');
     // The node listens on loopback, so no other machine can reach it, whatever name it advertises.
     const inside = readArgs(node, ['--addr', 'kv-0:8001', '--listen', '127.0.0.1']);
-    expect(readPlan(inside).listen).toBe('127.0.0.1:8001');
+    expect(parseNodeOptions(inside).listen).toBe('127.0.0.1:8001');
   });
 
   test('lease reads are off unless asked for', () => {

@@ -3,7 +3,7 @@ import { closeSync, openSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { computeEditDistance, findNearestWord } from '../../src/lib/nearest.ts';
-import { CliOutput, FileSink, jsonText } from '../../src/cli/output.ts';
+import { CliOutput, FileSink, formatSafeJson } from '../../src/cli/output.ts';
 import { MemorySink, fakeContext } from './fake-context.ts';
 
 describe('Output', () => {
@@ -49,7 +49,7 @@ describe('Output', () => {
   });
 });
 
-describe('jsonText()', () => {
+describe('formatSafeJson()', () => {
   test.each([
     'plain',
     'ESC \u001b',
@@ -60,7 +60,7 @@ describe('jsonText()', () => {
     '\ud800',
     'é 你 😀',
   ])('is safe for a terminal and parses back: %j', (text) => {
-    const json = jsonText({ text });
+    const json = formatSafeJson({ text });
     // oxlint-disable-next-line no-control-regex -- control characters are what must not be there
     expect(json).not.toMatch(/[\u0000-\u001f\u007f-\u009f\u202e\u{e0041}]/u);
     expect(JSON.parse(json)).toEqual({ text });

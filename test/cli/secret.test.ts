@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { PREFIX_BYTES } from '../../src/net/grpc-frames.ts';
 import { encodeBatch } from '../../src/net/peer-messages.ts';
 import { readArgs } from '../../src/cli/args.ts';
-import { command as node, readPlan } from '../../src/cli/commands/node.ts';
+import { command as node, parseNodeOptions } from '../../src/cli/commands/node.ts';
 import { until } from '../cluster/support.ts';
 import { createNumberedEnvelope } from '../conformance/transport.ts';
 import { freePorts } from '../support/ports.ts';
@@ -19,7 +19,7 @@ const fileOf = (name: string): string => join(directory, name);
 
 /** Returns the addresses on which a node with a secret listens for peers and for clients. */
 function places(...more: readonly string[]): readonly unknown[] {
-  const plan = readPlan(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...more]));
+  const plan = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...more]));
   return [plan.listen, plan.clientAddr, plan.clientListen];
 }
 

@@ -1,7 +1,7 @@
 /** `oxide-kv cas`: sets a key only if it holds an expected value. */
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
-import { readKey, readValue, ttlOf } from '../data.ts';
+import { readKey, readValue, parseTtl } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { withStore } from '../store.ts';
 
@@ -38,7 +38,7 @@ export const command: CliCommand = {
     const key = readKey(args.positional(0), args);
     const expected = isAbsent ? undefined : await readValue(args.positional(1), 'EXPECTED', args, context);
     const value = await readValue(args.positional(count - 1), 'VALUE', args, context);
-    const options = ttlOf(args);
+    const options = parseTtl(args);
     const swapped = await withStore(args, context, (client) => client.cas(key, expected, value, options));
     if (args.has('json')) {
       context.out.json(

@@ -19,7 +19,7 @@ import { formatTable } from '../../lib/units.ts';
 const EXIT_MALFORMED = 2;
 const EXIT_CODES = { linearizable: EXIT.ok, violation: EXIT.failed, undecided: 3 } as const;
 
-const STORY_LINES_MAX = 40;
+const EXPLANATION_LINES_MAX = 40;
 const KEYS_SHOWN_MAX = 8;
 
 export const command: CliCommand = {
@@ -44,17 +44,17 @@ export const command: CliCommand = {
     const progress = new ProgressLine(context, args);
     const history = await read(args.positional(0), context, progress).catch((error: unknown) => {
       progress.clear();
-      throw asMalformed(error);
+      throw convertReadError(error);
     });
     const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
     const verdict = checkHistory(history, {
       stepsMax: budgetMs === undefined ? STEPS_MAX : Number.MAX_SAFE_INTEGER,
       isOver: () => performance.now() > deadlineMs,
-      onProgress: (judged) => progress.show(`Checked ${judged} of ${history.length} operations`),
+      onProgress: (checked) => progress.show(`Checked ${checked} of ${history.length} operations`),
     });
     progress.clear();
-    if (args.has('json')) context.out.json(jsonOf(verdict, history));
-    else for (const line of linesOf(verdict, history)) context.out.line(line);
+    if (args.has('json')) context.out.json(convertVerdictToJson(verdict, history));
+    else for (const line of formatVerdict(verdict, history)) context.out.line(line);
     return EXIT_CODES[verdict.kind];
   },
 };
@@ -74,14 +74,14 @@ async function read(path: string, context: Context, progress: ProgressLine): Pro
 }
 
 /** Converts a read error or a parse error to a {@link CommandError}. Returns any other error unchanged. */
-function asMalformed(error: unknown): unknown {
+function convertReadError(error: unknown): unknown {
   const isFromSystem = error instanceof Error && 'syscall' in error;
   if (!(error instanceof HistoryError) && !isFromSystem) return error;
   const message = isFromSystem ? `Cannot read history: ${getErrorMessage(error)}` : getErrorMessage(error);
   return new CommandError('bad_request', message, { cause: error, exitCode: EXIT_MALFORMED });
 }
 
-function jsonOf(verdict: CheckResult, history: readonly Operation[]): object {
+function convertVerdictToJson(verdict: CheckResult, history: readonly Operation[]): object {
   const operations = history.length;
   switch (verdict.kind) {
     case 'linearizable':
@@ -101,25 +101,25 @@ function jsonOf(verdict: CheckResult, history: readonly Operation[]): object {
   }
 }
 
-function linesOf(verdict: CheckResult, history: readonly Operation[]): readonly string[] {
+function formatVerdict(verdict: CheckResult, history: readonly Operation[]): readonly string[] {
   const noun = history.length === 1 ? 'operation' : 'operations';
   const count = `${history.length.toLocaleString('en')} ${noun}`;
   switch (verdict.kind) {
     case 'linearizable':
-      return [`Linearizable: ${count}${outcomesOf(history)}`];
+      return [`Linearizable: ${count}${formatOutcomes(history)}`];
     case 'undecided': {
       const steps = verdict.after.toLocaleString('en');
       return [
-        `Undecided after ${steps} steps: ${keysText(verdict.keys)}`,
+        `Undecided after ${steps} steps: ${formatKeys(verdict.keys)}`,
         'The other keys have no violation. For a verdict, use fewer concurrent clients on each key, or a larger --budget-ms',
       ];
     }
     case 'violation': {
       const { explanation, keys } = verdict;
-      const shown = storyLines(explanation.lines.slice(0, STORY_LINES_MAX), history);
-      const more = explanation.lines.length - STORY_LINES_MAX;
+      const shown = formatExplanation(explanation.lines.slice(0, EXPLANATION_LINES_MAX), history);
+      const more = explanation.lines.length - EXPLANATION_LINES_MAX;
       return [
-        `Not linearizable: ${keysText(keys)}. Of ${count}, these show the violation:`,
+        `Not linearizable: ${formatKeys(keys)}. Of ${count}, these show the violation:`,
         ...shown,
         ...(more > 0 ? [`… and ${more} more`] : []),
         explanation.reason,
@@ -130,22 +130,22 @@ function linesOf(verdict: CheckResult, history: readonly Operation[]): readonly 
   }
 }
 
-function outcomesOf(history: readonly Operation[]): string {
+function formatOutcomes(history: readonly Operation[]): string {
   const unknown = history.filter(({ outcome }) => outcome === 'unknown').length;
   const failed = history.filter(({ outcome }) => outcome === 'fail').length;
   return unknown + failed === 0 ? '' : `, of which ${failed} failed and ${unknown} are unknown`;
 }
 
-function keysText(keys: readonly string[]): string {
+function formatKeys(keys: readonly string[]): string {
   const shown = keys.slice(0, KEYS_SHOWN_MAX).map((key) => JSON.stringify(key.slice(0, 80)));
   const more = keys.length > shown.length ? ` and ${keys.length - shown.length} more` : '';
   return `${keys.length === 1 ? 'key' : 'keys'} ${shown.join(', ')}${more}`;
 }
 
-type StoryLines = readonly { readonly operation: Operation; readonly text: string }[];
+type ExplanationLines = readonly { readonly operation: Operation; readonly text: string }[];
 
 /** Formats rows such as `#1    0.000 ms to 1.500 ms  process 3  set "k" to "a"`. Times count from the start of the history. */
-function storyLines(lines: StoryLines, history: readonly Operation[]): readonly string[] {
+function formatExplanation(lines: ExplanationLines, history: readonly Operation[]): readonly string[] {
   let origin = history[0]?.start ?? 0n;
   for (const { start } of history) if (start < origin) origin = start;
   const ms = (time: bigint): string => `${(Number(time - origin) / 1e6).toFixed(3)} ms`;

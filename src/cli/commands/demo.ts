@@ -3,10 +3,10 @@ import { resolve } from 'node:path';
 import type { ClusterOptions } from '../../cluster/api.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
-import { CLIENT_PORT_OPTION, clientPortOf } from '../addresses.ts';
+import { CLIENT_PORT_OPTION, parseClientPort } from '../addresses.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
-import { ENGINE_OPTION, engineOf } from '../engine-option.ts';
+import { ENGINE_OPTION, parseEngine } from '../engine-option.ts';
 import {
   chooseOutput,
   OUTPUT_OPTIONS,
@@ -26,7 +26,7 @@ const TIMING = { heartbeatMs: 100, electionMs: 500 } as const;
 const SEED = 27;
 
 /** These options apply to real threads and real time only. */
-const REAL_NAMES = ['transport', 'slow'];
+const REAL_CLUSTER_OPTIONS = ['transport', 'slow'];
 
 /** Runs until `q`, Ctrl-C or a signal. It then stops the cluster, and removes the data unless `--data` was given. */
 export const command: CliCommand = {
@@ -76,11 +76,11 @@ export const command: CliCommand = {
 };
 
 function checkCombinations(args: Args): void {
-  rejectTogether(args, 'simulated', REAL_NAMES, 'that option is for a real cluster');
+  rejectTogether(args, 'simulated', REAL_CLUSTER_OPTIONS, 'that option is for a real cluster');
   rejectTogether(
     args,
     'script',
-    [...REAL_NAMES, 'client-port', 'screen-reader'],
+    [...REAL_CLUSTER_OPTIONS, 'client-port', 'screen-reader'],
     'a script runs on a simulated cluster, without a screen or ports',
   );
 }
@@ -97,8 +97,8 @@ function readOptions(args: Args, nodes: number | undefined): ClusterOptions {
   const seed = args.integer('seed', { min: 0, max: 0xffff_ffff }, undefined);
   const data = args.text('data');
   return {
-    clientPorts: { basePort: clientPortOf(args) },
-    ...engineOf(args),
+    clientPorts: { basePort: parseClientPort(args) },
+    ...parseEngine(args),
     ...parseTransport(args),
     ...omitUndefined({ nodes, seed, dataDir: data && resolve(data) }),
   };

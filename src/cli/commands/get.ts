@@ -1,7 +1,7 @@
 /** `oxide-kv get`: prints the value of a key. */
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
-import { jsonField, readKey, shown } from '../data.ts';
+import { createJsonField, readKey, formatForOutput } from '../data.ts';
 import { EXIT } from '../failure.ts';
 import { withStore } from '../store.ts';
 
@@ -28,13 +28,17 @@ export const command: CliCommand = {
     const base64 = args.has('base64');
     const value = await withStore(args, { out, err, ...rest }, (client) => client.get(key));
     if (args.has('json')) {
-      const found = value === undefined ? {} : jsonField('value', value, base64);
-      out.json({ found: value !== undefined, ...jsonField('key', key, args.has('base64-key')), ...found });
+      const found = value === undefined ? {} : createJsonField('value', value, base64);
+      out.json({
+        found: value !== undefined,
+        ...createJsonField('key', key, args.has('base64-key')),
+        ...found,
+      });
     } else if (value === undefined) {
       err.line(`Key "${decodeUtf8Lossy(key)}" not found`);
     } else {
       const exact = args.has('raw') || !out.isTty;
-      out.write(shown(value, { base64, exact }));
+      out.write(formatForOutput(value, { base64, exact }));
       if (base64 || !exact) out.write('\n');
     }
     return value === undefined ? EXIT.failed : EXIT.ok;

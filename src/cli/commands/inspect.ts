@@ -2,18 +2,18 @@
 import { statSync } from 'node:fs';
 import { type Holder, findLockHolder } from '../../cluster/directory-lock.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
-import { bytesToRead, inspect, nodeDirectories } from '../offline/inspect.ts';
+import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
 import type { NodeReport } from '../offline/report.ts';
-import { openRows } from '../offline/rows.ts';
+import { openKeyValues } from '../offline/rows.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
-import { jsonField, readKey } from '../data.ts';
+import { createJsonField, readKey } from '../data.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
-import { inspectionJson, inspectionLines } from '../inspect-text.ts';
-import { ProgressLine, progressBar } from '../progress.ts';
+import { convertInspectionToJson, formatInspection } from '../inspect-text.ts';
+import { ProgressLine, formatProgressBar } from '../progress.ts';
 
 /** The exit code for a path that is not a data directory. */
-const EXIT_NOT_ONE = 2;
+const EXIT_NOT_DATA_DIRECTORY = 2;
 /** A running node replaces files while they are read, so damage is reported only if every attempt finds some. */
 const ATTEMPTS_MAX = 3;
 
@@ -41,20 +41,22 @@ export const command: CliCommand = {
   async run(args, context) {
     const path = args.positional(0).replace(/(?<=.)\/+$/, '');
     const found = statSync(path, { throwIfNoEntry: false });
-    const paths = found?.isDirectory() === true ? nodeDirectories(path) : [];
+    const paths = found?.isDirectory() === true ? listNodeDirectories(path) : [];
     if (paths.length === 0) {
       const why =
         found === undefined
           ? 'it does not exist'
           : 'it has neither a node.json nor a cluster.json, so it is not a data directory';
-      throw new CommandError('bad_request', `Cannot inspect "${path}": ${why}`, { exitCode: EXIT_NOT_ONE });
+      throw new CommandError('bad_request', `Cannot inspect "${path}": ${why}`, {
+        exitCode: EXIT_NOT_DATA_DIRECTORY,
+      });
     }
     if (args.has('keys')) return printKeys(paths, args, context);
-    const inspected: Inspected[] = [];
+    const inspected: Inspection[] = [];
     for (const each of paths) inspected.push(await inspectOne(each, args, context));
     const isValid = inspected.every(({ report }) => report.findings.length === 0);
     if (args.has('json')) {
-      const nodes = inspected.map(({ report, holder }) => inspectionJson(report, holder));
+      const nodes = inspected.map(({ report, holder }) => convertInspectionToJson(report, holder));
       context.out.json({ valid: isValid, nodes });
     }
     return isValid ? EXIT.ok : EXIT.failed;
@@ -69,14 +71,14 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
   if (identity === undefined)
     throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
   const prefix = latin1(readKey(args.text('keys') ?? '', args));
-  const stored = openRows({ path, engine: identity.engine, prefix });
+  const stored = openKeyValues({ path, engine: identity.engine, prefix });
   try {
     for (const row of stored.rows) {
       if (out.isClosed) break;
       out.json({
-        ...jsonField('key', fromLatin1(row.key), false),
-        ...jsonField('value', fromLatin1(row.value), false),
-        ttlMs: stored.ttlMsOf(row),
+        ...createJsonField('key', fromLatin1(row.key), false),
+        ...createJsonField('value', fromLatin1(row.value), false),
+        ttlMs: stored.getTtlMs(row),
       });
     }
     const { index, committed, revision } = stored;
@@ -90,13 +92,13 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
   }
 }
 
-interface Inspected {
+interface Inspection {
   readonly report: NodeReport;
   readonly holder: Holder | undefined;
 }
 
 /** Inspects one directory, and prints the report unless `--json` is given. */
-async function inspectOne(path: string, args: Args, context: Context): Promise<Inspected> {
+async function inspectOne(path: string, args: Args, context: Context): Promise<Inspection> {
   const progress = new ProgressLine(context, args);
   let report = read(path, args, progress);
   let holder = await findLockHolder(path);
@@ -107,20 +109,20 @@ async function inspectOne(path: string, args: Args, context: Context): Promise<I
   }
   progress.clear();
   if (!args.has('json')) {
-    for (const line of inspectionLines(report, holder)) context.out.line(line);
+    for (const line of formatInspection(report, holder)) context.out.line(line);
   }
   return { report, holder };
 }
 
 function read(path: string, args: Args, progress: ProgressLine | undefined): NodeReport {
   const options = { path, verify: args.has('verify') };
-  const total = bytesToRead(options);
+  const total = estimateBytesToRead(options);
   const work = inspect(options);
   let done = 0;
   for (;;) {
     const step = work.next();
     if (step.done === true) return step.value;
     done += step.value.bytes;
-    progress?.show(progressBar(done, total, step.value.file));
+    progress?.show(formatProgressBar(done, total, step.value.file));
   }
 }

@@ -8,7 +8,7 @@ import { runLab } from '../../demo/lab/run-lab.ts';
 import { SKELETON } from '../../demo/lab/skeleton.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
 import { type Args, checkAction } from '../args.ts';
-import { type CliCommand, type Context, done } from '../command.ts';
+import { type CliCommand, type Context, reportSuccess } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
 import { SaveWatcher } from '../save-watcher.ts';
@@ -85,7 +85,12 @@ function writeSkeleton(args: Args, context: Context): number {
         : `Cannot write "${file}": ${getErrorMessage(error)}`;
     throw new CommandError('storage_failed', message, { cause: error });
   }
-  return done(args, context, { file }, `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`);
+  return reportSuccess(
+    args,
+    context,
+    { file },
+    `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`,
+  );
 }
 
 interface Check {

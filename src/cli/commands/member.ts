@@ -4,16 +4,16 @@ import { getErrorCode } from '../../lib/errors.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { formatAddress } from '../../net/address.ts';
-import { nodeId, parseAddress } from '../addresses.ts';
+import { parseNodeId, parseAddress } from '../addresses.ts';
 import { type Args, checkAction } from '../args.ts';
-import { type CliCommand, type Context, CLIENT_OPTIONS, done } from '../command.ts';
+import { type CliCommand, type Context, CLIENT_OPTIONS, reportSuccess } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { withCluster } from '../store.ts';
 import { formatTable } from '../../lib/units.ts';
 
 const ACTIONS = 'list, add, promote or remove';
 /** The number of arguments that each action takes, counting the action's name. */
-const COUNTS: ReadonlyMap<string, number> = new Map([
+const ARGUMENT_COUNTS: ReadonlyMap<string, number> = new Map([
   ['list', 1],
   ['add', 3],
   ['promote', 2],
@@ -40,14 +40,14 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const action = args.positional(0);
-    const count = COUNTS.get(action);
+    const count = ARGUMENT_COUNTS.get(action);
     if (count === undefined) throw new UsageError(`There is no action "${action}"`, `Use ${ACTIONS}`);
     checkAction(args, `member ${action}`, count, action === 'add' ? [] : ['learner']);
     switch (action) {
       case 'list':
         return await list(args, context);
       case 'add': {
-        const id = nodeId(args.positional(1), 'member add');
+        const id = parseNodeId(args.positional(1), 'member add');
         if (args.positional(2) === '')
           throw new UsageError(
             '"member add" needs ADDR',
@@ -60,29 +60,34 @@ export const command: CliCommand = {
             return await client.addNode(id, addr, { learner });
           } catch (error) {
             throw getErrorCode(error) === 'already_member'
-              ? alreadyThere(await client.status(), id, addr)
+              ? createAlreadyMemberError(await client.status(), id, addr)
               : error;
           }
         });
         const what = learner ? 'as a learner' : 'and becomes a voter once it has caught up';
-        return done(args, context, { index }, `Node ${id} is a member ${what}`);
+        return reportSuccess(args, context, { index }, `Node ${id} is a member ${what}`);
       }
       case 'promote': {
-        const id = nodeId(args.positional(1), 'member promote');
+        const id = parseNodeId(args.positional(1), 'member promote');
         const index = await withCluster(args, context, (client) => client.promoteNode(id));
-        return done(args, context, { index }, `Node ${id} is a voter`);
+        return reportSuccess(args, context, { index }, `Node ${id} is a voter`);
       }
       default: {
-        const id = nodeId(args.positional(1), 'member remove');
+        const id = parseNodeId(args.positional(1), 'member remove');
         const index = await withCluster(args, context, (client) => client.removeNode(id));
-        return done(args, context, { index }, `Node ${id} is no longer a member; its process can be stopped`);
+        return reportSuccess(
+          args,
+          context,
+          { index },
+          `Node ${id} is no longer a member; its process can be stopped`,
+        );
       }
     }
   },
 };
 
 /** `addr` is the address given on the command line, which may differ from the member's current address. */
-function alreadyThere(status: StatusDocument, id: number, addr: string): CommandError {
+function createAlreadyMemberError(status: StatusDocument, id: number, addr: string): CommandError {
   const { address = '' } = parseStatusMembers(status).find((member) => member.id === id) ?? {};
   const where = address === '' || address === addr ? '' : `, at ${address}`;
   const remedy = `If it has moved or lost its data: \`oxide-kv member remove ${id}\`, and add it again`;

@@ -9,19 +9,25 @@ import {
   assignIds,
   assignJoinIds,
   checkListen,
-  connectionsOf,
-  isKnownInTime,
+  parseConnectionLimit,
+  waitUntilResolvable,
   isLoopback,
   parseAddress,
-  parsePlace,
-  probesOf,
+  parseListenAddress,
+  parseProbeAddress,
 } from '../addresses.ts';
 import type { Args } from '../args.ts';
-import { SERVER_TLS_OPTIONS, serverTlsOf, tlsWords, warnOfExpiry } from '../certificates.ts';
+import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnOfExpiry } from '../certificates.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
-import { ENGINE_OPTION, HISTORY_OPTION, clusterNameOf, engineOf, historyOf } from '../engine-option.ts';
-import { CommandError, EXIT, orStartFailure, UsageError } from '../failure.ts';
+import {
+  ENGINE_OPTION,
+  HISTORY_OPTION,
+  parseClusterName,
+  parseEngine,
+  parseHistoryRevisions,
+} from '../engine-option.ts';
+import { CommandError, EXIT, awaitStart, UsageError } from '../failure.ts';
 import { SECRET_OPTION, readSecret } from '../secret.ts';
 
 /** The default client port is the peer port plus this offset. */
@@ -90,7 +96,7 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     if (args.has('events') && !args.has('json')) throw new UsageError('Option --events needs --json');
-    const plan = readPlan(args);
+    const plan = parseNodeOptions(args);
     const signal = context.watchSignals();
     try {
       const secret = await readSecret(args);
@@ -102,7 +108,7 @@ export const command: CliCommand = {
 };
 
 /** Parses the options of a node. Throws a {@link UsageError}. */
-export function readPlan(args: Args): SingleNodeOptions {
+export function parseNodeOptions(args: Args): SingleNodeOptions {
   const { addr, client, listen, clientListen } = readAddresses(args);
   const id = args.integer('id', { min: 1, max: 0x7fff_ffff }, undefined);
   const electionMs = args.integer('election-ms', { min: 10, max: 60_000 }, 250);
@@ -142,11 +148,11 @@ export function readPlan(args: Args): SingleNodeOptions {
     heartbeatMs,
     leaseReads: args.has('lease-reads'),
     forward: !args.has('no-forward'),
-    ...connectionsOf(args),
-    ...serverTlsOf(args),
-    ...probesOf(args),
-    ...engineOf(args),
-    ...historyOf(args),
+    ...parseConnectionLimit(args),
+    ...readServerTls(args),
+    ...parseProbeAddress(args),
+    ...parseEngine(args),
+    ...parseHistoryRevisions(args),
   };
 }
 
@@ -180,9 +186,9 @@ function readAddresses(args: Args): Addresses {
           port: addr.port + CLIENT_PORT_OFFSET,
         }
       : parseAddress(clientText, 'Option --client-addr');
-  const listen = parsePlace(args.text('listen'), addr, 'Option --listen');
+  const listen = parseListenAddress(args.text('listen'), addr, 'Option --listen');
   const host = args.has('listen') && !isLocal ? listen.host : client.host;
-  const clientListen = parsePlace(
+  const clientListen = parseListenAddress(
     args.text('client-listen'),
     { host, port: client.port },
     'Option --client-listen',
@@ -205,7 +211,7 @@ function readAddresses(args: Args): Addresses {
  * In a named cluster, nodes may use different addresses for the same peer, so ids cannot be derived from the order of addresses.
  */
 function readClusterName(args: Args): string | undefined {
-  const name = clusterNameOf(args);
+  const name = parseClusterName(args);
   if (name !== undefined && args.list('peers').some((peer) => !peer.includes('='))) {
     throw new UsageError('Option --cluster needs ids', 'Give --id N, and the peers as ID=HOST:PORT');
   }
@@ -213,7 +219,7 @@ function readClusterName(args: Args): string | undefined {
 }
 
 /** Returns the commands that add a node which was started with `--join`. */
-function commandsToAdd({ id, addr, wasFounder }: SingleNodeOptions): string {
+function formatAddCommands({ id, addr, wasFounder }: SingleNodeOptions): string {
   const add = `oxide-kv member add ${id} ${addr}`;
   return wasFounder === true
     ? `oxide-kv member remove ${id}, then ${add}, if it has lost its data`
@@ -240,10 +246,10 @@ async function runNode(
   }
   warnOfExpiry(plan.tls, err);
   for (const address of [listen, clientListen])
-    if (!(await isKnownInTime(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;
+    if (!(await waitUntilResolvable(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;
   const { startSingleNode } = await import('../../cluster/standalone-node.ts');
   const startedMs = Date.now();
-  const node = await orStartFailure(startSingleNode(plan));
+  const node = await awaitStart(startSingleNode(plan));
   try {
     printWarnings(node, startedMs, err);
     if (args.has('json')) {
@@ -252,12 +258,12 @@ async function runNode(
       const others = peers.map((peer) => `${peer.id} at ${peer.addr}`).join(', ');
       const size = plan.join ? '' : ` of ${peers.length + 1}`;
       out.line(`Oxide-KV node ${id}${size}, data in ${dataDir}. Ctrl-C stops`);
-      const etcdctl = `etcdctl --endpoints ${clientAddr}${tlsWords(args, '--cacert')}`;
+      const etcdctl = `etcdctl --endpoints ${clientAddr}${formatTlsFlags(args, '--cacert')}`;
       out.line(`  for clients  ${clientAddr}; etcd clients too: ${etcdctl} endpoint status`);
       out.line(
         `  for nodes    ${addr}${others === '' ? ' (no peers: a cluster of one)' : `; peers ${others}`}`,
       );
-      if (plan.join) out.line(`  to add it    ${commandsToAdd(plan)}`);
+      if (plan.join) out.line(`  to add it    ${formatAddCommands(plan)}`);
     }
     if (args.has('events')) printJsonEvents(node, out);
     // The events of a requested stop are not logged.

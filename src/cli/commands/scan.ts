@@ -5,14 +5,14 @@ import { type KeyMetadata, toKeyMetadata } from '../../kv/operation.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
-import { jsonField, readKey, shown } from '../data.ts';
+import { createJsonField, readKey, formatForOutput } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
-import { leasesOf } from '../leases.ts';
+import { fetchLeases } from '../leases.ts';
 import { withStore } from '../store.ts';
 import { formatCount } from '../../lib/units.ts';
 
 /** A key, or with `--watch` a change to a key. The value is undefined if the key was deleted. */
-interface Found extends KeyMetadata {
+interface ScanItem extends KeyMetadata {
   readonly key: Uint8Array;
   readonly value: Uint8Array | undefined;
   /** The remaining time of a key that expires. */
@@ -58,12 +58,13 @@ export const command: CliCommand = {
       latin1(prefix),
       after === undefined ? after : latin1(readKey(after, args)),
     );
-    const print = ({ key, value, ttlMs, revision, created, version, lease }: Found): void => {
+    const print = ({ key, value, ttlMs, revision, created, version, lease }: ScanItem): void => {
       const isKeysOnly = args.has('keys-only');
       if (args.has('json')) {
-        const fields = value === undefined ? { value: null } : jsonField('value', value, args.has('base64'));
+        const fields =
+          value === undefined ? { value: null } : createJsonField('value', value, args.has('base64'));
         return out.json({
-          ...jsonField('key', key, args.has('base64-key')),
+          ...createJsonField('key', key, args.has('base64-key')),
           ...(isKeysOnly ? {} : fields),
           revision,
           created,
@@ -72,16 +73,17 @@ export const command: CliCommand = {
           ttlMs,
         });
       }
-      out.write(shown(key, { base64: args.has('base64-key'), exact }));
+      out.write(formatForOutput(key, { base64: args.has('base64-key'), exact }));
       if (!isKeysOnly && value !== undefined) out.write('\t');
-      if (!isKeysOnly && value !== undefined) out.write(shown(value, { base64: args.has('base64'), exact }));
+      if (!isKeysOnly && value !== undefined)
+        out.write(formatForOutput(value, { base64: args.has('base64'), exact }));
       out.write('\n');
     };
     await withStore(args, context, async (client) => {
       let count = 0;
       // Asking for one more key shows whether the limit has truncated the result.
-      const found = async (): Promise<AsyncIterable<Found>> =>
-        mergeSorted((await client.scans(range, limit + 1)).map(rowsOf), ({ key }) => latin1(key));
+      const found = async (): Promise<AsyncIterable<ScanItem>> =>
+        mergeSorted((await client.scans(range, limit + 1)).map(readKeyValues), ({ key }) => latin1(key));
       const rows = isWatch ? client.watch(prefix, { after: 0 }) : await found();
       for await (const row of rows) {
         if (out.isClosed) return;
@@ -96,9 +98,9 @@ export const command: CliCommand = {
 };
 
 /** Yields the key-values of one cluster, with the remaining time of keys that expire. */
-async function* rowsOf({ store, pages }: StoreScan): AsyncGenerator<Found, void> {
+async function* readKeyValues({ store, pages }: StoreScan): AsyncGenerator<ScanItem, void> {
   for await (const { rows } of pages) {
-    const leases = await leasesOf(rows, store);
+    const leases = await fetchLeases(rows, store);
     for (const row of rows) {
       const ttlMs = leases.get(row.lease)?.ttlMs;
       yield { key: fromLatin1(row.key), value: row.value, ...toKeyMetadata(row), ttlMs };

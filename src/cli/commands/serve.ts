@@ -6,12 +6,12 @@ import {
   CONNECTIONS_OPTION,
   PROBES_OPTION,
   checkListen,
-  clientPortOf,
-  connectionsOf,
-  isKnownInTime,
+  parseClientPort,
+  parseConnectionLimit,
+  waitUntilResolvable,
   isLoopback,
   parseHost,
-  probesOf,
+  parseProbeAddress,
 } from '../addresses.ts';
 import { tryParseAddress } from '../../net/address.ts';
 import { omitUndefined } from '../../lib/options.ts';
@@ -20,9 +20,9 @@ import type { TestStoreOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context, StopSignal } from '../command.ts';
 import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
-import { ENGINE_OPTION, HISTORY_OPTION, engineOf, historyOf } from '../engine-option.ts';
-import { CommandError, EXIT, orStartFailure, UsageError } from '../failure.ts';
-import { SERVER_TLS_OPTIONS, serverTlsOf, tlsWords, warnOfExpiry } from '../certificates.ts';
+import { ENGINE_OPTION, HISTORY_OPTION, parseEngine, parseHistoryRevisions } from '../engine-option.ts';
+import { CommandError, EXIT, awaitStart, UsageError } from '../failure.ts';
+import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnOfExpiry } from '../certificates.ts';
 import { TIME_OPTION, expandAddress, isTimeStopped, runTestServer } from '../test-server.ts';
 import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
 import { formatCount } from '../../lib/units.ts';
@@ -82,8 +82,8 @@ export const command: CliCommand = {
     try {
       if (!isLoopback(host) && !args.has('client-ca'))
         context.err.line(`Warning: every machine that reaches ${host} can read and change all data`);
-      warnOfExpiry(serverTlsOf(args).tls, context.err);
-      if (!(await isKnownInTime(host, context.err, signal.stopped))) return EXIT.ok;
+      warnOfExpiry(readServerTls(args).tls, context.err);
+      if (!(await waitUntilResolvable(host, context.err, signal.stopped))) return EXIT.ok;
       return await serve(options, args, context, signal);
     } finally {
       signal.release();
@@ -97,19 +97,19 @@ function readOptions(args: Args, host: string): ClusterOptions {
       nodes: args.integer('nodes', { min: 1, max: 9 }, undefined),
       seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, undefined),
     }),
-    ...engineOf(args),
+    ...parseEngine(args),
     ...parseTransport(args),
-    ...historyOf(args),
+    ...parseHistoryRevisions(args),
     dataDir: resolve(args.text('data') ?? DATA_DIR),
     autoRestart: true,
     clientPorts: {
-      basePort: clientPortOf(args),
+      basePort: parseClientPort(args),
       host,
       strict: args.has('strict-ports'),
       forward: !args.has('no-forward'),
-      ...connectionsOf(args),
-      ...serverTlsOf(args),
-      ...probesOf(args),
+      ...parseConnectionLimit(args),
+      ...readServerTls(args),
+      ...parseProbeAddress(args),
     },
   };
 }
@@ -124,17 +124,20 @@ async function serve(
   const isJson = args.has('json');
   // The cluster is imported on demand, so that the help and usage errors appear quickly.
   const { Cluster } = await import('../../cluster/cluster.ts');
-  const cluster = await orStartFailure(Cluster.start(options));
+  const cluster = await awaitStart(Cluster.start(options));
   const startedMs = Date.now() - cluster.view().atMs;
   try {
     printWarnings(cluster, startedMs, err);
     if (!isJson) announce(cluster, out);
     // Logging starts before the wait for a leader, so that the first election is logged.
     const stopLogging = args.has('events') ? () => {} : printEvents(cluster, startedMs, args, context);
-    const isReady = await Promise.race([ready(cluster, context, args), signal.stopped.then(() => false)]);
+    const isReady = await Promise.race([
+      waitUntilReady(cluster, context, args),
+      signal.stopped.then(() => false),
+    ]);
     if (!isReady) return EXIT.interrupted;
     if (args.has('events')) printJsonEvents(cluster, out);
-    const failure = await Promise.race([disksFailed(cluster), signal.stopped.then(() => undefined)]);
+    const failure = await Promise.race([waitForDiskFailures(cluster), signal.stopped.then(() => undefined)]);
     if (failure !== undefined)
       throw new CommandError('stopped', `Disk failures leave no majority: ${failure}`);
     stopLogging();
@@ -146,23 +149,23 @@ async function serve(
 }
 
 /** Waits for the first leader, and reports it. */
-async function ready(cluster: ClusterHandle, { out }: Context, args: Args): Promise<boolean> {
+async function waitUntilReady(cluster: ClusterHandle, { out }: Context, args: Args): Promise<boolean> {
   const leader = await cluster.leader({ timeoutMs: 60_000 });
   if (args.has('json')) {
-    out.json(readyLine(leader.id, cluster));
+    out.json(createReadyEvent(leader.id, cluster));
   } else {
     const endpoints = cluster.nodes.map(({ client }) => client).join(',');
     out.line(
-      `Ready: node ${leader.id} leads. Try: oxide-kv set greeting hello -e ${leader.client}${tlsWords(args, '--ca')}`,
+      `Ready: node ${leader.id} leads. Try: oxide-kv set greeting hello -e ${leader.client}${formatTlsFlags(args, '--ca')}`,
     );
     out.line(
-      `Or with any client of etcd: etcdctl --endpoints ${endpoints}${tlsWords(args, '--cacert')} get greeting`,
+      `Or with any client of etcd: etcdctl --endpoints ${endpoints}${formatTlsFlags(args, '--cacert')} get greeting`,
     );
   }
   return true;
 }
 
-function readyLine(leader: number, { nodes }: Pick<ClusterHandle, 'nodes'>): unknown {
+function createReadyEvent(leader: number, { nodes }: Pick<ClusterHandle, 'nodes'>): unknown {
   return { event: 'ready', leader, nodes: nodes.map(({ id, client }) => ({ id, client })) };
 }
 
@@ -171,17 +174,20 @@ const NOT_IN_TESTS = ['data', 'engine', 'transport', 'history-revisions', 'no-fo
 
 /** Runs the test server, until a signal ends it. */
 async function serveTests(args: Args, host: string, context: Context): Promise<number> {
-  const unfit = NOT_IN_TESTS.find((name) => args.has(name));
-  if (unfit !== undefined)
-    throw new UsageError(`Option --${unfit} does nothing with --test: that cluster is simulated in memory`);
+  const inapplicable = NOT_IN_TESTS.find((name) => args.has(name));
+  if (inapplicable !== undefined)
+    throw new UsageError(
+      `Option --${inapplicable} does nothing with --test: that cluster is simulated in memory`,
+    );
   const port = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
-  const probes = tryParseAddress(probesOf(args).probes ?? '');
+  const probes = tryParseAddress(parseProbeAddress(args).probes ?? '');
   const options: TestStoreOptions = {
     nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
     seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
     isStopped: isTimeStopped(args, context.env),
-    listen: expandAddress({ host, port, ...connectionsOf(args), ...serverTlsOf(args) }).map((address, i) =>
-      i === 0 && probes !== undefined ? { ...address, probes: expandAddress(probes) } : address,
+    listen: expandAddress({ host, port, ...parseConnectionLimit(args), ...readServerTls(args) }).map(
+      (address, i) =>
+        i === 0 && probes !== undefined ? { ...address, probes: expandAddress(probes) } : address,
     ),
   };
   const { out } = context;
@@ -189,7 +195,9 @@ async function serveTests(args: Args, host: string, context: Context): Promise<n
     const nodes = cluster.nodes.map(({ id }) => ({ id, client }));
     if (args.has('json')) return out.json({ event: 'ready', leader: cluster.view().leader, nodes });
     const url = `${args.has('cert') ? 'https' : 'http'}://${client}`;
-    out.line(`Ready for tests: etcdctl --endpoints ${client}${tlsWords(args, '--cacert')} get greeting`);
+    out.line(
+      `Ready for tests: etcdctl --endpoints ${client}${formatTlsFlags(args, '--cacert')} get greeting`,
+    );
     out.line(
       `Data stay in memory, and time is ${options.isStopped ? 'stopped' : 'running'}. For the commands: curl -d help ${url}/do`,
     );
@@ -197,7 +205,7 @@ async function serveTests(args: Args, host: string, context: Context): Promise<n
 }
 
 /** Resolves with the reasons once disk failures leave no majority. */
-async function disksFailed(cluster: ClusterHandle): Promise<string> {
+async function waitForDiskFailures(cluster: ClusterHandle): Promise<string> {
   return await new Promise((settle) => {
     cluster.onEvent(({ kind }) => {
       if (kind !== 'storage') return;

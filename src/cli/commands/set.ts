@@ -1,6 +1,6 @@
 /** `oxide-kv set`: sets a key to a value. */
-import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS, done } from '../command.ts';
-import { readKey, readValue, ttlOf } from '../data.ts';
+import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS, reportSuccess } from '../command.ts';
+import { readKey, readValue, parseTtl } from '../data.ts';
 import { withStore } from '../store.ts';
 
 export const command: CliCommand = {
@@ -25,8 +25,8 @@ export const command: CliCommand = {
   async run(args, context) {
     const key = readKey(args.positional(0), args);
     const value = await readValue(args.positional(1), 'VALUE', args, context);
-    const options = ttlOf(args);
+    const options = parseTtl(args);
     const revision = await withStore(args, context, (client) => client.set(key, value, options));
-    return done(args, context, { revision }, `OK, revision ${revision}`);
+    return reportSuccess(args, context, { revision }, `OK, revision ${revision}`);
   },
 };

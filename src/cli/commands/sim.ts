@@ -12,7 +12,7 @@ import type { CliCommand, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
-import { describeFailure, describeTotals, jsonTotals, progressText } from '../campaign-text.ts';
+import { describeFailure, describeTotals, convertTotalsToJson, formatProgress } from '../campaign-text.ts';
 import { appendFileSync } from 'node:fs';
 
 /** The maximum number of runs that are spent on shrinking a failure. */
@@ -30,7 +30,7 @@ const BATCH = {
   paper: 5,
 } as const;
 
-interface Campaign {
+interface FuzzRun {
   readonly profile: ProfileName;
   readonly seeds: readonly SeedRange[];
   readonly broken: string | undefined;
@@ -72,16 +72,16 @@ export const command: CliCommand = {
         else context.out.line(`${name.padEnd(32)} ${what}`);
       return EXIT.ok;
     }
-    const campaign = readCampaign(args);
-    const [only] = campaign.seeds;
-    const isOne = only !== undefined && countSeeds(campaign.seeds) === 1;
+    const fuzzRun = parseFuzzRun(args);
+    const [only] = fuzzRun.seeds;
+    const isOne = only !== undefined && countSeeds(fuzzRun.seeds) === 1;
     if (args.has('trace') && !isOne) throw new UsageError('Option --trace needs --seed N');
-    if (campaign.omit.size > 0 && !isOne) throw new UsageError('Option --omit needs --seed N');
-    return isOne ? runOne(campaign, only.from, args, context) : runMany(campaign, args, context);
+    if (fuzzRun.omit.size > 0 && !isOne) throw new UsageError('Option --omit needs --seed N');
+    return isOne ? runOne(fuzzRun, only.from, args, context) : runMany(fuzzRun, args, context);
   },
 };
 
-function readCampaign(args: Args): Campaign {
+function parseFuzzRun(args: Args): FuzzRun {
   const profile = PROFILES.find((name) => name === (args.text('profile') ?? 'core'));
   if (profile === undefined)
     throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
@@ -114,8 +114,8 @@ function readCampaign(args: Args): Campaign {
   };
 }
 
-function runOne(campaign: Campaign, seed: number, args: Args, context: Context): number {
-  const { profile, broken, omit } = campaign;
+function runOne(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): number {
+  const { profile, broken, omit } = fuzzRun;
   const { out } = context;
   const trace = (line: string): void => out.line(line);
   const options: RunOptions = {
@@ -134,33 +134,34 @@ function runOne(campaign: Campaign, seed: number, args: Args, context: Context):
       `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speed} ×), ${report.events} events, ${ok} operations ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`,
     );
     if (failure !== undefined)
-      for (const line of describeFailure({ seed, failure }, undefined, campaign)) out.line(line);
+      for (const line of describeFailure({ seed, failure }, undefined, fuzzRun)) out.line(line);
   }
   return failure === undefined ? EXIT.ok : EXIT.failed;
 }
 
-async function runMany(campaign: Campaign, args: Args, context: Context): Promise<number> {
+async function runMany(fuzzRun: FuzzRun, args: Args, context: Context): Promise<number> {
   const { out, err } = context;
   const startedMs = performance.now();
   const progress = new ProgressLine(context, args);
-  const { totals, isStopped } = await runBatches(campaign, context, (soFar) =>
-    progress.show(progressText(soFar, countSeeds(campaign.seeds), performance.now() - startedMs)),
+  const { totals, isStopped } = await runBatches(fuzzRun, context, (soFar) =>
+    progress.show(formatProgress(soFar, countSeeds(fuzzRun.seeds), performance.now() - startedMs)),
   );
   progress.clear();
   const seconds = (performance.now() - startedMs) / 1000;
   const settings = {
-    profile: campaign.profile,
+    profile: fuzzRun.profile,
     seeds: args.text('seeds') ?? '1..1000',
-    jobs: campaign.jobs,
-    broken: campaign.broken ?? null,
+    jobs: fuzzRun.jobs,
+    broken: fuzzRun.broken ?? null,
   };
   const file = args.text('results');
-  if (file !== undefined) appendResult(file, { kind: 'sim', ...settings, seconds, ...jsonTotals(totals) });
-  if (args.has('json')) out.json({ ...settings, seconds, ...jsonTotals(totals) });
+  if (file !== undefined)
+    appendResult(file, { kind: 'sim', ...settings, seconds, ...convertTotalsToJson(totals) });
+  if (args.has('json')) out.json({ ...settings, seconds, ...convertTotalsToJson(totals) });
   else {
-    for (const line of describeTotals(campaign.profile, totals, seconds, campaign.jobs)) out.line(line);
+    for (const line of describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.jobs)) out.line(line);
     const [first] = totals.failures;
-    if (first !== undefined) reportFailure(campaign, first, isStopped ? 0 : SHRINK_RUNS_MAX, context);
+    if (first !== undefined) reportFailure(fuzzRun, first, isStopped ? 0 : SHRINK_RUNS_MAX, context);
     if (isStopped) err.line('Stopped before all seeds were run');
   }
   if (isStopped) return EXIT.interrupted;
@@ -169,17 +170,17 @@ async function runMany(campaign: Campaign, args: Args, context: Context): Promis
 
 /** Runs all seeds on all threads. With `--broken`, it ends with the first violation. */
 async function runBatches(
-  campaign: Campaign,
+  fuzzRun: FuzzRun,
   context: Context,
   onProgress: (totals: Totals) => void,
 ): Promise<{ readonly totals: Totals; readonly isStopped: boolean }> {
-  const { profile, broken, doubledEvery } = campaign;
+  const { profile, broken, doubledEvery } = fuzzRun;
   const pool = await openPool<Batch, Totals>('seeds', {
-    minThreads: campaign.jobs,
-    maxThreads: campaign.jobs,
+    minThreads: fuzzRun.jobs,
+    maxThreads: fuzzRun.jobs,
   });
   const signal = context.watchSignals();
-  const batches = splitIntoBatches(campaign.seeds, BATCH[profile]);
+  const batches = splitIntoBatches(fuzzRun.seeds, BATCH[profile]);
   const state = { totals: NO_TOTALS, isStopped: false };
   void signal.stopped.then(() => {
     state.isStopped = true;
@@ -197,7 +198,7 @@ async function runBatches(
     }
   };
   try {
-    await Promise.all(Array.from({ length: campaign.jobs }, work));
+    await Promise.all(Array.from({ length: fuzzRun.jobs }, work));
   } catch (error) {
     if (!state.isStopped) throw new OxideError('unavailable', getErrorMessage(error), { cause: error });
   } finally {
@@ -208,11 +209,11 @@ async function runBatches(
 }
 
 /** Shrinking the script can take minutes, so `runsMax` limits its runs. The limit is 0 after Ctrl-C. */
-function reportFailure(campaign: Campaign, first: SeedFailure, runsMax: number, context: Context): void {
-  const { profile, broken } = campaign;
+function reportFailure(fuzzRun: FuzzRun, first: SeedFailure, runsMax: number, context: Context): void {
+  const { profile, broken } = fuzzRun;
   const options: RunOptions = { seed: first.seed, ...(broken === undefined ? {} : { broken }) };
   const shrunk = runsMax === 0 ? undefined : shrinkFailure(profile, options, first.failure, runsMax);
-  for (const line of describeFailure(first, shrunk, campaign)) context.out.line(line);
+  for (const line of describeFailure(first, shrunk, fuzzRun)) context.out.line(line);
 }
 
 function appendResult(file: string, result: Readonly<Record<string, unknown>>): void {

@@ -5,7 +5,7 @@ import { type Args, checkAction } from '../args.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { restore, save } from '../snapshot-files.ts';
-import { clustersOf, connectOptionsOf, withNode } from '../store.ts';
+import { parseClusters, readConnectOptions, withNode } from '../store.ts';
 import { reportWait } from '../waiting.ts';
 
 /**
@@ -49,10 +49,10 @@ export const command: CliCommand = {
 async function saveInNodes(args: Args, context: Context): Promise<number> {
   const isJson = args.has('json');
   const exitCodes = new Set<number>();
-  for (const endpoint of clustersOf(args, context.env).flat()) {
+  for (const endpoint of parseClusters(args, context.env).flat()) {
     const stopWaiting = reportWait(context, async () => `${endpoint} has not saved its snapshot yet`);
     try {
-      const index = await withNode(endpoint, connectOptionsOf(args, context), (client) => client.compact());
+      const index = await withNode(endpoint, readConnectOptions(args, context), (client) => client.compact());
       if (isJson) context.out.json({ endpoint, index });
       else context.out.line(`${endpoint} has saved a snapshot up to index ${index}`);
       exitCodes.add(EXIT.ok);

@@ -15,7 +15,13 @@ import { isLoopback } from '../addresses.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
 import type { Args } from '../args.ts';
 import { EXIT } from '../failure.ts';
-import { clustersOf, connectOptionsOf, timeoutOf, unreadyAmong, withNode } from '../store.ts';
+import {
+  parseClusters,
+  readConnectOptions,
+  parseTimeoutMs,
+  listUnreadyEndpoints,
+  withNode,
+} from '../store.ts';
 import { reportWait } from '../waiting.ts';
 import { formatBytes, formatTable } from '../../lib/units.ts';
 
@@ -27,7 +33,7 @@ const PAUSE_MS = 100;
 /** This timeout keeps a health check under a second, including the start of Node.js. */
 const HEALTH_MS_MAX = 600;
 /** Limits the wait for a node that hangs. */
-const ANSWER_MS_MAX = 2000;
+const RESPONSE_MS_MAX = 2000;
 
 /**
  * Exits with 69 if no node responded, and with 1 if there is no leader or the nodes belong to different clusters. With `--node`
@@ -46,7 +52,7 @@ export const command: CliCommand = {
     '--wait TIME': 'Wait until the endpoints are ready, for at most this long, such as 30s',
     '--node': 'Show only the endpoints, and whether they are ready',
     ...CLIENT_OPTIONS,
-    '--timeout MS': `Timeout for the response of a node (default ${ANSWER_MS_MAX})`,
+    '--timeout MS': `Timeout for the response of a node (default ${RESPONSE_MS_MAX})`,
   },
   examples: {
     'oxide-kv status': 'The node on this machine, and the others',
@@ -57,56 +63,57 @@ export const command: CliCommand = {
   async run(args, context) {
     const untilMs = performance.now() + (args.time('wait') ?? 0);
     const isAboutNodes = args.has('node') || args.has('wait');
-    const clusters = clustersOf(args, context.env);
-    const options = connectOptionsOf(args, context, attemptMsOf(args));
+    const clusters = parseClusters(args, context.env);
+    const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
     const queryAll = (): Promise<readonly (readonly Row[])[]> =>
       Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, context)));
-    const look = (): Promise<readonly [readonly (readonly Row[])[], readonly string[]]> =>
-      Promise.all([queryAll(), isAboutNodes ? unreadyAmong(clusters.flat(), options) : []]);
+    const poll = (): Promise<readonly [readonly (readonly Row[])[], readonly string[]]> =>
+      Promise.all([queryAll(), isAboutNodes ? listUnreadyEndpoints(clusters.flat(), options) : []]);
     let shards: readonly (readonly Row[])[] = [];
     let unready: readonly string[] = ['Not all nodes have answered yet'];
     const stopWaiting = reportWait(context, async () => unready[0]);
     try {
-      [shards, unready] = await look();
+      [shards, unready] = await poll();
       while (unready.length > 0 && performance.now() < untilMs) {
         await new Promise<void>((resolve) => void setTimeout(resolve, PAUSE_MS));
-        [shards, unready] = await look();
+        [shards, unready] = await poll();
       }
     } finally {
       stopWaiting();
     }
     // The rows may be from before the election, or before the nodes had caught up.
     if (args.has('wait') && unready.length === 0) shards = await queryAll();
-    const isLed = shards.every((rows) => leaderOf(rows) !== undefined);
+    const hasLeader = shards.every((rows) => findLeaderId(rows) !== undefined);
     if (args.has('json')) {
-      const [first, ...others] = shards.map(documentOf);
+      const [first, ...others] = shards.map(createStatusJson);
       context.out.json(others.length === 0 ? (first ?? {}) : { shards: [first, ...others] });
     } else {
       for (const rows of shards) {
-        for (const line of [...table(rows), ...clustersIn(rows), ...problemsIn(rows)]) context.out.line(line);
-        if (leaderOf(rows) === undefined && !isAboutNodes)
+        for (const line of [...formatStatusTable(rows), ...listClusterNames(rows), ...listProblems(rows)])
+          context.out.line(line);
+        if (findLeaderId(rows) === undefined && !isAboutNodes)
           context.err.line('No leader among the nodes that answered');
       }
     }
-    const mixed = shards.flatMap(mixedClustersIn);
+    const mixed = shards.flatMap(checkSameCluster);
     for (const line of [...mixed, ...unready]) context.err.line(line);
     if (shards.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
-    const isWell = mixed.length + unready.length === 0;
-    return isWell && (isAboutNodes || isLed) ? EXIT.ok : EXIT.failed;
+    const isHealthy = mixed.length + unready.length === 0;
+    return isHealthy && (isAboutNodes || hasLeader) ? EXIT.ok : EXIT.failed;
   },
 };
 
-function documentOf(rows: readonly Row[]): object {
+function createStatusJson(rows: readonly Row[]): object {
   const nodes = rows.map(({ endpoint, status, why }) => ({
     endpoint,
     ...(status ?? { code: 'unavailable', message: why }),
   }));
-  return { leader: leaderOf(rows) ?? null, nodes };
+  return { leader: findLeaderId(rows) ?? null, nodes };
 }
 
-function attemptMsOf(args: Args): number {
-  const patientMs = args.has('node') ? HEALTH_MS_MAX : ANSWER_MS_MAX;
-  const timeoutMs = args.has('timeout') ? timeoutOf(args) : patientMs;
+function chooseAttemptTimeoutMs(args: Args): number {
+  const defaultMs = args.has('node') ? HEALTH_MS_MAX : RESPONSE_MS_MAX;
+  const timeoutMs = args.has('timeout') ? parseTimeoutMs(args) : defaultMs;
   return args.has('wait') ? Math.min(ATTEMPT_MS_MAX, timeoutMs) : timeoutMs;
 }
 
@@ -116,12 +123,12 @@ interface Row {
   readonly status?: StatusDocument;
   readonly why?: string;
   /** The member's id, if it runs on another machine and accepts only local clients, so that it cannot be queried. */
-  readonly distant?: number;
+  readonly localOnlyId?: number;
 }
 
 /** Queries all endpoints of a cluster in parallel. Without `--node`, it then queries the other members that they report. */
 async function queryCluster(given: readonly string[], args: Args, context: Context): Promise<readonly Row[]> {
-  const options = connectOptionsOf(args, context, attemptMsOf(args));
+  const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
   let endpoints = given;
   const queried = new Set<string>();
   const rows: Row[] = [];
@@ -129,22 +136,22 @@ async function queryCluster(given: readonly string[], args: Args, context: Conte
     for (const endpoint of endpoints) queried.add(endpoint);
     rows.push(...(await Promise.all(endpoints.map((endpoint) => query(endpoint, options)))));
     if (args.has('node')) break;
-    const ids = new Set(rows.map((row) => numberAt(row, 'raft', 'id')));
+    const ids = new Set(rows.map((row) => getNumber(row, 'raft', 'id')));
     const named = rows.flatMap(({ endpoint, status = {} }) =>
       parseStatusMembers(status)
-        .filter((member) => member.client !== '' && !ids.has(member.id) && !isDistant(member, status))
+        .filter((member) => member.client !== '' && !ids.has(member.id) && !isLocalOnly(member, status))
         .map(({ client }) => resolveReportedAddress(endpoint, client)),
     );
     endpoints = [...new Set(named)].filter((endpoint) => !queried.has(endpoint));
   }
-  return args.has('node') ? rows : [...rows, ...distantIn(rows)];
+  return args.has('node') ? rows : [...rows, ...listLocalOnlyMembers(rows)];
 }
 
 /**
  * Whether a member accepts only local clients, as it does with `--secret`, and runs on a different machine than the node that
  * reported `status`.
  */
-function isDistant({ address, client }: MemberEntry, status: StatusDocument): boolean {
+function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): boolean {
   const self = parseStatusMembers(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
   const [host, clientHost, own] = [address, client, self?.address ?? ''].map(
     (text) => tryParseAddress(text)?.host,
@@ -154,15 +161,15 @@ function isDistant({ address, client }: MemberEntry, status: StatusDocument): bo
 }
 
 /** Returns a row for each member that cannot be queried because it accepts only local clients on another machine. */
-function distantIn(rows: readonly Row[]): readonly Row[] {
+function listLocalOnlyMembers(rows: readonly Row[]): readonly Row[] {
   const found = new Map<number, Row>();
   for (const { status = {} } of rows) {
-    for (const member of parseStatusMembers(status).filter((each) => isDistant(each, status))) {
+    for (const member of parseStatusMembers(status).filter((each) => isLocalOnly(each, status))) {
       const why = `accepts only local clients, on ${tryParseAddress(member.address)?.host}`;
-      found.set(member.id, { endpoint: member.client, why, distant: member.id });
+      found.set(member.id, { endpoint: member.client, why, localOnlyId: member.id });
     }
   }
-  for (const row of rows) found.delete(idOf(row));
+  for (const row of rows) found.delete(getNodeId(row));
   return [...found.values()];
 }
 
@@ -178,30 +185,31 @@ async function query(endpoint: string, options: ConnectOptions): Promise<Row> {
  * Returns the id of the leader with the highest term. If no leader responded, returns a local-only member that other nodes
  * follow.
  */
-function leaderOf(rows: readonly Row[]): number | undefined {
-  const leaders = rows.filter((row) => textAt(row, 'raft', 'role') === 'leader');
-  const highest = leaders.toSorted((a, b) => numberAt(b, 'raft', 'term') - numberAt(a, 'raft', 'term'))[0];
-  if (highest !== undefined) return idOf(highest);
-  const leadersOfOthers = new Set(rows.map((row) => numberAt(row, 'raft', 'leader')));
-  return rows.find(({ distant }) => distant !== undefined && leadersOfOthers.has(distant))?.distant;
+function findLeaderId(rows: readonly Row[]): number | undefined {
+  const leaders = rows.filter((row) => getText(row, 'raft', 'role') === 'leader');
+  const highest = leaders.toSorted((a, b) => getNumber(b, 'raft', 'term') - getNumber(a, 'raft', 'term'))[0];
+  if (highest !== undefined) return getNodeId(highest);
+  const leadersOfOthers = new Set(rows.map((row) => getNumber(row, 'raft', 'leader')));
+  return rows.find(({ localOnlyId }) => localOnlyId !== undefined && leadersOfOthers.has(localOnlyId))
+    ?.localOnlyId;
 }
 
 /** Returns the id of the node, or 0 if it did not respond. */
-function idOf(row: Row): number {
-  return row.distant ?? numberAt(row, 'raft', 'id');
+function getNodeId(row: Row): number {
+  return row.localOnlyId ?? getNumber(row, 'raft', 'id');
 }
 
 const HEADER: readonly string[] =
   'NODE ENDPOINT ROLE TERM LEADER COMMIT APPLIED LAST WAL FREE ENGINE KEYS REVISION VERSION'.split(' ');
 
 /** Lists the cluster names, which a joining node needs. Normally there is only one. */
-function clustersIn(rows: readonly Row[]): readonly string[] {
+function listClusterNames(rows: readonly Row[]): readonly string[] {
   const names = rows.flatMap(({ status }) => (status === undefined ? [] : [getClusterName(status)]));
   return [...new Set(names)].map((name) => sanitize(`Cluster ${name}`));
 }
 
 /** Returns an error message if two endpoints that should share a cluster belong to different clusters. */
-function mixedClustersIn(rows: readonly Row[]): readonly string[] {
+function checkSameCluster(rows: readonly Row[]): readonly string[] {
   const [first, ...others] = rows.filter(({ status }) => status !== undefined);
   const other = others.find(
     ({ status = {} }) => getClusterName(status) !== getClusterName(first?.status ?? {}),
@@ -212,87 +220,87 @@ function mixedClustersIn(rows: readonly Row[]): readonly string[] {
 }
 
 /** Returns a line for each problem, with the nodes that report it. */
-function problemsIn(rows: readonly Row[]): readonly string[] {
+function listProblems(rows: readonly Row[]): readonly string[] {
   const reporters = new Map<string, string[]>();
   for (const row of rows) {
     const problems = row.status?.['problems'];
     if (!Array.isArray(problems)) continue;
     for (const problem of new Set(problems.map(String)))
-      reporters.set(problem, [...(reporters.get(problem) ?? []), `n${numberAt(row, 'raft', 'id')}`]);
+      reporters.set(problem, [...(reporters.get(problem) ?? []), `n${getNumber(row, 'raft', 'id')}`]);
   }
   return Array.from(reporters, ([problem, ids]) => sanitize(`${ids.join(' ')}: ${problem}`));
 }
 
-const SHORTAGES: ReadonlyMap<string, string> = new Map([
+const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
   ['full', 'disk full'],
   ['short', 'cannot write'],
 ]);
 
-function stateOf(row: Row): string {
-  const storage = textAt(row, 'storage');
+function formatState(row: Row): string {
+  const storage = getText(row, 'storage');
   if (storage === 'failed') return 'stopped';
-  const shortage = SHORTAGES.get(storage);
-  return `${roleOf(row)}${leadOf(row)}${shortage === undefined ? '' : `, ${shortage}`}`;
+  const exhaustion = EXHAUSTION_LABELS.get(storage);
+  return `${formatRole(row)}${formatLeaderNote(row)}${exhaustion === undefined ? '' : `, ${exhaustion}`}`;
 }
 
-function table(rows: readonly Row[]): readonly string[] {
-  const sorted = rows.toSorted((a, b) => idOf(a) - idOf(b));
+function formatStatusTable(rows: readonly Row[]): readonly string[] {
+  const sorted = rows.toSorted((a, b) => getNodeId(a) - getNodeId(b));
   const cells = sorted.map((row) =>
     row.status === undefined
-      ? [String(row.distant ?? '?'), row.endpoint, sanitize(row.why ?? '')]
+      ? [String(row.localOnlyId ?? '?'), row.endpoint, sanitize(row.why ?? '')]
       : [
-          cell(row, 'raft', 'id'),
+          formatCell(row, 'raft', 'id'),
           row.endpoint,
-          stateOf(row),
-          cell(row, 'raft', 'term'),
-          numberAt(row, 'raft', 'leader') === 0 ? '-' : cell(row, 'raft', 'leader'),
-          cell(row, 'raft', 'commit'),
-          cell(row, 'raft', 'applied'),
-          cell(row, 'raft', 'last', 'index'),
-          bytesIn(row.status['wal_bytes']),
-          bytesIn(row.status['free_bytes']),
-          textAt(row, 'engine', 'kind') || '?',
-          cell(row, 'keys'),
-          cell(row, 'revision'),
-          textAt(row, 'version') || '?',
+          formatState(row),
+          formatCell(row, 'raft', 'term'),
+          getNumber(row, 'raft', 'leader') === 0 ? '-' : formatCell(row, 'raft', 'leader'),
+          formatCell(row, 'raft', 'commit'),
+          formatCell(row, 'raft', 'applied'),
+          formatCell(row, 'raft', 'last', 'index'),
+          formatOptionalBytes(row.status['wal_bytes']),
+          formatOptionalBytes(row.status['free_bytes']),
+          getText(row, 'engine', 'kind') || '?',
+          formatCell(row, 'keys'),
+          formatCell(row, 'revision'),
+          getText(row, 'version') || '?',
         ].map(sanitize),
   );
   return formatTable([HEADER, ...cells]);
 }
 
 /** Formats a number of bytes, or `?` if the node does not report it. */
-function bytesIn(value: unknown): string {
+function formatOptionalBytes(value: unknown): string {
   return typeof value === 'number' ? formatBytes(value) : '?';
 }
 
 /** Returns the Raft role of a node. A follower that is a learner, or is not a member, is labelled as such. */
-function roleOf(row: Row): string {
-  const role = textAt(row, 'raft', 'role');
+function formatRole(row: Row): string {
+  const role = getText(row, 'raft', 'role');
   if (role !== 'follower' || !Array.isArray(row.status?.['members'])) return role;
-  const self = parseStatusMembers(row.status).find(({ id }) => id === numberAt(row, 'raft', 'id'));
+  const self = parseStatusMembers(row.status).find(({ id }) => id === getNumber(row, 'raft', 'id'));
   if (self === undefined) return 'no member';
   return self.role === 'learner' || self.role === 'promoting' ? 'learner' : role;
 }
 
 /** Returns a note on a leader: the target of its leadership transfer, or `(lease)` if its lease outlasts the next heartbeat. */
-function leadOf(row: Row): string {
-  const to = numberAt(row, 'raft', 'transfer_to');
+function formatLeaderNote(row: Row): string {
+  const to = getNumber(row, 'raft', 'transfer_to');
   if (to !== 0) return ` (transfers to ${to})`;
-  const leaseUntilMs = numberAt(row, 'raft', 'lease_until_ms');
-  return leaseUntilMs > numberAt(row, 'raft', 'deadline_ms') ? ' (lease)' : '';
+  const leaseUntilMs = getNumber(row, 'raft', 'lease_until_ms');
+  return leaseUntilMs > getNumber(row, 'raft', 'deadline_ms') ? ' (lease)' : '';
 }
 
-function numberAt({ status }: Row, ...path: readonly string[]): number {
+function getNumber({ status }: Row, ...path: readonly string[]): number {
   const value = getValueAtPath(status, ...path);
   return typeof value === 'number' ? value : 0;
 }
 
-function textAt({ status }: Row, ...path: readonly string[]): string {
+function getText({ status }: Row, ...path: readonly string[]): string {
   const value = getValueAtPath(status, ...path);
   return typeof value === 'string' ? value : '';
 }
 
-function cell({ status }: Row, ...path: readonly string[]): string {
+function formatCell({ status }: Row, ...path: readonly string[]): string {
   const value = getValueAtPath(status, ...path);
   return typeof value === 'number' ? String(value) : '?';
 }

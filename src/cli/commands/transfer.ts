@@ -1,6 +1,6 @@
 /** `oxide-kv transfer`: transfers leadership. */
-import { type CliCommand, CLIENT_OPTIONS, done } from '../command.ts';
-import { nodeId } from '../addresses.ts';
+import { type CliCommand, CLIENT_OPTIONS, reportSuccess } from '../command.ts';
+import { parseNodeId } from '../addresses.ts';
 import { withCluster } from '../store.ts';
 
 /** Exits with 1 if the transfer was rejected, and with 75 if its outcome is unknown, as after a timeout. */
@@ -17,8 +17,8 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const text = args.positional(0);
-    const to = text === '' ? undefined : nodeId(text, 'transfer');
+    const to = text === '' ? undefined : parseNodeId(text, 'transfer');
     const leader = await withCluster(args, context, (client) => client.transferLeader(to));
-    return done(args, context, { leader }, `Node ${leader} leads`);
+    return reportSuccess(args, context, { leader }, `Node ${leader} leads`);
   },
 };

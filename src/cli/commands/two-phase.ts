@@ -10,7 +10,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { at } from '../../lib/assert.ts';
 import { latin1 } from '../../lib/bytes.ts';
 import type { CliCommand, Context } from '../command.ts';
-import { EXIT, orStartFailure } from '../failure.ts';
+import { EXIT, awaitStart } from '../failure.ts';
 
 const SILENCE_MS = 2000;
 const COLUMN_CHARS = 42;
@@ -27,7 +27,7 @@ export const command: CliCommand = {
   async run(_args, context) {
     const signal = context.watchSignals();
     const { Cluster: Clusters } = await import('../../cluster/cluster.ts');
-    const clusters = await orStartFailure(Promise.all(['A', 'B'].map(() => Clusters.start({ nodes: 1 }))));
+    const clusters = await awaitStart(Promise.all(['A', 'B'].map(() => Clusters.start({ nodes: 1 }))));
     try {
       const whole = new Presentation(clusters, context).run().then(() => EXIT.ok);
       return await Promise.race([whole, signal.stopped.then(() => EXIT.interrupted)]);
@@ -50,28 +50,28 @@ class Presentation {
   }
 
   async run(): Promise<void> {
-    await this.#as('dora', (tx) => ['ann', 'bob'].forEach((name) => tx.set(name, '100')));
+    await this.#transactAs('dora', (tx) => ['ann', 'bob'].forEach((name) => tx.set(name, '100')));
     await this.#show(
       `Ann has 100 on shard A, and Bob has 100 on shard B. Each shard is a cluster of its own; no log has both.`,
     );
-    await this.#as('carl', pay(10), 2);
+    await this.#transactAs('carl', pay(10), 2);
     await this.#show(`Carl moves 10 from Ann to Bob, and crashes after the prepare phase. A lock on Bob's key holds his new balance.
 Carl's record on shard A decides whether the money was paid. It says 0 and the lock belongs to transaction 1, so
-the transfer is not committed. A read does not wait for the lock. Bob has ${await this.#sumOf('bob')}.`);
-    await this.#as('dora', pay(5));
+the transfer is not committed. A read does not wait for the lock. Bob has ${await this.#readBalance('bob')}.`);
+    await this.#transactAs('dora', pay(5));
     await this.#show(`Dora wants to pay Bob 5. She waits three seconds for Carl. Then she writes "1 aborted" on his record, undoes
 his lock, and pays. If Carl was only paused, he can no longer commit, because his record has changed.`);
-    await this.#as('eve', pay(20), 3);
+    await this.#transactAs('eve', pay(20), 3);
     await this.#show(
       `Eve moves 20, and crashes right after her decision to commit. Ann's shard knows it, but Bob's does not yet.`,
     );
-    const sum = await this.#sumOf('bob');
+    const sum = await this.#readBalance('bob');
     await this.#show(`It is paid, because her record says "1 committed". The next read of Bob finds the lock, looks up the record, and
 applies the write that the lock holds. Bob has ${sum}.`);
-    await this.#as('finn', pay(1), 2);
+    await this.#transactAs('finn', pay(1), 2);
     const machine = at(this.#clusters, 0).node(1);
     await machine.crash();
-    const reading = this.#sumOf('bob');
+    const reading = this.#readBalance('bob');
     const silence = new Promise(
       (resolve) => void setTimeout(resolve, SILENCE_MS, '… no answer for two seconds'),
     );
@@ -86,7 +86,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
   }
 
   /** Runs a transaction as the client `name`, which crashes after `writes` writes. */
-  async #as<T>(
+  async #transactAs<T>(
     name: string,
     run: (tx: Attempt) => T | Promise<T>,
     writes = Infinity,
@@ -109,22 +109,22 @@ leader after half a second. Replicating the decision keeps two-phase commit from
       newName: () => name,
       clock: SYSTEM_CLOCK,
     });
-    const life = async (): Promise<T> => {
+    const runToCompletion = async (): Promise<T> => {
       const { value } = await protocol.transact(run);
       await protocol.close();
       return value;
     };
-    return Promise.race([death, life()]);
+    return Promise.race([death, runToCompletion()]);
   }
 
-  async #sumOf(name: string): Promise<string | undefined> {
-    return this.#as('reader', (tx) => tx.getText(name));
+  async #readBalance(name: string): Promise<string | undefined> {
+    return this.#transactAs('reader', (tx) => tx.getText(name));
   }
 
   /** Prints a text and all keys of both stores. Locks and transaction records are ordinary keys, so they appear too. */
   async #show(text: string, isLast?: boolean): Promise<void> {
     const columns = await Promise.all(
-      this.#clients.map(async (client) => (await client.scan('')).map(rowText)),
+      this.#clients.map(async (client) => (await client.scan('')).map(formatKeyValue)),
     );
     const [a = [], b = []] = columns;
     const lines = Array.from({ length: Math.max(a.length, b.length) }, (_, i) => [a[i] ?? '', b[i] ?? '']);
@@ -156,7 +156,7 @@ function pay(sum: number): (tx: Attempt) => Promise<void> {
   };
 }
 
-function rowText({ key, value }: KeyValue): string {
+function formatKeyValue({ key, value }: KeyValue): string {
   const [, kind, name = latin1(key)] = /^\0(\w+)\0(.*)$/.exec(latin1(key)) ?? [];
   if (kind !== 'lock') return `${kind === undefined ? '' : 'record of '}${name} = ${latin1(value)}`;
   const lock = parseLock(0, latin1(key), latin1(value), 0);

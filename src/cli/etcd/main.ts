@@ -6,9 +6,9 @@ import { ETCD_VERSION, VERSION } from '../../lib/version.ts';
 import type { TestStoreOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
-import { EXIT, explain } from '../failure.ts';
-import { commandHelp } from '../help.ts';
-import { jsonText } from '../output.ts';
+import { EXIT, explainError } from '../failure.ts';
+import { formatCommandHelp } from '../help.ts';
+import { formatSafeJson } from '../output.ts';
 import { isTimeStopped, runTestServer } from '../test-server.ts';
 import { type EtcdFlags, HONOURED_FLAGS, parseFlags } from './flags.ts';
 import { checkLimits } from './limits.ts';
@@ -37,12 +37,12 @@ const HELP: Omit<CliCommand, 'run'> = {
 export async function run(argv: readonly string[], context: Context): Promise<number> {
   try {
     const flags = parseFlags(argv, context.env);
-    if (flags.args.has('help')) context.out.write(commandHelp(HELP, 'oxide-etcd [flags]'));
+    if (flags.args.has('help')) context.out.write(formatCommandHelp(HELP, 'oxide-etcd [flags]'));
     else if (flags.args.has('version')) context.out.write(formatVersion());
     else return await serve(flags, context);
     return EXIT.ok;
   } catch (error) {
-    const { message, exitCode } = explain(error);
+    const { message, exitCode } = explainError(error);
     // Test fixtures look for Go's error message, and then try another port.
     const isTaken = error instanceof Error && getErrorCode(error.cause) === 'EADDRINUSE';
     context.err.line(`oxide-etcd: ${message}${isTaken ? ' (bind: address already in use)' : ''}`);
@@ -99,7 +99,7 @@ function createLogger(
 ): (level: 'info' | 'warn', msg: string, fields?: object) => void {
   const targets = args.has('log-outputs') ? args.list('log-outputs') : ['stderr'];
   return (level, msg, fields) => {
-    const line = `${jsonText({ level, ts: new Date().toISOString(), msg, ...fields })}\n`;
+    const line = `${formatSafeJson({ level, ts: new Date().toISOString(), msg, ...fields })}\n`;
     for (const target of targets) {
       if (target === 'stdout') out.write(line);
       else if (['stderr', 'default', 'systemd/journal'].includes(target)) err.write(line);

@@ -21,7 +21,7 @@ import type { ReadProgress } from './report.ts';
 
 const CHUNK_BYTES = 1_048_576;
 const SHA256_BYTES = 32;
-const ROWS_A_STEP = 2000;
+const ROWS_PER_STEP = 2000;
 /** A database consists of whole pages, whose size is a multiple of this. etcd recognizes the SHA-256 in the same way. */
 const SECTOR_BYTES = 512;
 /** A higher revision would leave a restored store too few safe integers. */
@@ -67,7 +67,7 @@ export interface VerifiedBackup {
   /** The file is the database of an etcd, so only its structure could be checked. */
   readonly lacksChecksum?: true;
   /** Reads the version of a key from the file. */
-  versionAt(position: KeyPosition): Version;
+  readVersion(position: KeyPosition): Version;
 }
 
 /** Says what to do with a file that is not a bbolt database. */
@@ -81,11 +81,11 @@ function describeOtherFile(file: Readable): string {
 
 /** Reads and checks all of a file. @throws CorruptionError when it is damaged or inconsistent */
 export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadProgress, VerifiedBackup> {
-  if (!isBoltFile(file)) throw refused(path, describeOtherFile(file));
+  if (!isBoltFile(file)) throw createRestoreError(path, describeOtherFile(file));
   const reader = new BoltReader(file, path);
   const lacksChecksum = file.size() % SECTOR_BYTES === 0;
   if (!lacksChecksum) yield* verifyHash(file, path);
-  if (!reader.hasBucket('key')) throw refused(path, 'it is a bbolt database, but not one of etcd');
+  if (!reader.hasBucket('key')) throw createRestoreError(path, 'it is a bbolt database, but not one of etcd');
   const leases = new Map<bigint, SavedLease>();
   for (const row of reader.readBucket('lease')) {
     const lease = readRow(parseLease, row, path);
@@ -101,11 +101,12 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
     // The key is deleted first, so that the map stays in the order of revisions.
     keys.delete(key);
     if (version > 0) keys.set(key, { revision, offset: row.offset, bytes: row.value.length, lease });
-    if (number % ROWS_A_STEP === 0) yield { file: path, bytes: 0 };
+    if (number % ROWS_PER_STEP === 0) yield { file: path, bytes: 0 };
   }
   // A key without its lease expires at once. Without a checksum, damage is the more likely reason for the missing lease.
   for (const { lease, offset } of lacksChecksum ? keys.values() : [])
-    if (lease !== 0n && !leases.has(lease)) throw refused(path, `the row at ${offset}: its lease is missing`);
+    if (lease !== 0n && !leases.has(lease))
+      throw createRestoreError(path, `the row at ${offset}: its lease is missing`);
   // A compaction may have removed the newest changes, if they were deletions.
   for (const row of reader.readBucket('meta')) {
     if (latin1(row.key) === 'finishedCompactRev')
@@ -120,14 +121,14 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
     leases,
     ...(hadUsers && { hadUsers }),
     ...(lacksChecksum && { lacksChecksum }),
-    versionAt: (position) => versionAt(file, position),
+    readVersion: (position) => readVersion(file, position),
   };
 }
 
 function* verifyHash(file: Readable, path: string): Generator<ReadProgress, void> {
   const bytes = file.size() - SHA256_BYTES;
   if (bytes % SECTOR_BYTES !== 0)
-    throw refused(
+    throw createRestoreError(
       path,
       'it ends neither with a whole page nor with a SHA-256, so it was truncated or extended',
     );
@@ -137,7 +138,8 @@ function* verifyHash(file: Readable, path: string): Generator<ReadProgress, void
     hash.update(chunk);
     yield { file: path, bytes: chunk.length };
   }
-  if (!equalBytes(hash.digest(), file.read(bytes, SHA256_BYTES))) throw refused(path, 'its SHA-256 is wrong');
+  if (!equalBytes(hash.digest(), file.read(bytes, SHA256_BYTES)))
+    throw createRestoreError(path, 'its SHA-256 is wrong');
 }
 
 /** Parses a row of the bucket `key`. @throws OxideError unless a store can hold the version */
@@ -166,7 +168,7 @@ function convertLeaseId(id: bigint): bigint {
 }
 
 /** Reads the version at a position. Its sub-revision is not preserved. */
-function versionAt(file: Readable, { revision, offset, bytes }: KeyPosition): Version {
+function readVersion(file: Readable, { revision, offset, bytes }: KeyPosition): Version {
   const version = decodeVersionRow({ key: encodeRevisionKey(revision, 0), value: file.read(offset, bytes) });
   return { ...version, lease: toEtcdLeaseId(version.lease) };
 }
@@ -187,10 +189,10 @@ function readRow<T>(read: (row: LocatedKeyValue) => T, row: LocatedKeyValue, pat
     return read(row);
   } catch (error) {
     if (!(error instanceof OxideError)) throw error;
-    throw refused(path, `the row at ${row.offset}: ${error.message}`);
+    throw createRestoreError(path, `the row at ${row.offset}: ${error.message}`);
   }
 }
 
-function refused(path: string, why: string): CorruptionError {
+function createRestoreError(path: string, why: string): CorruptionError {
   return new CorruptionError(`Cannot restore "${path}": ${why}`);
 }

@@ -22,7 +22,7 @@ export interface LogContents {
   readonly replay: Replay;
 }
 
-interface Reading {
+interface ReadState {
   readonly segments: SegmentReport[];
   readonly replay: Replay;
   /**
@@ -38,8 +38,13 @@ export function* inspectLog(
   directory: string,
   findings: Findings,
 ): Generator<ReadProgress, LogContents> {
-  const reading: Reading = { segments: [], replay: createEmptyReplay(), isBroken: false, hasRecords: false };
-  const numbers = segmentNumbers(fs, `${directory}/wal`, findings);
+  const reading: ReadState = {
+    segments: [],
+    replay: createEmptyReplay(),
+    isBroken: false,
+    hasRecords: false,
+  };
+  const numbers = listSegmentNumbers(fs, `${directory}/wal`, findings);
   let previous: { readonly number: number; readonly bytes: number } | undefined;
   for (const [position, number] of numbers.entries()) {
     const name = formatSegmentName(number);
@@ -80,7 +85,7 @@ export function* inspectLog(
   return { report, replay: reading.replay };
 }
 
-function replay(reading: Reading, file: string, record: WalRecord, findings: Findings): void {
+function replay(reading: ReadState, file: string, record: WalRecord, findings: Findings): void {
   if (reading.isBroken) return;
   const decoded = decodeLogRecord(record.type, record.payload);
   const why = typeof decoded === 'string' ? decoded : replayRecord(reading.replay, decoded);
@@ -106,7 +111,7 @@ function findRange(entries: readonly Entry[]): EntryRange {
   };
 }
 
-function segmentNumbers(fs: FileSystem, directory: string, findings: Findings): readonly number[] {
+function listSegmentNumbers(fs: FileSystem, directory: string, findings: Findings): readonly number[] {
   const names = findings.attempt('wal', () => fs.list(directory)) ?? [];
   const numbers: number[] = [];
   for (const name of names) {

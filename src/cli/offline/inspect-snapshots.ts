@@ -35,7 +35,7 @@ export function* inspectSnapshots(
   const reports: SnapshotReport[] = [];
   const leftovers: string[] = [];
   let config: Config | undefined;
-  for (const name of namesIn(fs, `${directory}/snapshots`, findings)) {
+  for (const name of listSnapshotNames(fs, `${directory}/snapshots`, findings)) {
     const file = `snapshots/${name}`;
     const index = Number(/^snapshot-(\d{20})\.jsonl$/.exec(name)?.[1]);
     if (name.startsWith('.')) continue;
@@ -55,7 +55,7 @@ export function* inspectSnapshots(
 }
 
 /** The directory may be missing: the first start may have been interrupted before it was created. */
-function namesIn(fs: FileSystem, directory: string, findings: Findings): readonly string[] {
+function listSnapshotNames(fs: FileSystem, directory: string, findings: Findings): readonly string[] {
   if (!fs.exists(directory)) return [];
   return findings.attempt('snapshots', () => fs.list(directory)) ?? [];
 }
@@ -119,9 +119,9 @@ function peek(
   how: { readonly verify: boolean; readonly findings: Findings },
 ): { readonly report: SnapshotReport; readonly meta: SnapshotFields } | undefined {
   const bytes = file.size();
-  const head = fieldsOf(file.read(0, Math.min(bytes, HEADER_BYTES_MAX)), 'first');
+  const head = parseLineFields(file.read(0, Math.min(bytes, HEADER_BYTES_MAX)), 'first');
   const tailBytes = Math.min(bytes, END_BYTES_MAX);
-  const tail = fieldsOf(file.read(bytes - tailBytes, tailBytes), 'last');
+  const tail = parseLineFields(file.read(bytes - tailBytes, tailBytes), 'last');
   const { format, index, term, stateLines } = head ?? {};
   const { end, lines } = tail ?? {};
   if (!isNatural(format) || !isNatural(index) || !isNatural(term) || end !== true || !isNatural(lines)) {
@@ -137,7 +137,10 @@ function peek(
   };
 }
 
-function fieldsOf(bytes: Uint8Array, which: 'first' | 'last'): Readonly<Record<string, unknown>> | undefined {
+function parseLineFields(
+  bytes: Uint8Array,
+  which: 'first' | 'last',
+): Readonly<Record<string, unknown>> | undefined {
   if (which === 'last' && bytes.at(-1) !== NEWLINE) return undefined;
   const newline = which === 'first' ? bytes.indexOf(NEWLINE) : bytes.subarray(0, -1).lastIndexOf(NEWLINE);
   const line = which === 'first' ? bytes.subarray(0, Math.max(0, newline)) : bytes.subarray(newline + 1);

@@ -47,9 +47,9 @@ export function* inspectTree(
   const { checkpoint, config } = yield* inspectCheckpoint(fs, root, state, options);
   const manifest = formatManifestName(found.number);
   return {
-    report: { manifest, horizon: state.horizon, checkpoint, levels: levelsOf(state) },
+    report: { manifest, horizon: state.horizon, checkpoint, levels: describeLevels(state) },
     config,
-    leftovers: leftoversOf(fs, root, { state, manifest, findings }),
+    leftovers: listLeftovers(fs, root, { state, manifest, findings }),
   };
 }
 
@@ -113,11 +113,11 @@ function* inspectCheckpoint(
   return { checkpoint: { ...found.report, verified: verify }, config };
 }
 
-function levelsOf({ levels }: TreeState): readonly LevelReport[] {
-  return levels.flatMap((tables, level) => (tables.length === 0 ? [] : [levelOf(level, tables)]));
+function describeLevels({ levels }: TreeState): readonly LevelReport[] {
+  return levels.flatMap((tables, level) => (tables.length === 0 ? [] : [describeLevel(level, tables)]));
 }
 
-function levelOf(level: number, tables: readonly LevelTable[]): LevelReport {
+function describeLevel(level: number, tables: readonly LevelTable[]): LevelReport {
   const metas = tables.map(({ meta }) => meta);
   const { first, last } = computeKeyRange(tables);
   return {
@@ -133,7 +133,7 @@ function levelOf(level: number, tables: readonly LevelTable[]): LevelReport {
 }
 
 /** Lists the files that the next start removes or resumes. They are unreferenced, or belong to a partly received checkpoint. */
-function leftoversOf(
+function listLeftovers(
   fs: FileSystem,
   root: string,
   tree: { readonly state: TreeState; readonly manifest: string; readonly findings: Findings },

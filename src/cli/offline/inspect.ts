@@ -30,7 +30,7 @@ export interface InspectOptions {
 }
 
 /** Lists the data directories at `path`. That is `path` itself if it belongs to a node, or one for each node of a cluster. */
-export function nodeDirectories(path: string, fs: FileSystem = new NodeFileSystem()): readonly string[] {
+export function listNodeDirectories(path: string, fs: FileSystem = new NodeFileSystem()): readonly string[] {
   if (fs.exists(`${path}/node.json`)) return [path];
   if (!fs.exists(`${path}/cluster.json`)) return [];
   const ids = fs.list(path).flatMap((name) => {
@@ -41,10 +41,10 @@ export function nodeDirectories(path: string, fs: FileSystem = new NodeFileSyste
 }
 
 /** Estimates the number of bytes that {@link inspect} will read. A directory that cannot be listed counts as 0. */
-export function bytesToRead(options: InspectOptions): number {
+export function estimateBytesToRead(options: InspectOptions): number {
   const { fs = new NodeFileSystem(), path, verify } = options;
   const folders = verify ? ['wal', 'snapshots', 'lsm'] : ['wal'];
-  return folders.reduce((sum, folder) => sum + sizesIn(fs, `${path}/${folder}`).bytes, 0);
+  return folders.reduce((sum, folder) => sum + measureDirectory(fs, `${path}/${folder}`).bytes, 0);
 }
 
 /** Inspects a directory with a `node.json`. Problems are in the report, and never thrown. */
@@ -60,26 +60,26 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const damage = findings.attempt('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined)
     findings.add('damage.json', 'damaged', `the next start sets the data aside: ${damage}`);
-  const contradiction = findings.attempt('contradiction.json', () => readCorruptionAlarm(fs, path));
-  if (contradiction !== undefined)
+  const corruptionAlarm = findings.attempt('contradiction.json', () => readCorruptionAlarm(fs, path));
+  if (corruptionAlarm !== undefined)
     findings.add(
       'contradiction.json',
       'damaged',
-      `the node refuses to start with this directory: ${contradiction}`,
+      `the node refuses to start with this directory: ${corruptionAlarm}`,
     );
   const log = yield* inspectLog(fs, path, isForeign ? new Findings() : findings);
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });
-  checkFit(log, newestIndex(tree, snapshots), findings);
-  const sizes = ['.', 'wal', 'snapshots', 'lsm'].map((name) => sizesIn(fs, `${path}/${name}`));
+  checkNoGap(log, getNewestIndex(tree, snapshots), findings);
+  const sizes = ['.', 'wal', 'snapshots', 'lsm'].map((name) => measureDirectory(fs, `${path}/${name}`));
   return {
     path,
     format: identity === undefined ? undefined : SEALED_FORMAT,
     identity,
     engine: identity?.engine,
     initialMembers: peers?.founders,
-    members: membersOf(log, newestConfig(tree, snapshots)),
+    members: findMembers(log, getNewestConfig(tree, snapshots)),
     log: log.report,
     snapshots: snapshots.reports,
     tree: tree?.report,
@@ -91,20 +91,20 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   };
 }
 
-function newestIndex(tree: TreeContents | undefined, snapshots: SnapshotContents): number {
+function getNewestIndex(tree: TreeContents | undefined, snapshots: SnapshotContents): number {
   return tree?.report.checkpoint?.index ?? snapshots.reports.at(-1)?.index ?? 0;
 }
 
-function newestConfig(
+function getNewestConfig(
   tree: TreeContents | undefined,
   snapshots: SnapshotContents,
 ): { readonly index: number; readonly config: Config } | undefined {
   const config = tree?.config ?? snapshots.config;
-  return config === undefined ? undefined : { index: newestIndex(tree, snapshots), config };
+  return config === undefined ? undefined : { index: getNewestIndex(tree, snapshots), config };
 }
 
 /** Checks that there is no gap between the checkpoint and the log, which would keep the node from starting. */
-function checkFit(log: LogContents, checkpointIndex: number, findings: Findings): void {
+function checkNoGap(log: LogContents, checkpointIndex: number, findings: Findings): void {
   const { base, hard } = log.replay;
   if (base.index <= checkpointIndex || hard.term === 0 || findings.list.length > 0) return;
   const why = `the log begins after ${base.index}, but the newest snapshot ends at ${checkpointIndex}`;
@@ -112,7 +112,7 @@ function checkFit(log: LogContents, checkpointIndex: number, findings: Findings)
 }
 
 /** Returns the last configuration in the log, or that of the checkpoint if the log has no newer one. */
-function membersOf(
+function findMembers(
   log: LogContents,
   checkpoint: { readonly index: number; readonly config: Config } | undefined,
 ): MembersReport | undefined {
@@ -126,7 +126,10 @@ function membersOf(
 }
 
 /** Counts files and bytes. Files that cannot be opened are ignored here, because the code that reads them reports them. */
-function sizesIn(fs: FileSystem, directory: string): { readonly files: number; readonly bytes: number } {
+function measureDirectory(
+  fs: FileSystem,
+  directory: string,
+): { readonly files: number; readonly bytes: number } {
   const ignored = new Findings();
   let files = 0;
   let bytes = 0;

@@ -21,7 +21,7 @@ import type { ReadProgress } from './report.ts';
 
 /** The term of the checkpoint, lower than that of any election. */
 const TERM = 1;
-const KEYS_A_STEP = 500;
+const KEYS_PER_STEP = 500;
 
 /** The time from which the revisions of restored stores count: 2025-01-01T00:00:00Z. */
 const REVISION_EPOCH_MS = 1_735_689_600_000;
@@ -38,7 +38,7 @@ const REVISIONS_SKIPPED = 1_000_000_000;
  * @param saved the revision of the snapshot
  * @param epochMs the time of the restore
  */
-export function revisionOfRestore(saved: number, epochMs: number): number {
+export function computeRestoreRevision(saved: number, epochMs: number): number {
   const elapsedMs = Math.max(0, epochMs - REVISION_EPOCH_MS);
   const byClock = elapsedMs * REVISIONS_PER_MS;
   // A snapshot is ahead of the clock if the clock is wrong, or if an etcd's revision was raised. The time is still added, so that
@@ -52,7 +52,7 @@ export interface RestoreTarget {
   readonly directory: string;
   readonly nodeId: number;
   /** The ids of all nodes of the new cluster. */
-  readonly founders: readonly number[];
+  readonly initialMembers: readonly number[];
   /** A name that no cluster has had, so that members of the old cluster are rejected. */
   readonly cluster: string;
   readonly engine: EngineKind;
@@ -76,7 +76,7 @@ export class SnapshotToRestore {
   constructor(path: string, fs: FileSystem = new NodeFileSystem(), bytes?: Uint8Array) {
     this.#fs = fs;
     this.#path = path;
-    this.#file = bytes === undefined ? fs.open(path, 'read') : inMemory(bytes);
+    this.#file = bytes === undefined ? fs.open(path, 'read') : createMemoryFile(bytes);
     this.totalBytes = this.#file.size();
   }
 
@@ -124,17 +124,17 @@ export class SnapshotToRestore {
     snapshot: VerifiedBackup,
     target: RestoreTarget,
   ): Generator<ReadProgress, void> {
-    const config = toPlainConfig(bootstrapConfig(target.founders));
-    const tally = new Tally(snapshot);
+    const config = toPlainConfig(bootstrapConfig(target.initialMembers));
+    const stateCounters = new StateCounters(snapshot);
     let index = 1;
     let sinceReport = 0;
     for (const [done, position] of snapshot.keys.entries()) {
-      const version = { ...snapshot.versionAt(position), sub: tally.subOf(position) };
+      const version = { ...snapshot.readVersion(position), sub: stateCounters.nextSubRevision(position) };
       store.engine.put(version);
-      tally.add(version.key, version.value.length, version.lease);
-      tally.hash.addVersion(version);
+      stateCounters.add(version.key, version.value.length, version.lease);
+      stateCounters.hash.addVersion(version);
       sinceReport += position.bytes;
-      if ((done + 1) % KEYS_A_STEP > 0) continue;
+      if ((done + 1) % KEYS_PER_STEP > 0) continue;
       if (store.isDue) {
         write(store, { index, term: TERM, config }, []);
         index += 1;
@@ -143,7 +143,7 @@ export class SnapshotToRestore {
       yield { file: target.directory, bytes: sinceReport };
       sinceReport = 0;
     }
-    const lines = tally.stateLines(revisionOfRestore(snapshot.revision, target.epochMs));
+    const lines = stateCounters.buildStateLines(computeRestoreRevision(snapshot.revision, target.epochMs));
     // A trial restore detects a state that the node would reject when it starts.
     new StateMachine(store.engine).restore(index, lines);
     write(store, { index, term: TERM, config }, lines);
@@ -151,7 +151,7 @@ export class SnapshotToRestore {
   }
 }
 
-function inMemory(bytes: Uint8Array): Readable & { close(): void } {
+function createMemoryFile(bytes: Uint8Array): Readable & { close(): void } {
   return {
     size: () => bytes.length,
     read: (offset, length) => bytes.subarray(offset, offset + length),
@@ -165,10 +165,10 @@ function write(store: CheckpointStore, meta: SnapshotFields, state: readonly str
 }
 
 /** Computes the counters and leases that the state machine has for its versions. */
-class Tally {
+class StateCounters {
   readonly hash = new SetHash();
   readonly #snapshot: VerifiedBackup;
-  readonly #keysOf = new Map<bigint, Set<string>>();
+  readonly #keysByLease = new Map<bigint, Set<string>>();
   #count = 0;
   #bytes = 0;
   #revision = 0;
@@ -176,11 +176,11 @@ class Tally {
 
   constructor(snapshot: VerifiedBackup) {
     this.#snapshot = snapshot;
-    for (const id of snapshot.leases.keys()) this.#keysOf.set(id, new Set());
+    for (const id of snapshot.leases.keys()) this.#keysByLease.set(id, new Set());
   }
 
   /** Returns the sub-revision of the next key, which is its position within its revision. */
-  subOf({ revision }: KeyPosition): number {
+  nextSubRevision({ revision }: KeyPosition): number {
     this.#sub = revision === this.#revision ? this.#sub + 1 : 0;
     this.#revision = revision;
     return this.#sub;
@@ -190,22 +190,22 @@ class Tally {
     this.#count += 1;
     this.#bytes += key.length + valueBytes;
     if (lease === 0n) return;
-    const keys = this.#keysOf.get(lease) ?? new Set();
-    this.#keysOf.set(lease, keys.add(key));
+    const keys = this.#keysByLease.get(lease) ?? new Set();
+    this.#keysByLease.set(lease, keys.add(key));
   }
 
   /**
    * Leases continue with their remaining time. A lease that the snapshot lacks was revoked during the save, and expires at once.
    */
-  stateLines(revision: number): readonly string[] {
+  buildStateLines(revision: number): readonly string[] {
     const { leases } = this.#snapshot;
     const counters = { count: this.#count, bytes: this.#bytes, historyBytes: 0, hash: this.hash.hex() };
     // No older revision can be read.
     const lines = [formatCountersLine({ revision, compactedRevision: revision, ...counters })];
-    const ids = [...this.#keysOf.keys()].toSorted((a, b) => (a < b ? -1 : 1));
+    const ids = [...this.#keysByLease.keys()].toSorted((a, b) => (a < b ? -1 : 1));
     for (const id of ids) {
       const { ttlMs: endsAtMs, grantedTtlSeconds } = leases.get(id) ?? { ttlMs: 1, grantedTtlSeconds: 1 };
-      const keys = this.#keysOf.get(id) ?? new Set<string>();
+      const keys = this.#keysByLease.get(id) ?? new Set<string>();
       lines.push(...formatLeaseLines({ id, ttlMs: 1000 * grantedTtlSeconds, begunAt: 0, endsAtMs, keys }));
     }
     return lines;

@@ -15,7 +15,7 @@ import type { EngineKind, Version } from '../../storage/version-engine.ts';
 import { Findings } from './findings.ts';
 import { inspectLog } from './inspect-log.ts';
 
-export interface StoredRows {
+export interface StoredKeyValues {
   /** The index of the last applied entry. A running cluster may have committed more. */
   readonly index: number;
   /** The highest index that is known to be committed. The cluster may have dropped later entries that it never acknowledged. */
@@ -26,7 +26,7 @@ export interface StoredRows {
   /** The newest version of each key, in key order. The versions are read on demand. */
   readonly rows: IterableIterator<Version>;
   /** Returns an upper bound on the remaining time to live of a key, or undefined if the key does not expire. */
-  readonly ttlMsOf: (row: Version) => number | undefined;
+  readonly getTtlMs: (row: Version) => number | undefined;
   close(): void;
 }
 
@@ -35,12 +35,12 @@ export interface StoredRows {
  *
  * @throws CorruptionError when the checkpoint is damaged, StorageError when checkpoint and log are unreadable or do not match
  */
-export function openRows(options: {
+export function openKeyValues(options: {
   readonly fs?: FileSystem;
   readonly path: string;
   readonly engine: EngineKind;
   readonly prefix: string;
-}): StoredRows {
+}): StoredKeyValues {
   const { path, engine, prefix } = options;
   const fs = new OverlayFileSystem(options.fs ?? new NodeFileSystem());
   const store = openStore({ fs, directory: path, choice: { kind: engine } });
@@ -55,19 +55,19 @@ export function openRows(options: {
     const range = { start: prefix, end: getPrefixEnd(prefix) };
     const committed = Math.min(index, Math.max(log.commit, newest?.meta.index ?? 0));
     const rows = store.engine.scan(range, revision);
-    const ttlMsOf = ({ lease: id }: Version): number | undefined => {
+    const getTtlMs = ({ lease: id }: Version): number | undefined => {
       const lease = machine.leases.get(id);
       return lease && Math.max(1, machine.leases.remainingMs(lease));
     };
     const { damage } = log;
-    return { index, committed, revision, damage, rows, ttlMsOf, close: () => store.close() };
+    return { index, committed, revision, damage, rows, getTtlMs, close: () => store.close() };
   } catch (error) {
     store.close();
     throw error;
   }
 }
 
-interface LogEntries extends Pick<StoredRows, 'damage'> {
+interface LogEntries extends Pick<StoredKeyValues, 'damage'> {
   readonly entries: readonly Entry[];
   readonly commit: number;
 }

@@ -13,7 +13,7 @@ import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { openDataDirectory } from '../../../src/storage/data-directory.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
 import { Solo, createHello } from '../../node/solo.ts';
-import { openRows } from '../../../src/cli/offline/rows.ts';
+import { openKeyValues } from '../../../src/cli/offline/rows.ts';
 import { imageOf, reportOn } from './support.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
@@ -91,7 +91,12 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     const fs = diskWith(frozen, 'data/node-1');
     const before = imageOf(fs);
     const { identity, log } = reportOn(fs, false);
-    const stored = openRows({ fs, path: 'data/node-1', engine: identity?.engine ?? 'memory', prefix: '' });
+    const stored = openKeyValues({
+      fs,
+      path: 'data/node-1',
+      engine: identity?.engine ?? 'memory',
+      prefix: '',
+    });
     // The last write was acknowledged, but its commit index was not persisted.
     expect(stored.index).toBe(log?.lastIndex);
     expect(stored.committed).toBe(log?.hardState?.commit);

@@ -1,6 +1,6 @@
 /** Tests `inspect` on data directories that are intact, torn, damaged at any byte, in use, or in a later format. */
 import { describe, expect, test } from 'vitest';
-import { inspect, nodeDirectories } from '../../../src/cli/offline/inspect.ts';
+import { inspect, listNodeDirectories } from '../../../src/cli/offline/inspect.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
@@ -96,7 +96,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       // Nothing else records that the last segment existed, or which initial members peers.json listed.
       if (path === SEGMENT_2 || path.endsWith('peers.json') || path.endsWith('.jsonl')) continue;
       const report = path.endsWith('node.json') ? undefined : reportOn(missing, false);
-      if (report === undefined) expect(nodeDirectories(DIRECTORY, missing)).toEqual([]);
+      if (report === undefined) expect(listNodeDirectories(DIRECTORY, missing)).toEqual([]);
       else expect(report.findings, path).not.toEqual([]);
     }
     for (const path of files) {
@@ -227,12 +227,12 @@ describe('inspect()', () => {
     for (const { file, bytes } of steps) expect(bytes).toBe(fs.peek(`${DIRECTORY}/${file}`).length);
   });
 
-  test('nodeDirectories() finds a node, the nodes of a cluster in order, or nothing', () => {
+  test('listNodeDirectories() finds a node, the nodes of a cluster in order, or nothing', () => {
     const fs = directoryOf('memory');
-    expect(nodeDirectories(DIRECTORY, fs)).toEqual([DIRECTORY]);
-    expect(nodeDirectories('data', fs)).toEqual([]);
+    expect(listNodeDirectories(DIRECTORY, fs)).toEqual([DIRECTORY]);
+    expect(listNodeDirectories('data', fs)).toEqual([]);
     for (const id of [10, 2]) fs.makeDirectory(`data/node-${id}`);
     fs.poke('data/cluster.json', new Uint8Array(0));
-    expect(nodeDirectories('data', fs)).toEqual(['data/node-1', 'data/node-2', 'data/node-10']);
+    expect(listNodeDirectories('data', fs)).toEqual(['data/node-1', 'data/node-2', 'data/node-10']);
   });
 });

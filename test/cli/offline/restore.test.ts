@@ -11,7 +11,7 @@ import type { KeyValue } from '../../../src/kv/operation.ts';
 import { type Query, type QueryResult, encodeKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import type { WatchEvent } from '../../../src/net/protocol.ts';
-import { SnapshotToRestore, revisionOfRestore } from '../../../src/cli/offline/restore.ts';
+import { SnapshotToRestore, computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { type BoltBucket, encodeBoltFile } from '../../../src/storage/bolt-file.ts';
 import { readIdentity } from '../../../src/storage/data-directory.ts';
@@ -23,7 +23,7 @@ import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const FILE = 'backup.snapshot';
 const NOON_MS = Date.UTC(2026, 6, 1, 12);
-const RESTORED = revisionOfRestore(9, NOON_MS);
+const RESTORED = computeRestoreRevision(9, NOON_MS);
 const EVERYTHING = { kind: 'page', range: { start: '', end: undefined }, revision: 0, limit: 100 } as const;
 
 function row(key: string, value: string, modRevision: number, more: Partial<KeyValue> = {}): KeyValue {
@@ -222,8 +222,8 @@ test('two restores of a snapshot share no revision, and each store rejects a wat
 });
 
 test('revisions do not go back when the clock does', () => {
-  const saved = revisionOfRestore(9, NOON_MS) + 1000;
-  expect(revisionOfRestore(saved, 0)).toBeGreaterThan(saved + 1_000_000);
+  const saved = computeRestoreRevision(9, NOON_MS) + 1000;
+  expect(computeRestoreRevision(saved, 0)).toBeGreaterThan(saved + 1_000_000);
 });
 
 test('a backup is rejected if any byte was changed, or if it was truncated anywhere', () => {
@@ -245,7 +245,7 @@ test('revisions keep growing and keep 14 digits, however often and from whicheve
   const backups = [1];
   let newest = 1;
   for (let nowMs = NOON_MS; nowMs < Date.UTC(2056, 0);) {
-    const first = revisionOfRestore(random.pick([newest, random.pick(backups)]), nowMs);
+    const first = computeRestoreRevision(random.pick([newest, random.pick(backups)]), nowMs);
     expect(first).toBeGreaterThan(newest);
     expect(first).toBeLessThan(1e14);
     const runsMs = random.pick([1, 1000, 3_600_000, 2 ** 31]);
@@ -256,9 +256,9 @@ test('revisions keep growing and keep 14 digits, however often and from whicheve
 });
 
 test('a backup that is ahead of the clock gives higher revisions at each restore', () => {
-  const first = revisionOfRestore(5e13, NOON_MS);
+  const first = computeRestoreRevision(5e13, NOON_MS);
   expect(first).toBeGreaterThan(5e13);
-  expect(revisionOfRestore(5e13, NOON_MS + 1000)).toBeGreaterThan(first);
+  expect(computeRestoreRevision(5e13, NOON_MS + 1000)).toBeGreaterThan(first);
   expect(first).toBeLessThan(5.1e13);
 });
 
