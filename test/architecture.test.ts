@@ -50,7 +50,7 @@ const carriesValue = ({ value }: Observation): boolean => Buffer.from(value, 'he
 /** Types a command, and returns the line that reports its result. */
 async function type(command: string, echo: string = command): Promise<string> {
   demo.child.stdin.write(`${command}\n`);
-  return at(await demo.printed(new RegExp(`^${echo}.*\\n`, 'm')), 0);
+  return at(await demo.waitForOutput(new RegExp(`^${echo}.*\\n`, 'm')), 0);
 }
 
 async function waitForSteps(life: number): Promise<readonly number[]> {
@@ -67,7 +67,7 @@ beforeAll(async () => {
   demo = new Cli(['demo', '--screen-reader', ...options], {
     env: { NODE_OPTIONS: `--require ${JSON.stringify(PROBE)}`, THREAD_PROBE_FILE: join(directory, 'probe') },
   });
-  await demo.printed(/is ready/);
+  await demo.waitForOutput(/is ready/);
   firstThreads = await waitForSteps(0);
   expect(await type(`set color ${VALUE}`, '(?:set|write) color')).not.toMatch(/failed|unknown/);
 

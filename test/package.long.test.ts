@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { packageOf } from './support/npm-packages.ts';
+import { installPackage } from './support/npm-packages.ts';
 import { makeProject } from './support/readme.ts';
 
 const folder = makeProject();
@@ -18,9 +18,9 @@ test('TypeScript 5.6 compiles against the package without skipLibCheck', () => {
     export const others = [connect, simulate];
   `;
   for (const kind of ['mts', 'cts']) writeFileSync(join(folder, `program.${kind}`), program);
-  const tsc = join(packageOf('typescript', '5.6'), 'bin', 'tsc');
+  const tsc = join(installPackage('typescript', '5.6'), 'bin', 'tsc');
   const flags = '--noEmit --strict --module nodenext --target es2022 --types node --pretty false';
-  const words = [tsc, ...flags.split(' '), '--typeRoots', join(packageOf('@types/node', '20'), '..')];
+  const words = [tsc, ...flags.split(' '), '--typeRoots', join(installPackage('@types/node', '20'), '..')];
   const { stdout } = spawnSync(process.execPath, [...words, 'program.mts', 'program.cts'], {
     cwd: folder,
     encoding: 'utf8',

@@ -81,7 +81,7 @@ function run(command: string, words: readonly string[], cwd: string): string {
 }
 
 /** Returns a program that uses the public types to set a key to `value`. */
-function typedConsumer(value: string): string {
+function createTypedConsumer(value: string): string {
   return `
       import { Cluster, OxideError, type ClusterClient, type ClusterOptions, connect } from 'oxide-kv';
       const options: ClusterOptions = { nodes: 3, clientPorts: true };
@@ -356,8 +356,8 @@ describe('the published package', () => {
       // The types of Node.js and the unused declarations need to be checked only once.
       if (module !== 'nodenext') words.push('--skipLibCheck');
       for (const kind of ['mts', 'cts']) {
-        writeFileSync(join(folder, `right.${kind}`), typedConsumer("new TextEncoder().encode('1')"));
-        writeFileSync(join(folder, `wrong.${kind}`), typedConsumer('1'));
+        writeFileSync(join(folder, `right.${kind}`), createTypedConsumer("new TextEncoder().encode('1')"));
+        writeFileSync(join(folder, `wrong.${kind}`), createTypedConsumer('1'));
       }
       const files = ['right.mts', 'wrong.mts', 'right.cts', 'wrong.cts'];
       const { stdout } = spawnSync(process.execPath, [tsc, ...words, '--types', 'node', ...files], {

@@ -7,12 +7,12 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { MUTANTS } from '../src/sim/mutants/index.ts';
-import { type Catch, catchOf } from './support/breaking.ts';
+import { type Catch, runMutantScript } from './support/breaking.ts';
 
 const PITFALLS = 85;
 
 /** The pitfalls without a script, each with the reason. */
-const WITHOUT_STORY: ReadonlyMap<string, string> = new Map([
+const WITHOUT_SCRIPT: ReadonlyMap<string, string> = new Map([
   ['P21', 'a host names one number that covers all writes up to it, so that none can be done out of order'],
   ['P82', 'everything at once is no story: it is what the simulator does with every seed'],
 ]);
@@ -106,7 +106,7 @@ function lesson(pitfall: string, script: string, broken: string, by: Catch): Les
 }
 
 /** Maps the number of each pitfall to the scripts whose comments cite it. */
-function stories(): ReadonlyMap<string, ReadonlySet<string>> {
+function findCitingScripts(): ReadonlyMap<string, ReadonlySet<string>> {
   const found = new Map<string, Set<string>>();
   for (const language of ['raft', 'node']) {
     const root = fileURLToPath(new URL(`${language}/scripts`, import.meta.url));
@@ -126,11 +126,11 @@ function stories(): ReadonlyMap<string, ReadonlySet<string>> {
 }
 
 describe('pitfalls', () => {
-  const told = stories();
+  const told = findCitingScripts();
   const all = Array.from({ length: PITFALLS }, (_, i) => `P${String(i + 1).padStart(2, '0')}`);
 
   it.each(all)('%s has a script, or a reason why it has none', (pitfall) => {
-    expect(told.has(pitfall), 'told in a script').toBe(!WITHOUT_STORY.has(pitfall));
+    expect(told.has(pitfall), 'told in a script').toBe(!WITHOUT_SCRIPT.has(pitfall));
   });
 
   it('no script cites an unknown pitfall', () => {
@@ -145,7 +145,7 @@ describe('pitfalls', () => {
 
   it.each(LESSONS)('$pitfall: $broken is caught in $script', ({ script, broken, by }) => {
     expect(MUTANTS.map(({ name }) => name)).toContain(broken);
-    expect(catchOf(script, undefined), 'the script is green with the sound system').toBeUndefined();
-    expect(catchOf(script, broken)).toBe(by);
+    expect(runMutantScript(script, undefined), 'the script is green with the sound system').toBeUndefined();
+    expect(runMutantScript(script, broken)).toBe(by);
   });
 });

@@ -1,5 +1,5 @@
 /** Does the same as random.long.test.ts for untrusted messages. It is a separate file so that both run in parallel. */
-import { tryMore } from './support/often.ts';
+import { useMoreIterations } from './support/often.ts';
 
 const FILES = [
   'net/http2/hpack',
@@ -13,5 +13,5 @@ const FILES = [
   'server/json-lines/codec',
 ];
 
-tryMore();
+useMoreIterations();
 await Promise.all(FILES.map((file) => import(`${import.meta.dirname}/${file}.test.ts`)));

@@ -1,5 +1,5 @@
 /** Reruns the tests that use random input or flipped bits, with more iterations than in `npm test`. See support/often.ts. */
-import { tryMore } from './support/often.ts';
+import { useMoreIterations } from './support/often.ts';
 
 const FILES = [
   'sim/fuzz/core/real-log',
@@ -24,5 +24,5 @@ const FILES = [
   'storage/wal/crash',
 ];
 
-tryMore();
+useMoreIterations();
 await Promise.all(FILES.map((file) => import(`${import.meta.dirname}/${file}.test.ts`)));

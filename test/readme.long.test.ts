@@ -4,23 +4,32 @@ import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { startCluster, until } from './cluster/support.ts';
-import { nodeOf, packageOf } from './support/npm-packages.ts';
-import { ROOT, anyNumbers, blocks, makeProject, pageAt, patient, run, serve } from './support/readme.ts';
+import { installNode, installPackage } from './support/npm-packages.ts';
+import {
+  ROOT,
+  maskNumbers,
+  findBlocks,
+  makeProject,
+  readPage,
+  raiseTimeLimit,
+  run,
+  serve,
+} from './support/readme.ts';
 
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /** The global setup files that share one store among all test files. The guide shows two for Jest and one for Node.js. */
 const globals = Array.from(
-  pageAt('src/cluster/README.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
+  readPage('src/cluster/README.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
   ([, code = '']) => code,
 );
 for (const [index, code] of globals.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);
-writeFileSync(join(folder, 'store.mjs'), blocks('store').join(''));
+writeFileSync(join(folder, 'store.mjs'), findBlocks('store').join(''));
 
 test('Jest runs what Vitest runs, without its import and with `require`', async () => {
-  for (const [index, code] of blocks('vitest').entries()) {
-    const required = patient(code)
+  for (const [index, code] of findBlocks('vitest').entries()) {
+    const required = raiseTimeLimit(code)
       .replace(/^import .* from 'vitest';$/m, '')
       .replaceAll(/^import (.*) from (.*);$/gm, 'const $1 = require($2);');
     writeFileSync(join(folder, `jest-${index}.test.js`), required);
@@ -32,14 +41,14 @@ test('Jest runs what Vitest runs, without its import and with `require`', async 
     testMatch: ['**/jest-*.js'],
   };
   writeFileSync(join(folder, 'jest.config.json'), JSON.stringify(config));
-  const jest = join(packageOf('jest', '30'), 'bin', 'jest.js');
+  const jest = join(installPackage('jest', '30'), 'bin', 'jest.js');
   const report = await run([jest, '--json'], folder);
   expect(JSON.parse(report)).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 }, 300_000);
 
 test('Vitest passes the tests, with one store for some', async () => {
-  for (const [index, code] of blocks('vitest').entries())
-    writeFileSync(join(folder, `vitest-${index}.test.mjs`), patient(code));
+  for (const [index, code] of findBlocks('vitest').entries())
+    writeFileSync(join(folder, `vitest-${index}.test.mjs`), raiseTimeLimit(code));
   const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";
   writeFileSync(join(folder, 'vitest.config.mjs'), config);
   const report = join(folder, 'report.json');
@@ -58,14 +67,14 @@ test('Vitest passes the tests, with one store for some', async () => {
 });
 
 test('the race is found, and reported as the guide shows', () => {
-  const [program = '', story = ''] = blocks('race');
+  const [program = '', story = ''] = findBlocks('race');
   writeFileSync(join(folder, 'visits.mjs'), program);
   const env = { ...process.env, NODE_ENV: '' };
   const ended = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
   expect(ended.status).toBe(1);
-  expect(anyNumbers(ended.stderr)).toContain(anyNumbers(story));
+  expect(maskNumbers(ended.stderr)).toContain(maskNumbers(story));
   const repaired = program.replace(/const visits = .*\n.*/, "await client.increment('visits');");
-  writeFileSync(join(folder, 'repaired.mjs'), patient(repaired));
+  writeFileSync(join(folder, 'repaired.mjs'), raiseTimeLimit(repaired));
   expect(spawnSync(process.execPath, ['repaired.mjs'], { cwd: folder, env, encoding: 'utf8' })).toMatchObject(
     {
       status: 0,
@@ -86,13 +95,13 @@ test('Node.js 24 starts one store for all test files', async () => {
   `;
   writeFileSync(join(folder, 'shared.mjs'), code);
   const words = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
-  expect(await run(words, folder, { binary: nodeOf('24') })).toMatch(/^# pass 1$/m);
+  expect(await run(words, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
 }, 300_000);
 
 test('node-cron runs a job on one of several servers, each time', async () => {
-  symlinkSync(packageOf('node-cron', '4'), join(folder, 'node_modules', 'node-cron'), 'junction');
+  symlinkSync(installPackage('node-cron', '4'), join(folder, 'node_modules', 'node-cron'), 'junction');
   const cluster = await startCluster({ clientPorts: true });
-  const code = blocks('cron')
+  const code = findBlocks('cron')
     .join('')
     .replace("'0 3 * * *', () => console.log('Backup')", "'* * * * * *', ({ date }) => console.log(+date)");
   const servers = cluster.nodes.map((node) => serve(code, folder, node.client));

@@ -11,10 +11,10 @@ import { CLI_COMMANDS } from '../src/cli/main.ts';
 import { PAGE_BYTES_MAX } from '../src/kv/operation.ts';
 import { LIMITS } from '../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../src/server/connection.ts';
-import { runHere } from './cli/fake-context.ts';
+import { runInProcess } from './cli/fake-context.ts';
 import { until } from './cluster/support.ts';
-import { freePorts } from './support/ports.ts';
-import { PAGES, ROOT, anyNumbers, blocks, makeProject, pageAt, run, serve } from './support/readme.ts';
+import { findFreePorts } from './support/ports.ts';
+import { PAGES, ROOT, maskNumbers, findBlocks, makeProject, readPage, run, serve } from './support/readme.ts';
 
 /** A command of a `console` block and the lines it is said to print. */
 interface Step {
@@ -22,8 +22,8 @@ interface Step {
   readonly output: string;
 }
 
-function steps(mark: string): readonly Step[] {
-  const parts = blocks(mark).join('').split(/^\$ /m).slice(1);
+function parseSteps(mark: string): readonly Step[] {
+  const parts = findBlocks(mark).join('').split(/^\$ /m).slice(1);
   return parts.map((part) => {
     const [command = '', ...lines] = part.trimEnd().split('\n');
     return { command, output: lines.join('\n') };
@@ -31,7 +31,7 @@ function steps(mark: string): readonly Step[] {
 }
 
 /** Returns the column headings of a table. */
-function headsOf(table = ''): readonly string[] {
+function parseHeadings(table = ''): readonly string[] {
   return table.split('\n')[0]?.split(/ +/) ?? [];
 }
 
@@ -51,8 +51,8 @@ describe('the documentation', () => {
   });
 
   test('has blocks of every kind', () => {
-    expect(blocks('run')).toHaveLength(6);
-    expect(blocks('vitest')).toHaveLength(3);
+    expect(findBlocks('run')).toHaveLength(6);
+    expect(findBlocks('vitest')).toHaveLength(3);
     for (const mark of [
       'lead',
       'cron',
@@ -65,13 +65,13 @@ describe('the documentation', () => {
       'check',
       'script',
     ])
-      expect(blocks(mark), mark).toHaveLength(1);
-    expect(steps('server')).toHaveLength(3);
-    expect(steps('cli')).toHaveLength(7);
+      expect(findBlocks(mark), mark).toHaveLength(1);
+    expect(parseSteps('server')).toHaveLength(3);
+    expect(parseSteps('cli')).toHaveLength(7);
   });
 
   test('the programs in it print what they say', async () => {
-    const programs = blocks('run').map((code, index) => {
+    const programs = findBlocks('run').map((code, index) => {
       writeFileSync(join(folder, `program-${index}.mjs`), code);
       const said = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
       return { start: `await import('./program-${index}.mjs');`, said: said.join('') };
@@ -83,7 +83,7 @@ describe('the documentation', () => {
   });
 
   test('one server leads, and another when its lock is gone', async () => {
-    const servers = [1, 2].map((id) => serve(blocks('lead').join(''), folder, address(id)));
+    const servers = [1, 2].map((id) => serve(findBlocks('lead').join(''), folder, address(id)));
     await until('one leads', () => servers.flat().length === 1);
     const client = cluster.client();
     // If the other server is still starting, the first one gets the lock again.
@@ -96,7 +96,7 @@ describe('the documentation', () => {
   test('a server reads its configuration, and sees later changes', async () => {
     const client = cluster.client();
     await client.set('config', '{"color":"green"}');
-    const lines = serve(blocks('config').join(''), folder, address(1));
+    const lines = serve(findBlocks('config').join(''), folder, address(1));
     await until('it has read it', () => lines.length === 1);
     await client.set('config', '{"color":"blue"}');
     await until('it hears the news', () => lines.length === 2);
@@ -105,55 +105,55 @@ describe('the documentation', () => {
   });
 
   test('the test for node:test passes', async () => {
-    writeFileSync(join(folder, 'counter.mjs'), blocks('node-test').join(''));
+    writeFileSync(join(folder, 'counter.mjs'), findBlocks('node-test').join(''));
     expect(await run(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
   });
 
   test('the script prints the documented output', async () => {
-    const [story = ''] = blocks('script');
+    const [story = ''] = findBlocks('script');
     writeFileSync(join(folder, 'isolated.txt'), story);
     const options = ['--nodes', '3', '--seed', '1', '--script', join(folder, 'isolated.txt')];
-    const { out } = await runHere(['demo', ...options]);
-    expect(anyNumbers(out)).toBe(anyNumbers(story));
+    const { out } = await runInProcess(['demo', ...options]);
+    expect(maskNumbers(out)).toBe(maskNumbers(story));
   });
 
-  test.each(steps('server'))('server: $command', async ({ command, output }) => {
+  test.each(parseSteps('server'))('server: $command', async ({ command, output }) => {
     const [, request] = /^echo '(.*)' \| nc -N 127\.0\.0\.1 9001$/.exec(command) ?? [];
     const [host = '', port = ''] = address(1).split(':');
     const socket = connect(Number(port), host);
     socket.end(`${request}\n`);
-    expect(anyNumbers(await text(socket))).toBe(`${anyNumbers(output)}\n`);
+    expect(maskNumbers(await text(socket))).toBe(`${maskNumbers(output)}\n`);
   });
 
   test('the commands work in the documented order', async () => {
-    for (const { command, output } of steps('cli')) {
+    for (const { command, output } of parseSteps('cli')) {
       expect(command).toMatch(/^npx oxide-kv /);
       const words = command.split(' ').slice(2);
-      const { out } = await runHere(words, { env: { OXIDE_KV_ENDPOINT: address(2) } });
-      expect(anyNumbers(out.trimEnd()), command).toBe(anyNumbers(output));
+      const { out } = await runInProcess(words, { env: { OXIDE_KV_ENDPOINT: address(2) } });
+      expect(maskNumbers(out.trimEnd()), command).toBe(maskNumbers(output));
     }
   });
 
   test('the status table has the columns shown, and a leader', async () => {
-    const [step] = steps('status');
-    const { out } = await runHere(['status', '-e', address(1)]);
-    expect(headsOf(out)).toEqual(headsOf(step?.output));
+    const [step] = parseSteps('status');
+    const { out } = await runInProcess(['status', '-e', address(1)]);
+    expect(parseHeadings(out)).toEqual(parseHeadings(step?.output));
     expect(out.match(/ leader /g)).toHaveLength(1);
     expect(out.match(/ follower /g)).toHaveLength(2);
   });
 
   test('the history gets the documented verdict', async () => {
     const file = join(folder, 'history.jsonl');
-    writeFileSync(file, blocks('history').join(''));
-    const [step] = steps('check');
+    writeFileSync(file, findBlocks('history').join(''));
+    const [step] = parseSteps('check');
     const words = step?.command.split(' ').slice(2) ?? [];
-    const ended = await runHere(words.map((word) => (word === 'history.jsonl' ? file : word)));
+    const ended = await runInProcess(words.map((word) => (word === 'history.jsonl' ? file : word)));
     expect(ended).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
   test('the shell script in it ends by itself', async () => {
-    const port = await freePorts(3);
-    const [lines = ''] = blocks('waits');
+    const port = await findFreePorts(3);
+    const [lines = ''] = findBlocks('waits');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
     const here = lines
       .replaceAll('npx oxide-kv', `node ${program}`)
@@ -187,7 +187,7 @@ describe('the documentation', () => {
       PAGE_BYTES_MAX / 2 ** 20,
       connectionsMax.toLocaleString('en'),
     ];
-    const words = pageAt('src/node/README.md').replaceAll(/\s+/g, ' ');
+    const words = readPage('src/node/README.md').replaceAll(/\s+/g, ' ');
     expect(words).toContain(
       `A key may have up to ${limits[0]} KiB, and a request up to ${limits[1]} MiB of keys and values`,
     );

@@ -55,20 +55,20 @@ const pages = [
 ];
 
 /** Lists the files that a file imports, including type imports. */
-function importsOf(path: string): readonly string[] {
+function listImports(path: string): readonly string[] {
   const found = (sources.get(path) ?? '').matchAll(/(?:\bfrom|^import|\bimport\()\s*'(\.[^']+)'/gm);
   return Array.from(found, ([, target = '']) => posix.join(posix.dirname(path), target));
 }
 
 /** Finds the matching lines of all files, as `path:line: text`. */
-function linesWith(pattern: RegExp, files: Iterable<readonly [string, string]>): readonly string[] {
+function findLines(pattern: RegExp, files: Iterable<readonly [string, string]>): readonly string[] {
   return [...files].flatMap(([path, text]) =>
     text.split('\n').flatMap((line, i) => (pattern.test(line) ? [`${path}:${i + 1}: ${line.trim()}`] : [])),
   );
 }
 
 /** Lists the headings of a page as link anchors. */
-function headingsOf(page: string): readonly string[] {
+function listHeadings(page: string): readonly string[] {
   return Array.from(page.replaceAll(/^```[\s\S]*?^```$/gm, '').matchAll(/^#+ (.*)$/gm), ([, heading = '']) =>
     heading
       .toLowerCase()
@@ -83,7 +83,7 @@ describe('the sources', () => {
       const place = findLayer(path);
       if (!path.startsWith('src/')) return [];
       expect(place, `${path} has no place in the order`).not.toBe(-1);
-      const later = importsOf(path).filter((target) => findLayer(target) > place);
+      const later = listImports(path).filter((target) => findLayer(target) > place);
       return later.map((target) => `${path} imports ${target}`);
     });
     expect(wrong).toEqual([]);
@@ -94,7 +94,7 @@ describe('the sources', () => {
       const folder = ORDER[findLayer(path)] ?? '';
       const others =
         SIBLINGS.find((layer) => layer.includes(folder))?.filter((name) => name !== folder) ?? [];
-      return importsOf(path)
+      return listImports(path)
         .filter((target) => others.includes(ORDER[findLayer(target)] ?? ''))
         .filter((target) => folder !== 'kv' || target !== 'src/storage/version-engine.ts')
         .map((target) => `${path} imports ${target}`);
@@ -106,7 +106,7 @@ describe('the sources', () => {
     const waiting = [...sources.keys()].filter((path) => ENTRIES.has(path) || !path.startsWith('src/'));
     const used = new Set<string>(waiting);
     for (let path = waiting.pop(); path !== undefined; path = waiting.pop()) {
-      for (const target of importsOf(path)) {
+      for (const target of listImports(path)) {
         if (!used.has(target)) waiting.push(target);
         used.add(target);
       }
@@ -121,11 +121,11 @@ describe('the sources', () => {
   });
 
   test('give a reason where they switch off a rule of the linter', () => {
-    expect(linesWith(/lint-disable(?!.* -- \S)/, sources)).toEqual([]);
+    expect(findLines(/lint-disable(?!.* -- \S)/, sources)).toEqual([]);
   });
 
   test('neither retry tests nor expect them to fail', () => {
-    expect(linesWith(/^\s*(?:retry: |(?:test|describe|it)\.(?:fails|todo)\b)/, sources)).toEqual([]);
+    expect(findLines(/^\s*(?:retry: |(?:test|describe|it)\.(?:fails|todo)\b)/, sources)).toEqual([]);
   });
 });
 
@@ -137,12 +137,12 @@ describe('the texts', () => {
       /\b(?:issue|ticket|pull request|milestone|sprint) ?#?\d+|\b(?:code review|as requested|LLM|ChatGPT|Claude|Copilot)\b|\b(?:was previously|refactored)\b/i;
     // Threads of other projects are cited as sources.
     const ours = texts.map(([path, text]) => [path, text.replaceAll(/\b[\w/.-]+ issue #?\d+/g, '')] as const);
-    expect(linesWith(process, ours).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
+    expect(findLines(process, ours).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
   });
 
   test('name no path of one machine', () => {
     const machine = /(?<![\w.\]`}])\/(?:work|home|root|Users|tmp)(?=[/'"`\s])|[A-Z]:[\\/]+Users/;
-    expect(linesWith(machine, texts).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
+    expect(findLines(machine, texts).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
   });
 
   test('have no comments in commands: zsh passes them to the program', () => {
@@ -153,7 +153,7 @@ describe('the texts', () => {
       );
       return [page, blocks.join('')] as const;
     });
-    expect(linesWith(/^(?! ).*(?<= |^)# /, commands)).toEqual([]);
+    expect(findLines(/^(?! ).*(?<= |^)# /, commands)).toEqual([]);
   });
 
   test('link to files and headings that exist', () => {
@@ -165,7 +165,8 @@ describe('the texts', () => {
     );
     expect(links.length).toBeGreaterThan(80);
     const isThere = ({ path, heading }: (typeof links)[number]): boolean =>
-      existsSync(new URL(path, root)) && (heading === undefined || headingsOf(read(path)).includes(heading));
+      existsSync(new URL(path, root)) &&
+      (heading === undefined || listHeadings(read(path)).includes(heading));
     expect(links.filter((link) => !isThere(link))).toEqual([]);
   });
 });

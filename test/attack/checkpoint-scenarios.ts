@@ -7,7 +7,7 @@ import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { LSM_OPTIONS, type LsmOptions } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { tidied } from '../support/tidied.ts';
+import { tidyStore } from '../support/tidied.ts';
 import { type Scenario, Oracle, Violation } from './story.ts';
 import { formatContents, writeRound } from './versions.ts';
 
@@ -54,7 +54,7 @@ const MEMORY: StoreKind = {
 function createTreeKind(manifestEditBytesMax: number): StoreKind {
   return {
     name: 'tree',
-    open: (fs) => tidied(new LsmStore({ fs, directory: DIRECTORY, options: TINY, manifestEditBytesMax })),
+    open: (fs) => tidyStore(new LsmStore({ fs, directory: DIRECTORY, options: TINY, manifestEditBytesMax })),
     leftover: (store, names) => {
       const { stats } = store.engine;
       let tables = 0;

@@ -14,7 +14,7 @@ import { Solo } from '../node/solo.ts';
 import { TINY } from './checkpoint-scenarios.ts';
 import { type Scenario, type Oracle, Violation } from './story.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { READ_ALL, rowsIn } from '../support/all-rows.ts';
+import { READ_ALL, extractKeyValues } from '../support/all-rows.ts';
 
 const SNAPSHOT_ENTRIES = 5;
 const SEGMENT_BYTES = 400;
@@ -90,7 +90,7 @@ class SingleNode {
   scan(): ReadonlyMap<string, string> {
     const [reply] = this.ask([READ_ALL]);
     if (reply?.kind === 'error') throw new OxideError(reply.code, reply.message);
-    const rows = rowsIn(reply);
+    const rows = extractKeyValues(reply);
     if (rows === undefined) throw new Violation(`a scan is answered with ${reply?.kind}`);
     return new Map(rows.map(({ key, value }) => [key, latin1(value)]));
   }

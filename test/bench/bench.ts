@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Cluster } from '../../src/index.ts';
-import { Etcd, etcdVersion } from './etcd.ts';
+import { Etcd, readEtcdVersion } from './etcd.ts';
 import { KEY_BYTES, type Measured, VALUE_BYTES, type WriteOne, measure } from './measure.ts';
 
 const HELP = `Usage: npm run bench -- [options]
@@ -53,7 +53,7 @@ function print(text: string): void {
   if (!values.json) process.stdout.write(`${text}\n`);
 }
 
-function machine(): object {
+function describeMachine(): object {
   const [cpu] = cpus();
   return {
     cpu: cpu?.model ?? 'unknown',
@@ -64,7 +64,7 @@ function machine(): object {
   };
 }
 
-function medianOf(runs: readonly Measured[]): Measured {
+function findMedian(runs: readonly Measured[]): Measured {
   const sorted = runs.toSorted((a, b) => a.writesPerSecond - b.writesPerSecond);
   const median = sorted[Math.floor(sorted.length / 2)];
   if (median === undefined) throw new Error('Nothing was measured');
@@ -84,9 +84,9 @@ async function compare(directory: string): Promise<void> {
     rounds,
     warmUpSeconds,
   };
-  print(`machine   ${JSON.stringify(machine())}`);
+  print(`machine   ${JSON.stringify(describeMachine())}`);
   print(`settings  ${JSON.stringify(settings)}`);
-  const version = etcdVersion();
+  const version = readEtcdVersion();
   print(
     version === undefined
       ? 'etcd      not on the PATH: not measured'
@@ -106,7 +106,7 @@ async function compare(directory: string): Promise<void> {
       for (const [system, write] of systems)
         runs.get(system)?.push(await measure(write, { inFlight, seconds }));
     }
-    for (const [system, measured] of runs) rows.push({ system, inFlight, measured: medianOf(measured) });
+    for (const [system, measured] of runs) rows.push({ system, inFlight, measured: findMedian(measured) });
     report(rows.filter((row) => row.inFlight === inFlight));
   }
   await client.close();
@@ -114,7 +114,7 @@ async function compare(directory: string): Promise<void> {
   await etcd?.close();
   if (values.json)
     process.stdout.write(
-      `${JSON.stringify({ machine: machine(), settings, etcd: version ?? null, rows })}\n`,
+      `${JSON.stringify({ machine: describeMachine(), settings, etcd: version ?? null, rows })}\n`,
     );
 }
 
@@ -138,7 +138,7 @@ function report(rows: readonly Row[]): void {
 }
 
 async function soak(directory: string, seconds: number): Promise<void> {
-  print(`machine   ${JSON.stringify(machine())}`);
+  print(`machine   ${JSON.stringify(describeMachine())}`);
   print(`soak      256 writes in flight for ${seconds} s, 10000 keys; resident memory of the whole process`);
   const cluster = await Cluster.start({ nodes: 3, dataDir: join(directory, 'soak') });
   const leader = await cluster.leader();
@@ -161,7 +161,7 @@ async function soak(directory: string, seconds: number): Promise<void> {
   print(`leader n${leader.id} in term ${term} at the start, term ${cluster.view().term} at the end`);
   await cluster.stop();
   if (values.json)
-    process.stdout.write(`${JSON.stringify({ machine: machine(), seconds, samples, measured })}\n`);
+    process.stdout.write(`${JSON.stringify({ machine: describeMachine(), seconds, samples, measured })}\n`);
 }
 
 if (values.help) process.stdout.write(HELP);

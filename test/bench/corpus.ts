@@ -6,8 +6,8 @@ import { MUTANTS } from '../../src/sim/mutants/index.ts';
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 import { parseSeeds } from '../../src/sim/fuzz/seeds.ts';
-import { type CorpusEntry, corpusLine, parseCorpus } from '../support/corpus.ts';
-import { profilesOf } from './hunt.ts';
+import { type CorpusEntry, formatCorpusEntry, parseCorpus } from '../support/corpus.ts';
+import { chooseProfiles } from './hunt.ts';
 
 const HELP = `Usage: npm run tool -- corpus [options]
 
@@ -44,15 +44,15 @@ function read(): readonly CorpusEntry[] {
 }
 
 function add(entry: CorpusEntry): void {
-  const [valid] = parseCorpus(corpusLine(entry));
+  const [valid] = parseCorpus(formatCorpusEntry(entry));
   if (valid === undefined) return;
-  appendFileSync(FILE, `${corpusLine(valid)}\n`);
-  print(corpusLine(valid));
+  appendFileSync(FILE, `${formatCorpusEntry(valid)}\n`);
+  print(formatCorpusEntry(valid));
 }
 
 /** Finds the first seed that catches a mutant, in the profile that catches it soonest. Returns undefined if no seed does. */
-function catching(name: string): CorpusEntry | undefined {
-  const [profile = 'core'] = profilesOf(name);
+function findCatchingSeed(name: string): CorpusEntry | undefined {
+  const [profile = 'core'] = chooseProfiles(name);
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
     const { failure } = simulate(profile, { seed, broken: name });
     if (failure !== undefined) return { profile, seed, broken: name, showed: failure.invariant };
@@ -68,10 +68,10 @@ function isStale({ profile, seed, broken }: CorpusEntry): boolean {
 /** Keeps the entries that still catch their mutant, and finds a new entry for every other mutant. */
 function find(): void {
   const kept = read().filter((entry) => !isStale(entry));
-  writeFileSync(FILE, kept.map((entry) => `${corpusLine(entry)}\n`).join(''));
+  writeFileSync(FILE, kept.map((entry) => `${formatCorpusEntry(entry)}\n`).join(''));
   for (const { name } of MUTANTS) {
     if (kept.some((entry) => entry.broken === name)) continue;
-    const found = catching(name);
+    const found = findCatchingSeed(name);
     if (found !== undefined) add(found);
     else {
       print(`${name}: nothing found`);
@@ -80,12 +80,12 @@ function find(): void {
   }
 }
 
-function seedsOf(text: string): readonly number[] {
+function parseSeedList(text: string): readonly number[] {
   const ranges = parseSeeds(text) ?? [];
   return ranges.flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, i) => from + i));
 }
 
-function rare(profile: ProfileName, seeds: readonly number[]): void {
+function addRarePaths(profile: ProfileName, seeds: readonly number[]): void {
   const reached = new Map<string, number[]>();
   for (const seed of seeds)
     for (const path of simulate(profile, { seed }).report.paths)
@@ -97,15 +97,17 @@ function rare(profile: ProfileName, seeds: readonly number[]): void {
 }
 
 /** The name of a profile is validated when an entry is read back. */
-function profileOf(name: string): ProfileName {
+function parseProfile(name: string): ProfileName {
   const [entry] = parseCorpus(JSON.stringify({ profile: name, seed: 0, showed: '' }));
   return entry?.profile ?? 'core';
 }
 
 if (values.find) find();
-else if (values.rare !== undefined) rare(profileOf(values.rare), seedsOf(values.seeds ?? '1..400'));
+else if (values.rare !== undefined)
+  addRarePaths(parseProfile(values.rare), parseSeedList(values.seeds ?? '1..400'));
 else if (values.add !== undefined) {
-  const profile = profileOf(values.add);
+  const profile = parseProfile(values.add);
   const broken = values.broken === undefined ? {} : { broken: values.broken };
-  for (const seed of seedsOf(values.seeds ?? '')) add({ profile, seed, ...broken, showed: values.showed });
+  for (const seed of parseSeedList(values.seeds ?? ''))
+    add({ profile, seed, ...broken, showed: values.showed });
 } else print(HELP);

@@ -12,7 +12,7 @@ const PEER_PORT = 23_890;
 const START_TRIES = 100;
 
 /** Returns the version of the etcd on the PATH, or undefined if there is none. */
-export function etcdVersion(): string | undefined {
+export function readEtcdVersion(): string | undefined {
   const { status, stdout } = spawnSync('etcd', ['--version'], { encoding: 'utf8' });
   return status === 0 ? /^etcd Version: (\S+)/.exec(stdout)?.[1] : undefined;
 }

@@ -35,21 +35,21 @@ const OWN_PROFILES: ReadonlyMap<string, readonly ProfileName[]> = new Map([
 ]);
 /** A safety hook needs whole nodes. A rule is usually caught in the core, but some rules need the other profiles. */
 const RULE_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
-const DUTY_PROFILES: readonly ProfileName[] = ['disk', 'full'];
+const HOOK_PROFILES: readonly ProfileName[] = ['disk', 'full'];
 /** The maximum number of runs that are spent on shrinking one script. */
 const SHRINK_RUNS_MAX: Readonly<Record<'core' | 'nodes', number>> = { core: 60, nodes: 12 };
 
 /** Returns the profiles in which to search for a mutant, in order. */
-export function profilesOf(name: string): readonly ProfileName[] {
+export function chooseProfiles(name: string): readonly ProfileName[] {
   const isDuty = SAFETY_HOOK_MUTANTS.some((duty) => duty.name === name);
-  return OWN_PROFILES.get(name) ?? (isDuty ? DUTY_PROFILES : RULE_PROFILES);
+  return OWN_PROFILES.get(name) ?? (isDuty ? HOOK_PROFILES : RULE_PROFILES);
 }
 
 /** Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. Returns undefined if the mutant survives. */
-export function hunt(name: string, budgetSeconds: number): Catch | undefined {
+export function searchMutant(name: string, budgetSeconds: number): Catch | undefined {
   let seeds = 0;
   const start = process.cpuUsage();
-  for (const profile of profilesOf(name)) {
+  for (const profile of chooseProfiles(name)) {
     const profileStart = process.cpuUsage();
     for (let seed = 1; cpuSecondsSince(profileStart) < budgetSeconds; seed++) {
       seeds += 1;
@@ -70,7 +70,7 @@ function cpuSecondsSince(start: NodeJS.CpuUsage): number {
   return (user + system) / 1_000_000;
 }
 
-export interface HuntResult {
+export interface SearchResult {
   readonly machine: string;
   readonly budgetSeconds: number;
   readonly caught: readonly Catch[];
@@ -80,11 +80,11 @@ export interface HuntResult {
 }
 
 /** Searches for the mutants one after the other, and prints a table as it goes. */
-export function runHunts(
+export function searchMutants(
   names: readonly string[],
   budgetSeconds: number,
   print: (line: string) => void,
-): HuntResult {
+): SearchResult {
   const machine = `${cpus()[0]?.model ?? 'unknown'}, node ${process.version}`;
   print(`One thread of ${machine}; at most ${budgetSeconds} CPU-seconds a profile`);
   print(
@@ -92,13 +92,13 @@ export function runHunts(
   );
   const caught: Catch[] = [];
   for (const name of names) {
-    const found = hunt(name, budgetSeconds);
+    const found = searchMutant(name, budgetSeconds);
     if (found === undefined) {
       print(`${name.padEnd(33)} NOT CAUGHT`);
       continue;
     }
     caught.push(found);
-    print(rowOf(found));
+    print(formatRow(found));
   }
   const sorted = caught.map(({ cpuSeconds }) => cpuSeconds).toSorted((a, b) => a - b);
   const medianCpuSeconds = sorted[Math.floor(sorted.length / 2)] ?? 0;
@@ -110,7 +110,7 @@ export function runHunts(
   return { machine, budgetSeconds, caught, missed, medianCpuSeconds, worstCpuSeconds };
 }
 
-function rowOf({ name, profile, seeds, cpuSeconds, invariant, script }: Catch): string {
+function formatRow({ name, profile, seeds, cpuSeconds, invariant, script }: Catch): string {
   const cells = [
     name.padEnd(33),
     profile.padEnd(10),

@@ -8,7 +8,7 @@ import type { ClusterHandle, ClusterOptions } from '../../src/cluster/api.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
-import { boundMiB, bytesBelow } from './load-engine.ts';
+import { boundMiB, measureDirectoryBytes } from './load-engine.ts';
 import { LoadKeys } from './load-keys.ts';
 import { type ResidentReport, ResidentWatch } from './resident.ts';
 
@@ -138,34 +138,34 @@ class Writers {
 }
 
 /** Returns the memory limit for a process with three nodes that hold this much data. */
-export function clusterBoundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
+export function computeClusterBoundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
   return NODES * (THREAD_MIB + boundMiB(engine, dataBytes, keys));
 }
 
-/** Puts all keys, stops the cluster, and starts it again. `tell` gets a line every ten seconds. */
+/** Puts all keys, stops the cluster, and starts it again. `log` gets a line every ten seconds. */
 export async function loadCluster(
   options: ClusterLoadOptions,
-  tell: (line: string) => void,
+  log: (line: string) => void,
 ): Promise<ClusterLoadResult> {
   const keys = new LoadKeys(options.keys, options.valueBytes);
-  const settings = settingsOf(options);
-  const watch = new ResidentWatch(tell);
+  const settings = createSettings(options);
+  const watch = new ResidentWatch(log);
   const { cluster, client } = await begin(settings);
   const { term } = cluster.view();
   const writers = new Writers(client, keys, options.inFlight);
   const startedMs = performance.now();
-  watch.start(() => `${writers.done} keys, ${rate(writers.done, startedMs)}/s`);
+  watch.start(() => `${writers.done} keys, ${computeRate(writers.done, startedMs)}/s`);
   await writers.until(keys.count);
-  const putsPerSecond = rate(writers.done, startedMs);
+  const putsPerSecond = computeRate(writers.done, startedMs);
   const elections = cluster.view().term - term;
   await client.close();
   await cluster.stop();
-  const diskMiB = Math.round(bytesBelow(settings.dataDir) / 2 ** 20);
+  const diskMiB = Math.round(measureDirectoryBytes(settings.dataDir) / 2 ** 20);
   const restartedMs = performance.now();
   const again = await begin(settings);
   const found = await again.client.get(keys.key(keys.count - 1));
   const restartMs = Math.round(performance.now() - restartedMs);
-  watch.look(() => 'serving again');
+  watch.sample(() => 'serving again');
   watch.stop();
   const isRight = found !== undefined && Buffer.compare(found, keys.value(keys.count - 1)) === 0;
   await again.client.close();
@@ -174,64 +174,64 @@ export async function loadCluster(
   return {
     putsPerSecond,
     ...watch.report,
-    boundMiB: clusterBoundMiB(options.engine, keys.count * keys.entryBytes, keys.count),
+    boundMiB: computeClusterBoundMiB(options.engine, keys.count * keys.entryBytes, keys.count),
     elections,
     diskMiB,
     restartMs,
-    recovery: again.told('recover'),
+    recovery: again.listEvents('recover'),
   };
 }
 
 /** Puts all keys and restarts a follower. Then a follower misses as many puts again, and catches up under load. */
 export async function timeRestarts(
   options: ClusterLoadOptions,
-  tell: (line: string) => void,
+  log: (line: string) => void,
 ): Promise<RestartResult> {
   const keys = new LoadKeys(options.keys, options.valueBytes);
-  const settings = settingsOf(options);
-  const { cluster, client, told } = await begin(settings);
-  const watch = new ResidentWatch(tell);
+  const settings = createSettings(options);
+  const { cluster, client, listEvents } = await begin(settings);
+  const watch = new ResidentWatch(log);
   const writers = new Writers(client, keys, options.inFlight);
   const startedMs = performance.now();
-  watch.start(() => `${writers.done} keys, ${rate(writers.done, startedMs)}/s`);
+  watch.start(() => `${writers.done} keys, ${computeRate(writers.done, startedMs)}/s`);
   await writers.until(keys.count);
-  const putsPerSecond = rate(writers.done, startedMs);
+  const putsPerSecond = computeRate(writers.done, startedMs);
   const leader = await cluster.leader();
   const follower = (leader.id % NODES) + 1;
   const { term } = cluster.view();
 
-  tell('one node restarts');
+  log('one node restarts');
   await cluster.node(follower).crash();
   const restartedMs = performance.now();
-  const target = commitOf(cluster);
+  const target = getCommitIndex(cluster);
   await cluster.node(follower).restart();
   const nodeRunsMs = Math.round(performance.now() - restartedMs);
-  await applied(cluster, follower, target);
+  await waitUntilApplied(cluster, follower, target);
   const nodeCurrentMs = Math.round(performance.now() - restartedMs);
 
-  tell('one node misses as much again');
+  log('one node misses as much again');
   await cluster.node(follower).crash();
   await writers.until(2 * keys.count);
   if (options.offered > 0) writers.offer(options.offered);
   const load = writers.until(Infinity);
   await sleep(SETTLE_MS);
-  const putsPerSecondBefore = await rateOver(writers, () => sleep(BEFORE_MS));
-  tell('it comes back');
+  const putsPerSecondBefore = await measureRate(writers, () => sleep(BEFORE_MS));
+  log('it comes back');
   const silence = cluster.onEvent(({ kind, node, text }) => {
-    if (kind === 'snapshot' && text.includes('sends')) tell(`n${node} ${text}`);
+    if (kind === 'snapshot' && text.includes('sends')) log(`n${node} ${text}`);
   });
   const backMs = performance.now();
-  const putsPerSecondDuring = await rateOver(writers, async () => {
-    const behind = commitOf(cluster);
+  const putsPerSecondDuring = await measureRate(writers, async () => {
+    const behind = getCommitIndex(cluster);
     await cluster.node(follower).restart();
-    await applied(cluster, follower, behind);
+    await waitUntilApplied(cluster, follower, behind);
   });
   const catchUpMs = performance.now() - backMs;
   silence();
-  tell('it is current');
+  log('it is current');
   await sleep(SETTLE_MS);
   const afterMs = Math.min(catchUpMs, AFTER_MS_MAX);
-  const putsPerSecondAfter = await rateOver(writers, () => sleep(afterMs));
+  const putsPerSecondAfter = await measureRate(writers, () => sleep(afterMs));
   writers.stop();
   await load;
   watch.stop();
@@ -245,7 +245,7 @@ export async function timeRestarts(
     nodeRunsMs,
     nodeCurrentMs,
     catchUpSeconds: Number((catchUpMs / 1000).toFixed(1)),
-    snapshots: told('snapshot').filter((text) => text.includes('sends') || text.includes('install')),
+    snapshots: listEvents('snapshot').filter((text) => text.includes('sends') || text.includes('install')),
     putsPerSecondBefore,
     putsPerSecondDuring,
     putsPerSecondAfter,
@@ -255,45 +255,45 @@ export async function timeRestarts(
   };
 }
 
-function settingsOf(options: ClusterLoadOptions): ClusterSettings {
+function createSettings(options: ClusterLoadOptions): ClusterSettings {
   const { engine, electionMs, snapshotEntries, directory } = options;
   return { nodes: NODES, dataDir: join(directory, 'cluster'), engine, electionMs, snapshotEntries };
 }
 
-interface Begun {
+interface StartedCluster {
   readonly cluster: ClusterHandle;
   readonly client: ClusterClient;
   /** Returns the texts of all events of a kind so far. */
-  readonly told: (kind: string) => readonly string[];
+  readonly listEvents: (kind: string) => readonly string[];
 }
 
-async function begin(options: ClusterOptions): Promise<Begun> {
+async function begin(options: ClusterOptions): Promise<StartedCluster> {
   const cluster = await Cluster.start(options);
   const events: { readonly kind: string; readonly text: string }[] = [];
   cluster.onEvent(({ kind, node, text }) => void events.push({ kind, text: `n${node} ${text}` }));
   await cluster.leader({ timeoutMs: 60_000 });
   const client = cluster.client({ timeoutMs: 60_000 });
-  const told = (kind: string): readonly string[] =>
+  const listEvents = (kind: string): readonly string[] =>
     events.filter((event) => event.kind === kind).map(({ text }) => text);
-  return { cluster, client, told };
+  return { cluster, client, listEvents };
 }
 
-function rate(done: number, startedMs: number): number {
+function computeRate(done: number, startedMs: number): number {
   return Math.round((done / (performance.now() - startedMs)) * 1000);
 }
 
-async function rateOver(writers: Writers, run: () => Promise<unknown>): Promise<number> {
+async function measureRate(writers: Writers, run: () => Promise<unknown>): Promise<number> {
   const startedMs = performance.now();
   const { done } = writers;
   await run();
-  return rate(writers.done - done, startedMs);
+  return computeRate(writers.done - done, startedMs);
 }
 
-function commitOf(cluster: ClusterHandle): number {
+function getCommitIndex(cluster: ClusterHandle): number {
   return Math.max(...cluster.view().nodes.map(({ status }) => status?.raft.commit ?? 0));
 }
 
-async function applied(cluster: ClusterHandle, id: number, index: number): Promise<void> {
+async function waitUntilApplied(cluster: ClusterHandle, id: number, index: number): Promise<void> {
   const endMs = performance.now() + CATCH_UP_MS_MAX;
   for (;;) {
     const node = cluster.view().nodes.find((one) => one.id === id);

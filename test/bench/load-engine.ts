@@ -55,13 +55,13 @@ export function boundMiB(engine: EngineKind, dataBytes: number, keys: number): n
   return Math.round(PROCESS_MIB + memtables + cacheBytesMax / 2 ** 20 + tables * OPEN_TABLE_MIB);
 }
 
-/** Puts all keys, makes them durable, and opens the directory again. `tell` gets a line every ten seconds. */
-export function loadEngine(options: EngineLoadOptions, tell: (line: string) => void): EngineLoadResult {
+/** Puts all keys, makes them durable, and opens the directory again. `log` gets a line every ten seconds. */
+export function loadEngine(options: EngineLoadOptions, log: (line: string) => void): EngineLoadResult {
   const { engine, directory, valueBytes } = options;
   const keys = new LoadKeys(options.keys, valueBytes);
   mkdirSync(directory, { recursive: true });
   const store = openStore(engine, directory);
-  const watch = new ResidentWatch(tell);
+  const watch = new ResidentWatch(log);
   const cpu = process.cpuUsage();
   const startedMs = performance.now();
   const checkpoints = new Checkpoints(store);
@@ -70,22 +70,22 @@ export function loadEngine(options: EngineLoadOptions, tell: (line: string) => v
     for (let i = from; i < to; i++) putOne(store, keys, i);
     checkpoints.advance(to);
     store.engine.work();
-    watch.look(() => `${to} keys, ${Math.round((to / (performance.now() - startedMs)) * 1000)}/s`);
+    watch.sample(() => `${to} keys, ${Math.round((to / (performance.now() - startedMs)) * 1000)}/s`);
   }
   checkpoints.finish(keys.count);
   const seconds = (performance.now() - startedMs) / 1000;
   const { user, system } = process.cpuUsage(cpu);
-  while (store.engine.work()) watch.look(() => 'compacting the rest');
+  while (store.engine.work()) watch.sample(() => 'compacting the rest');
   const { stats } = store.engine;
   store.close();
-  const openMs = timeToOpen(engine, directory, keys);
-  watch.look(() => 'open again');
+  const openMs = measureOpenMs(engine, directory, keys);
+  watch.sample(() => 'open again');
   return {
     putsPerSecond: Math.round(keys.count / seconds),
     putsPerCpuSecond: Math.round((keys.count / (user + system)) * 1e6),
     ...watch.report,
     boundMiB: boundMiB(engine, keys.count * keys.entryBytes, keys.count),
-    diskMiB: Math.round(bytesBelow(directory) / 2 ** 20),
+    diskMiB: Math.round(measureDirectoryBytes(directory) / 2 ** 20),
     openMs,
     stats,
   };
@@ -136,7 +136,7 @@ function putOne(store: CheckpointStore, keys: LoadKeys, i: number): void {
 }
 
 /** Measures the time to open the engine and read a key. The value is checked, so that a wrong result cannot count. */
-function timeToOpen(engine: EngineKind, directory: string, keys: LoadKeys): number {
+function measureOpenMs(engine: EngineKind, directory: string, keys: LoadKeys): number {
   const startedMs = performance.now();
   const store = openStore(engine, directory);
   const last = keys.count - 1;
@@ -149,7 +149,7 @@ function timeToOpen(engine: EngineKind, directory: string, keys: LoadKeys): numb
 }
 
 /** Returns the total size of all files below a directory. */
-export function bytesBelow(directory: string): number {
+export function measureDirectoryBytes(directory: string): number {
   let bytes = 0;
   for (const entry of readdirSync(directory, { withFileTypes: true, recursive: true })) {
     if (!entry.isFile()) continue;

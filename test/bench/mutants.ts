@@ -1,7 +1,7 @@
 /** `npm run tool -- mutants` prints a table of all mutants, with the effort that it took to catch each. */
 import { parseArgs } from 'node:util';
 import { MUTANTS } from '../../src/sim/mutants/index.ts';
-import { runHunts } from './hunt.ts';
+import { searchMutants } from './hunt.ts';
 
 const HELP = `Usage: npm run tool -- mutants [options]
 
@@ -30,7 +30,7 @@ const names = MUTANTS.map(({ name }) => name).filter((name) => only === undefine
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 if (values.help) print(HELP);
 else {
-  const result = runHunts(names, Number(values.budget), values.json ? () => undefined : print);
+  const result = searchMutants(names, Number(values.budget), values.json ? () => undefined : print);
   if (values.json) print(JSON.stringify(result));
   if (result.missed.length > 0) process.exitCode = 1;
 }

@@ -28,7 +28,7 @@ export class ResidentWatch {
   }
 
   /** Takes a sample, and prints a line if one is due. `done` describes the progress so far. */
-  look(done: () => string): void {
+  sample(done: () => string): void {
     const mebibytes = Math.round(process.memoryUsage.rss() / MEBIBYTE);
     this.#max = Math.max(this.#max, mebibytes);
     const nowMs = performance.now();
@@ -41,7 +41,7 @@ export class ResidentWatch {
 
   /** Takes samples on a timer until {@link stop} is called. */
   start(done: () => string): void {
-    this.#timer = setInterval(() => this.look(done), 200);
+    this.#timer = setInterval(() => this.sample(done), 200);
   }
 
   stop(): void {

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
-import { nodeOf } from '../support/npm-packages.ts';
+import { installNode } from '../support/npm-packages.ts';
 
 const SEEDS: readonly { readonly profile: ProfileName; readonly count: number }[] = [
   { profile: 'core', count: 400 },
@@ -24,7 +24,7 @@ function printHashes(): void {
     }
 }
 
-async function hashesOf(binary: string): Promise<ReadonlyMap<string, string>> {
+async function collectHashes(binary: string): Promise<ReadonlyMap<string, string>> {
   const file = fileURLToPath(import.meta.url);
   const { stdout } = await promisify(execFile)(binary, [file, '--hashes'], { maxBuffer: OUTPUT_BYTES_MAX });
   const hashes = new Map<string, string>();
@@ -36,11 +36,11 @@ async function hashesOf(binary: string): Promise<ReadonlyMap<string, string>> {
 }
 
 async function compare(versions: readonly string[]): Promise<boolean> {
-  const binaries = [process.execPath, ...versions.map(nodeOf)];
+  const binaries = [process.execPath, ...versions.map(installNode)];
   const names = await Promise.all(
     binaries.map(async (binary) => (await promisify(execFile)(binary, ['--version'])).stdout.trim()),
   );
-  const all = await Promise.all(binaries.map(hashesOf));
+  const all = await Promise.all(binaries.map(collectHashes));
   const [own = new Map<string, string>(), ...others] = all;
   const wanted = SEEDS.flatMap(({ profile, count }) =>
     Array.from({ length: count }, (_, i) => `${profile} ${i + 1}`),

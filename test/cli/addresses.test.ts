@@ -47,7 +47,7 @@ test('checkListen() rejects a public address unless it is allowed', () => {
 });
 
 /** Returns the ids that each node assigns when all are given the same list of addresses. */
-function pictures(addresses: readonly string[]): Map<string, number>[] {
+function assignIdsOnEachNode(addresses: readonly string[]): Map<string, number>[] {
   return addresses.map((own) => {
     const { self, peers } = assignIds(
       own,
@@ -68,7 +68,7 @@ describe('assignIds()', () => {
       ['127.0.0.1:8010', 4],
       ['127.0.0.1:10000', 5],
     ]);
-    for (const picture of pictures(addresses)) expect(picture).toEqual(expected);
+    for (const picture of assignIdsOnEachNode(addresses)) expect(picture).toEqual(expected);
   });
 
   test('accepts a list that includes the node itself', () => {

@@ -16,7 +16,7 @@ const SYNTAX: Syntax = {
   },
 };
 
-function refusal(argv: readonly string[]): { message: string; hint: string } {
+function catchUsageError(argv: readonly string[]): { message: string; hint: string } {
   try {
     readArgs(SYNTAX, argv);
   } catch (error) {
@@ -79,7 +79,7 @@ describe('readArgs()', () => {
     { argv: ['k', '--__proto__=1'], message: 'Unknown option --__proto__ for "get"' },
     { argv: ['k', '--constructor'], message: 'Unknown option --constructor for "get"' },
   ])('rejects $argv: $message', ({ argv, message, hint }) => {
-    const refused = refusal(argv);
+    const refused = catchUsageError(argv);
     expect(refused.message).toBe(message);
     if (hint !== undefined) expect(refused.hint).toEqual(hint);
   });
@@ -111,15 +111,15 @@ describe('Args.integer()', () => {
   });
 });
 
-function timeOf(text: string): number | undefined {
+function parseTime(text: string): number | undefined {
   return new Args([], new Map([['wait', [text]]])).time('wait');
 }
 
 test('Args.time() needs a unit', () => {
-  expect(['500ms', '1h30m'].map(timeOf)).toEqual([500, 5_400_000]);
+  expect(['500ms', '1h30m'].map(parseTime)).toEqual([500, 5_400_000]);
   expect(new Args([], new Map()).time('wait')).toBeUndefined();
   for (const text of ['', '30', '-1s', '30 s'])
-    expect(() => timeOf(text)).toThrow(`Option --wait is "${text}", expected a time such as 500ms`);
+    expect(() => parseTime(text)).toThrow(`Option --wait is "${text}", expected a time such as 500ms`);
 });
 
 test('hasHelpFlag() finds --help anywhere before "--"', () => {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import type { Operation } from '../../src/sim/linearizability/history.ts';
 import { script } from '../sim/linearizability/history-script.ts';
-import { type Ended, runHere } from './fake-context.ts';
+import { type CommandResult, runInProcess } from './fake-context.ts';
 import { formatHistory } from '../support/history.ts';
 
 let folder = '';
@@ -24,9 +24,9 @@ async function check(
   history: readonly Operation[] | string,
   words: readonly string[] = [],
   isTty = false,
-): Promise<Ended> {
+): Promise<CommandResult> {
   writeFileSync(file, typeof history === 'string' ? history : formatHistory(history));
-  return await runHere(['check', file, ...words], { isTty });
+  return await runInProcess(['check', file, ...words], { isTty });
 }
 
 const STALE = script(
@@ -130,15 +130,15 @@ describe('oxide-kv check', () => {
   });
 
   test('rejects a missing file', async () => {
-    expect(await runHere(['check', join(folder, 'nothing')])).toMatchObject({
+    expect(await runInProcess(['check', join(folder, 'nothing')])).toMatchObject({
       code: 2,
       err: expect.stringMatching(/^oxide-kv: Cannot read history: ENOENT: no such file/),
     });
-    expect(await runHere(['check', folder])).toMatchObject({ code: 2 });
+    expect(await runInProcess(['check', folder])).toMatchObject({ code: 2 });
   });
 
   test('reads standard input', async () => {
-    expect(await runHere(['check', '-'], { stdin: formatHistory(STALE) })).toMatchObject({
+    expect(await runInProcess(['check', '-'], { stdin: formatHistory(STALE) })).toMatchObject({
       code: 1,
       out: expect.stringMatching(/^Not linearizable/),
     });
@@ -147,7 +147,7 @@ describe('oxide-kv check', () => {
   test.each([['check'], ['check a b'], ['check a --budget-ms 0'], ['check a --budget']])(
     '%s is a usage error',
     async (line) => {
-      expect(await runHere(line.split(' '))).toMatchObject({ code: 64 });
+      expect(await runInProcess(line.split(' '))).toMatchObject({ code: 64 });
     },
   );
 

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { Cli, cli } from './processes.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-copies-'));
@@ -48,10 +48,10 @@ function copy(from: string, to: string): void {
 }
 
 test('a copy is rejected beside its original, an outdated copy is rejected or caught up, and the store keeps serving', async () => {
-  const base = await freePorts(10);
+  const base = await findFreePorts(10);
   const endpoints = [1, 2, 3].map((node) => `127.0.0.1:${base + 2 * node + 1}`);
   const [first, second, third] = [start(base, 1), start(base, 2), start(base, 3)];
-  await Promise.all([first, second, third].map((node) => node.printed(/Ctrl-C stops/)));
+  await Promise.all([first, second, third].map((node) => node.waitForOutput(/Ctrl-C stops/)));
   const client = await connect(endpoints);
   const write = async (name: string): Promise<void> => {
     for (let i = 0; i < 8; i++) await client.set(`${name}${i}`, name);
@@ -61,8 +61,8 @@ test('a copy is rejected beside its original, an outdated copy is rejected or ca
   await write('b');
 
   const twin = start(base, 2, 4);
-  await twin.printed(/n2 is refused by n1: n2 runs twice: stop the one on a copy/);
-  await first.printed(/refuses a second n2/);
+  await twin.waitForOutput(/n2 is refused by n1: n2 runs twice: stop the one on a copy/);
+  await first.waitForOutput(/refuses a second n2/);
   const startedMs = performance.now();
   await write('c');
   expect(performance.now() - startedMs).toBeLessThan(5000);
@@ -74,18 +74,18 @@ test('a copy is rejected beside its original, an outdated copy is rejected or ca
   await second.stop('SIGKILL');
   copy('copy', 'n2');
   const refilled = start(base, 2);
-  await refilled.printed(/has lost log entries up to \d+ that it had acknowledged: reported by n3/);
-  await refilled.printed(/votes again: the lost entries are restored/);
+  await refilled.waitForOutput(/has lost log entries up to \d+ that it had acknowledged: reported by n3/);
+  await refilled.waitForOutput(/votes again: the lost entries are restored/);
   await refilled.stop('SIGTERM');
 
   // Every node that has seen n2 restart can tell that this copy is older.
   const again = start(base, 2);
-  await again.printed(/starts with term/);
+  await again.waitForOutput(/starts with term/);
   await write('d');
   await again.stop('SIGTERM');
   copy('copy', 'n2');
   const old = start(base, 2);
-  await old.printed(/is refused by n1: n2 runs on an old copy of its data directory, or twice/);
+  await old.waitForOutput(/is refused by n1: n2 runs on an old copy of its data directory, or twice/);
   await write('e');
   const status = await cli(['status', '-e', endpoints.join()]);
   expect(status.out).toMatch(/n2: It is refused by n3: n2 runs on an old copy .* "oxide-kv member remove 2"/);

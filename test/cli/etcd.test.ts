@@ -14,8 +14,8 @@ import { run as runKv } from '../../src/cli/main.ts';
 import { expandAddress } from '../../src/cli/test-server.ts';
 import { listenOn } from '../../src/net/listen.ts';
 import { AUTHORITY, NODE, STRANGER } from '../support/certificates.ts';
-import { freePorts } from '../support/ports.ts';
-import { type FakeContext, fakeContext } from './fake-context.ts';
+import { findFreePorts } from '../support/ports.ts';
+import { type FakeContext, createFakeContext } from './fake-context.ts';
 
 const READY = 'ready to serve client requests';
 const folder = mkdtempSync(join(tmpdir(), 'oxide-etcd-'));
@@ -23,7 +23,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /** Starts a server until the end of the test, and waits for its ready line. */
 async function start(line: string, env: Record<string, string> = {}): Promise<FakeContext> {
-  const context = fakeContext({ env });
+  const context = createFakeContext({ env });
   const signals = new EventTarget();
   const stopped = once(signals, 'stop').then(() => undefined);
   const ended = run(line.split(/\s+/), {
@@ -103,7 +103,7 @@ describe('flags', () => {
     ['--watch-progress-notify-interval 5', 1, 'expected a time'],
     ['--time paused', 1, 'expected running or stopped'],
   ])('%s exits with %i: %s', async (line, code, message) => {
-    const context = fakeContext({ env: { ETCD_LOG_LEVEL: 'warn' } });
+    const context = createFakeContext({ env: { ETCD_LOG_LEVEL: 'warn' } });
     expect(await run(line.split(' '), context)).toBe(code);
     expect(context.errSink.text).toContain(message);
     expect(context.outSink.text).toBe('');
@@ -113,7 +113,7 @@ describe('flags', () => {
     ['-version', /^etcd Version: 3\.\d+\.\d+\nGit SHA: .+\nGo Version: .+\nGo OS\/Arch: \w+\/\w+\n$/],
     ['--name a -h', /^Usage: oxide-etcd \[flags\]\n[^]*--listen-client-urls[^]*Examples:/],
   ])('%s prints to standard output, whatever the variables say', async (line, pattern) => {
-    const context = fakeContext({ env: { ETCD_DEBUG: 'maybe' } });
+    const context = createFakeContext({ env: { ETCD_DEBUG: 'maybe' } });
     expect(await run(line.split(' '), context)).toBe(0);
     expect(context.outSink.text).toMatch(pattern);
   });
@@ -121,7 +121,7 @@ describe('flags', () => {
 
 describe('a server', () => {
   test('serves each URL, says what it ignores, and leaves its data directory alone', async () => {
-    const port = await freePorts(4);
+    const port = await findFreePorts(4);
     const data = mkdtempSync(join(folder, 'data'));
     const { errSink, outSink } = await start(
       `-name one --data-dir=${data} -listen-client-urls http://localhost:${port},http://127.0.0.1:${port},http://:${port + 1}
@@ -160,7 +160,7 @@ describe('a server', () => {
   });
 
   test('requires the client certificates of --trusted-ca-file on https URLs only', async () => {
-    const port = await freePorts(2);
+    const port = await findFreePorts(2);
     const flags = Object.entries({
       'cert-file': NODE.cert,
       'key-file': NODE.key,
@@ -217,7 +217,7 @@ describe('a server', () => {
     writeFileSync(other, '');
     await start(`--listen-client-urls unix://${socketPath}`);
     for (const path of [socketPath, other])
-      expect(await run([`--listen-client-urls=unix://${path}`], fakeContext({}))).toBe(1);
+      expect(await run([`--listen-client-urls=unix://${path}`], createFakeContext({}))).toBe(1);
     expect(await send('http://localhost/v3/cluster/member/list', { socketPath }, '{}')).toContain(
       `unix://${socketPath}`,
     );
@@ -237,11 +237,11 @@ describe('a server', () => {
     ],
     [runKv, 'serve --test --client-port TAKEN', 'is taken'],
   ])('fails if a port is taken, and frees its other ports (%#)', async (program, line, message) => {
-    const port = await freePorts(2);
+    const port = await findFreePorts(2);
     const [holder, successor] = [createServer(), createServer()];
     onTestFinished(() => [holder, successor].forEach((server) => void server.close()));
     await listenOn(holder, { host: '127.0.0.1', port });
-    const context = fakeContext({});
+    const context = createFakeContext({});
     const words = line.replace('TAKEN', String(port)).replace('FREE', String(port + 1));
     expect(await program(words.split(' '), context)).toBe(1);
     expect(context.errSink.text).toContain(message);

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { printWarnings } from '../../src/cli/event-line.ts';
-import { fakeContext } from './fake-context.ts';
+import { createFakeContext } from './fake-context.ts';
 
 test("printWarnings() prints the time and node for a node's warning, and only the text for a warning about the machine", () => {
   const events: readonly ClusterEvent[] = [
@@ -24,7 +24,7 @@ test("printWarnings() prints the time and node for a node's warning, and only th
     },
     { atMs: 1600, node: 2, level: 1, kind: 'role', text: 'leader ⇒ follower', detail: { kind: 'notice' } },
   ];
-  const { err, errSink } = fakeContext({});
+  const { err, errSink } = createFakeContext({});
   const source = {
     onEvent(listener: (event: ClusterEvent) => void) {
       for (const event of events) listener(event);

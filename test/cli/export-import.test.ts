@@ -22,7 +22,7 @@ import { Cluster } from '../../src/index.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
 import { run } from '../../src/cli/main.ts';
 import { openOutput } from '../../src/cli/output-file.ts';
-import { type Ended, fakeContext, runHere } from './fake-context.ts';
+import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
 let folder = '';
 let cluster: Cluster;
@@ -42,17 +42,17 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-async function cli(words: readonly string[], stdin = ''): Promise<Ended> {
-  return await runHere(words, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
+async function cli(words: readonly string[], stdin = ''): Promise<CommandResult> {
+  return await runInProcess(words, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
 }
 
-async function rows(prefix: string): Promise<readonly (readonly [string, string])[]> {
+async function scanKeyValues(prefix: string): Promise<readonly (readonly [string, string])[]> {
   const list = await client.scan(prefix, { limit: 10_000 });
   return list.map(({ key, value }) => [latin1(key), latin1(value)] as const);
 }
 
 /** Returns the remaining time to live of each key in an export. */
-function timesIn(lines: string): readonly unknown[] {
+function parseTtls(lines: string): readonly unknown[] {
   const list = lines.trimEnd().split('\n');
   return list.map((line): unknown => Object(JSON.parse(line)).ttlMs);
 }
@@ -69,7 +69,7 @@ describe('oxide-kv export and import', () => {
     ];
     writeFileSync(text, lines.join('\n'));
     expect(await cli(['import', text])).toEqual({ code: 0, out: 'Imported 4 keys\n', err: '' });
-    const stored = await rows('trip/');
+    const stored = await scanKeyValues('trip/');
     expect(stored).toEqual([
       ['trip/a', 'twice'],
       ['trip/Ã¤', ''],
@@ -88,7 +88,7 @@ describe('oxide-kv export and import', () => {
     }
     expect((await cli(['import', '-'], readFileSync(file, 'utf8'))).code).toBe(0);
     expect((await cli(['import', file])).code).toBe(0);
-    expect(await rows('trip/')).toEqual(stored);
+    expect(await scanKeyValues('trip/')).toEqual(stored);
   });
 
   test('many keys and large values are transferred in batches and pages', async () => {
@@ -126,17 +126,17 @@ describe('oxide-kv export and import', () => {
     await client.set('time/brief', '1', { ttlMs: 60_000 });
     await client.set('time/stays', '1');
     await client.set('later', '1'); // This write marks the earlier writes as committed.
-    const [left, none] = timesIn((await cli(['export', '-', '--prefix', 'time/'])).out);
+    const [left, none] = parseTtls((await cli(['export', '-', '--prefix', 'time/'])).out);
     expect(left).toBeGreaterThan(30_000);
     expect(left).toBeLessThanOrEqual(60_000);
     expect(none).toBeUndefined();
     const onDisk = await cli(['inspect', join(cluster.dataDir, 'node-1'), '--keys', 'time/']);
     for (const copy of [onDisk, await cli(['scan', 'time/', '--json'])]) {
-      expect(timesIn(copy.out)).toEqual([expect.any(Number), undefined]);
+      expect(parseTtls(copy.out)).toEqual([expect.any(Number), undefined]);
       await client.clear('time/');
       const short = copy.out.replace(/"ttlMs":\d+/, '"ttlMs":100');
       expect((await cli(['import', '-'], short)).code).toBe(0);
-      await expect.poll(() => rows('time/')).toEqual([['time/stays', '1']]);
+      await expect.poll(() => scanKeyValues('time/')).toEqual([['time/stays', '1']]);
     }
   });
 
@@ -162,7 +162,7 @@ describe('oxide-kv export and import', () => {
         'line 8: "key" is not well-formed text; line 9: "key" has 65537 bytes, at most 65536; ' +
         'line 10: "ttlMs" is not a time to live in milliseconds\n',
     );
-    expect(await rows('bad/')).toEqual([]);
+    expect(await scanKeyValues('bad/')).toEqual([]);
     const backup = join(folder, 'backup.db');
     await cli(['snapshot', 'save', backup]);
     const snapshot = await cli(['import', backup]);
@@ -239,7 +239,7 @@ describe('oxide-kv export and import', () => {
   });
 
   test('an incomplete file is removed when the process exits', async () => {
-    const context = fakeContext({});
+    const context = createFakeContext({});
     const own = join(folder, 'ended');
     mkdirSync(own);
     const file = openOutput(join(own, 'a'), context, context.watchSignals());
@@ -253,7 +253,7 @@ describe('oxide-kv export and import', () => {
   test.each([[['export', '-']], [['snapshot', 'save', '-']]])(
     '%j fails when its reader has closed the pipe',
     async (words) => {
-      const context = fakeContext({ env: { OXIDE_KV_ENDPOINT: endpoint } });
+      const context = createFakeContext({ env: { OXIDE_KV_ENDPOINT: endpoint } });
       context.outSink.breakPipe();
       expect(await run(words, context)).toBe(1);
       expect(context.errSink.text).toBe(
@@ -278,9 +278,9 @@ describe('oxide-kv export and import', () => {
     expect((await cli(['import', '-', '--dry-run', '--prefix', 'part/'], lines)).out).toBe(
       'All 2 lines are valid; 1 key would be set\n',
     );
-    expect(await rows('part/')).toEqual([]);
+    expect(await scanKeyValues('part/')).toEqual([]);
     expect((await cli(['import', '-', '--prefix', 'part/'], lines)).out).toBe('Imported 1 key\n');
-    expect(await rows('other/')).toEqual([]);
+    expect(await scanKeyValues('other/')).toEqual([]);
   });
 
   test('reports errors of the operating system', async () => {

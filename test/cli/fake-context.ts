@@ -56,20 +56,23 @@ export interface FakeOptions {
 }
 
 /** The exit code and the output of a command. */
-export interface Ended {
+export interface CommandResult {
   readonly code: number;
   readonly out: string;
   readonly err: string;
 }
 
 /** Runs one command line to its end. A child process takes ten times as long, so use `processes.ts` only where one is needed. */
-export async function runHere(argv: readonly string[], options: FakeOptions = {}): Promise<Ended> {
-  const context = fakeContext(options);
+export async function runInProcess(
+  argv: readonly string[],
+  options: FakeOptions = {},
+): Promise<CommandResult> {
+  const context = createFakeContext(options);
   const code = await run(argv, context);
   return { code, out: context.outSink.text, err: context.errSink.text };
 }
 
-export function fakeContext(options: FakeOptions): FakeContext {
+export function createFakeContext(options: FakeOptions): FakeContext {
   const outSink = new MemorySink(options.isTty);
   const errSink = new MemorySink(options.isTty);
   return {
@@ -79,13 +82,13 @@ export function fakeContext(options: FakeOptions): FakeContext {
     err: new CliOutput(errSink),
     env: options.env ?? {},
     stdinIsTty: options.isTty === true,
-    readStdin: (bytesMax) => readAll(parts(Buffer.from(options.stdin ?? '')), bytesMax),
+    readStdin: (bytesMax) => readAll(splitIntoChunks(Buffer.from(options.stdin ?? '')), bytesMax),
     watchSignals: () => ({ stopped: new Promise(() => {}), isStopped: false, release: () => {} }),
   };
 }
 
 /** Yields small chunks first, so that characters and lines are split, and then ever larger chunks. */
-async function* parts(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+async function* splitIntoChunks(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   await Promise.resolve();
   let from = 0;
   for (let size = 3; from < bytes.length; size += size >> 1) {

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { fillDirectory } from './offline/support.ts';
-import { type Ended, runHere } from './fake-context.ts';
+import { type CommandResult, runInProcess } from './fake-context.ts';
 
 let folder = '';
 
@@ -18,19 +18,19 @@ afterAll(() => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-function directory(name: string, kind: 'memory' | 'lsm' = 'memory'): string {
+function createDirectory(name: string, kind: 'memory' | 'lsm' = 'memory'): string {
   const path = join(folder, name);
   fillDirectory(new NodeFileSystem(), path, kind);
   return path;
 }
 
-async function inspect(words: readonly string[], isTty = false): Promise<Ended> {
-  return await runHere(['inspect', ...words], { isTty });
+async function inspect(words: readonly string[], isTty = false): Promise<CommandResult> {
+  return await runInProcess(['inspect', ...words], { isTty });
 }
 
 describe('oxide-kv inspect', () => {
   test('reports the contents of a directory', async () => {
-    const path = directory('memory');
+    const path = createDirectory('memory');
     expect(await inspect([path, '--verify'])).toEqual({
       code: 0,
       out: [
@@ -54,7 +54,7 @@ describe('oxide-kv inspect', () => {
   });
 
   test('reports an LSM tree, as text and as JSON', async () => {
-    const path = directory('lsm', 'lsm');
+    const path = createDirectory('lsm', 'lsm');
     const { code, out } = await inspect([path]);
     expect(code).toBe(0);
     expect(out).toContain(
@@ -81,7 +81,7 @@ describe('oxide-kv inspect', () => {
   });
 
   test('reports all damage with file and offset, and exits with 1', async () => {
-    const path = directory('damaged');
+    const path = createDirectory('damaged');
     const file = join(path, 'wal', '000001.wal');
     const bytes = readFileSync(file);
     bytes[100] = (bytes[100] ?? 0) ^ 1;
@@ -99,7 +99,7 @@ describe('oxide-kv inspect', () => {
   });
 
   test('says when a process uses the directory, and that its last bytes may still be being written', async () => {
-    const path = directory('used');
+    const path = createDirectory('used');
     writeFileSync(join(path, 'LOCK.1.local.0a1b2c3d.host'), '');
     const lock = await DirectoryLock.take(path);
     appendFileSync(join(path, 'wal', '000002.wal'), 'half');
@@ -116,8 +116,8 @@ describe('oxide-kv inspect', () => {
     const cluster = join(folder, 'cluster');
     mkdirSync(cluster);
     writeFileSync(join(cluster, 'cluster.json'), '{}');
-    directory('cluster/node-2');
-    directory('cluster/node-10');
+    createDirectory('cluster/node-2');
+    createDirectory('cluster/node-10');
     const { code, out } = await inspect([`${cluster}/`]);
     expect(code).toBe(0);
     expect(out.match(/^Data directory .*$/gm)).toEqual(
@@ -138,14 +138,14 @@ describe('oxide-kv inspect', () => {
   });
 
   test.each([['inspect'], ['inspect a b'], ['inspect a --verfy']])('%s is a usage error', async (line) => {
-    expect(await runHere(line.split(' '))).toMatchObject({ code: 64 });
+    expect(await runInProcess(line.split(' '))).toMatchObject({ code: 64 });
   });
 
   test('shows a progress bar on a terminal, and removes it at the end', async () => {
     let nowMs = 0;
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
     try {
-      const { err } = await inspect([directory('bar'), '--verify'], true);
+      const { err } = await inspect([createDirectory('bar'), '--verify'], true);
       expect(err).toMatch(/\r▓+░+ +\d+% {2}408 B of 1\.1 KiB {2}wal\/000001\.wal/);
       expect(err.endsWith('\r\u001b[K')).toBe(true);
     } finally {

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { SaveWatcher } from '../../src/cli/save-watcher.ts';
 import { SKELETON } from '../../src/demo/lab/skeleton.ts';
-import { type FakeContext, fakeContext, runHere } from './fake-context.ts';
+import { type FakeContext, createFakeContext, runInProcess } from './fake-context.ts';
 
 /** Returns the path of a `raft.ts` in a folder that exists until the test ends. */
 function createNode(source?: string): string {
@@ -19,7 +19,7 @@ function createNode(source?: string): string {
 
 /** Starts the command in a terminal. `interrupt` is Ctrl-C, and resolves with the exit code. */
 function startLab(words: readonly string[]): FakeContext & { interrupt(): Promise<number> } {
-  const context = fakeContext({ isTty: true });
+  const context = createFakeContext({ isTty: true });
   const signal = new AbortController();
   const stopped = new Promise<void>((resolve) => signal.signal.addEventListener('abort', () => resolve()));
   const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
@@ -34,11 +34,14 @@ function startLab(words: readonly string[]): FakeContext & { interrupt(): Promis
 
 test('init writes the skeleton, and never replaces a file', async () => {
   const path = createNode();
-  expect(await runHere(['lab', path])).toMatchObject({ code: 64, err: expect.stringContaining('lab init') });
-  expect(await runHere(['lab', 'init', path])).toMatchObject({ code: 0, err: '' });
+  expect(await runInProcess(['lab', path])).toMatchObject({
+    code: 64,
+    err: expect.stringContaining('lab init'),
+  });
+  expect(await runInProcess(['lab', 'init', path])).toMatchObject({ code: 0, err: '' });
   expect(readFileSync(path, 'utf8')).toBe(SKELETON);
   writeFileSync(path, 'my work');
-  expect(await runHere(['lab', 'init', path])).toMatchObject({
+  expect(await runInProcess(['lab', 'init', path])).toMatchObject({
     code: 1,
     err: expect.stringContaining('exists'),
   });
@@ -46,7 +49,7 @@ test('init writes the skeleton, and never replaces a file', async () => {
 });
 
 test('--json checks once with the given seed, also in a terminal', async () => {
-  const { code, out, err } = await runHere(['lab', createNode(SKELETON), '--json', '--seed', '7'], {
+  const { code, out, err } = await runInProcess(['lab', createNode(SKELETON), '--json', '--seed', '7'], {
     isTty: true,
   });
   expect({ code, err }).toEqual({ code: 1, err: '' });
@@ -56,7 +59,10 @@ test('--json checks once with the given seed, also in a terminal', async () => {
 test('NO_COLOR removes the colours, and the report is printed even if the page cannot be written', async () => {
   const path = createNode(SKELETON.replace('this.io = io;', "io.setTimer('election', 150);"));
   mkdirSync(path.replace(/ts$/, 'failure.html'));
-  const { code, out, err } = await runHere(['lab', path, '--once'], { isTty: true, env: { NO_COLOR: '1' } });
+  const { code, out, err } = await runInProcess(['lab', path, '--once'], {
+    isTty: true,
+    env: { NO_COLOR: '1' },
+  });
   expect(code).toBe(1);
   expect(out).toMatch(/^✗ Stage 1/);
   expect(out).not.toContain('\u001b');
@@ -86,7 +92,7 @@ test('Ctrl-C ends a single check with 130', async () => {
 
 test('a Ctrl-C that reaches the worker first is not blamed on the node', async () => {
   const path = createNode(`Function("process.kill(process.pid, 'SIGINT')")();`);
-  expect(await runHere(['lab', path])).toMatchObject({ code: 130, out: '' });
+  expect(await runInProcess(['lab', path])).toMatchObject({ code: 130, out: '' });
 });
 
 test('the watcher follows a path through saves by rename, and notices a save before it knew the file', async () => {

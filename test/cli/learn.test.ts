@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { chooseOpener } from '../../src/cli/open-browser.ts';
-import { type FakeOptions, type MemorySink, fakeContext, runHere } from './fake-context.ts';
+import { type FakeOptions, type MemorySink, createFakeContext, runInProcess } from './fake-context.ts';
 import { Cli } from './processes.ts';
 
 /** Runs the command in this process until the test ends. Returns its output once it is serving. */
 async function startLearn(words: readonly string[], options: FakeOptions): Promise<MemorySink> {
-  const context = fakeContext(options);
+  const context = createFakeContext(options);
   const ended = run(['learn', '--port', '0', ...words], context);
   onTestFinished(async () => {
     context.outSink.breakPipe();
@@ -22,11 +22,11 @@ async function startLearn(words: readonly string[], options: FakeOptions): Promi
 
 test('serves the page on loopback until Ctrl-C, and says why a second server cannot start', async () => {
   const learn = new Cli(['learn', '--port', '0']);
-  const [, address = '', port = ''] = await learn.printed(
+  const [, address = '', port = ''] = await learn.waitForOutput(
     /^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/,
   );
   expect(await (await fetch(address)).text()).toContain('<title>');
-  expect((await runHere(['learn', '--port', port])).err).toMatch(/EADDRINUSE.*another --host or --port/);
+  expect((await runInProcess(['learn', '--port', port])).err).toMatch(/EADDRINUSE.*another --host or --port/);
   expect(await learn.stop('SIGINT')).toMatchObject({ end: 0, err: '' });
 });
 

@@ -1,7 +1,7 @@
 /** Tests the output and exit codes of `oxide-kv lesson`. Its checks are tested in test/demo/lessons. */
 import { expect, test } from 'vitest';
 import { levelIn } from '../../src/demo/lessons/level-link.ts';
-import { runHere } from './fake-context.ts';
+import { runInProcess } from './fake-context.ts';
 
 const LEVEL = `# Away with n1
 # cluster: 3 nodes, seed 1, n1 n2 first
@@ -17,7 +17,7 @@ run until leader n2
 `;
 
 test('check exits with 0 for a valid level', async () => {
-  const { code, out, err } = await runHere(['lesson', 'check', '-'], { stdin: LEVEL });
+  const { code, out, err } = await runInProcess(['lesson', 'check', '-'], { stdin: LEVEL });
   expect(out).toMatch(
     /^ok {5}The solution solves the level after \d+ ms: leader n2\nok {5}Without "crash n1" \(line \d+\), the solution does not solve the level\n$/,
   );
@@ -27,7 +27,7 @@ test('check exits with 0 for a valid level', async () => {
 
 test('check exits with 1 if the solution has an unnecessary action, also with --json', async () => {
   const stdin = LEVEL.replace('crash n1', 'heal\ncrash n1');
-  const { code, out } = await runHere(['lesson', 'check', '-', '--json'], { stdin });
+  const { code, out } = await runInProcess(['lesson', 'check', '-', '--json'], { stdin });
   const rows: readonly unknown[] = out
     .trimEnd()
     .split('\n')
@@ -44,23 +44,23 @@ test.each([
   [['lesson', 'check', 'no-such-file'], 'Cannot read the level: ENOENT'],
   [['lesson', 'check'], '"lesson" needs FILE'],
 ])('%j says what is wrong, and exits with 64', async (argv, why) => {
-  const { code, err } = await runHere(argv, { stdin: LEVEL.replace('goal: leader', 'goal: leadr') });
+  const { code, err } = await runInProcess(argv, { stdin: LEVEL.replace('goal: leader', 'goal: leadr') });
   expect(err).toContain(why);
   expect(code).toBe(64);
 });
 
 test('link prints a link that contains the level, and rejects a file that is not a level', async () => {
-  const { code, out } = await runHere(['lesson', 'link', '-'], { stdin: LEVEL });
+  const { code, out } = await runInProcess(['lesson', 'link', '-'], { stdin: LEVEL });
   expect(code).toBe(0);
   const [, address = ''] = out.trimEnd().split('#');
   expect((await levelIn(address)).title).toBe('Away with n1');
-  const wrong = await runHere(['lesson', 'link', '-'], { stdin: LEVEL.replace('# goal', '# gaol') });
+  const wrong = await runInProcess(['lesson', 'link', '-'], { stdin: LEVEL.replace('# goal', '# gaol') });
   expect(wrong).toMatchObject({ code: 64, out: '' });
   expect(wrong.err).toContain('line 5: There is no header "gaol": did you mean "goal"?');
 });
 
 test('a mistyped action is named, and not taken for the file', async () => {
-  const { code, err } = await runHere(['lesson', 'chek', 'my-level.txt']);
+  const { code, err } = await runInProcess(['lesson', 'chek', 'my-level.txt']);
   expect(err).toContain('There is no action "chek"');
   expect(code).toBe(64);
 });

@@ -17,10 +17,10 @@ import {
   convertConnectError,
 } from '../../src/cli/store.ts';
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
-import { type Ended, fakeContext, runHere } from './fake-context.ts';
+import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
-async function runLine(line: string): Promise<Ended> {
-  return await runHere(line === '' ? [] : line.split(' '));
+async function runLine(line: string): Promise<CommandResult> {
+  return await runInProcess(line === '' ? [] : line.split(' '));
 }
 
 describe('help', () => {
@@ -227,23 +227,23 @@ function args(...argv: string[]): Args {
 describe('data', () => {
   test('values are text, base64, or standard input exactly as it comes', async () => {
     const bytes = new Uint8Array([0, 255, 10, 1, 2]);
-    const context = fakeContext({ stdin: bytes });
+    const context = createFakeContext({ stdin: bytes });
     expect(await readValue('é', 'VALUE', args(), context)).toEqual(new Uint8Array([0xc3, 0xa9]));
     expect(await readValue('AP8K', 'VALUE', args('--base64'), context)).toEqual(new Uint8Array([0, 255, 10]));
     expect(await readValue('-', 'VALUE', args(), context)).toEqual(bytes);
-    const encoded = fakeContext({ stdin: Buffer.from('AP8K\nAQI=\n') });
+    const encoded = createFakeContext({ stdin: Buffer.from('AP8K\nAQI=\n') });
     expect(await readValue('-', 'VALUE', args('--base64'), encoded)).toEqual(bytes);
     expect(readKey('AP8=', args('--base64-key'))).toEqual(new Uint8Array([0, 255]));
   });
 
   test('standard input over the limit is rejected', async () => {
-    const context = fakeContext({ stdin: new Uint8Array(11) });
+    const context = createFakeContext({ stdin: new Uint8Array(11) });
     await expect(context.readStdin(10)).rejects.toMatchObject({ code: 'too_large' });
     await expect(context.readStdin(11)).resolves.toHaveLength(11);
   });
 
   test.each(['a', 'abc', 'ab=c', 'a===', '_-AA', 'AA A'])('"%s" is not base64', async (text) => {
-    await expect(readValue(text, 'VALUE', args('--base64'), fakeContext({}))).rejects.toThrow(
+    await expect(readValue(text, 'VALUE', args('--base64'), createFakeContext({}))).rejects.toThrow(
       'VALUE is not base64',
     );
   });
@@ -262,7 +262,7 @@ describe('data', () => {
   });
 });
 
-function planOf(line: string): SingleNodeOptions {
+function parseNodeLine(line: string): SingleNodeOptions {
   return parseNodeOptions(readArgs(node, `--addr a:1 --insecure-listen ${line}`.split(' ')));
 }
 
@@ -271,7 +271,7 @@ function read(...more: readonly string[]): SingleNodeOptions {
   return parseNodeOptions(readArgs(node, ['--addr', 'localhost:1', ...more]));
 }
 
-function placesOf(...words: readonly string[]): readonly unknown[] {
+function parseAddresses(...words: readonly string[]): readonly unknown[] {
   const plan = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--insecure-listen', ...words]));
   expect([plan.addr, plan.clientAddr]).toEqual(['kv-0:8001', 'kv-0:9001']);
   return [plan.listen, plan.clientListen];
@@ -290,28 +290,32 @@ describe('node: parseNodeOptions()', () => {
     expect(plan.clientAddr).toBe('127.0.0.1:9002');
     expect(plan.dataDir).toMatch(/[/\\]oxide-kv-node-127\.0\.0\.1-8002$/);
     expect(plan).toMatchObject({ electionMs: 250, heartbeatMs: 50, snapshotEntries: 100_000 });
-    expect(planOf('--connections-per-address 200').connectionsPerAddress).toBe(200);
+    expect(parseNodeLine('--connections-per-address 200').connectionsPerAddress).toBe(200);
   });
 
   test('accepts a cluster name if the nodes have explicit ids', () => {
-    expect(planOf('--id 2 --peers b:1 c:1').clusterName).toBeUndefined();
-    expect(planOf('--cluster blue-1 --id 2 --peers 1=b:1,3=c:1').clusterName).toBe('blue-1');
-    expect(planOf('--cluster blue-1').clusterName).toBe('blue-1');
-    expect(() => planOf('--cluster blue-1 --id 2 --peers b:1 c:1')).toThrow('Option --cluster needs ids');
+    expect(parseNodeLine('--id 2 --peers b:1 c:1').clusterName).toBeUndefined();
+    expect(parseNodeLine('--cluster blue-1 --id 2 --peers 1=b:1,3=c:1').clusterName).toBe('blue-1');
+    expect(parseNodeLine('--cluster blue-1').clusterName).toBe('blue-1');
+    expect(() => parseNodeLine('--cluster blue-1 --id 2 --peers b:1 c:1')).toThrow(
+      'Option --cluster needs ids',
+    );
     for (const name of ['a,b', '1=a', '.a', 'x'.repeat(65)]) {
-      expect(() => planOf(`--cluster ${name}`)).toThrow(
+      expect(() => parseNodeLine(`--cluster ${name}`)).toThrow(
         `Option --cluster is "${name}", expected 1 to 64 letters`,
       );
     }
   });
 
   test('parses the options of a node that joins a running cluster', () => {
-    const unnamed = planOf('--join --id 4 --peers c:1 b:1 127.0.0.1:1');
+    const unnamed = parseNodeLine('--join --id 4 --peers c:1 b:1 127.0.0.1:1');
     expect(unnamed).toMatchObject({ join: true, id: 4 });
     // The peers keep the ids of the initial members, which did not count this node.
     expect(unnamed.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual(['1 127.0.0.1:1', '2 b:1', '3 c:1']);
-    expect(planOf('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([{ id: 7, addr: 'b:1' }]);
-    expect(planOf('--peers b:1').join).toBe(false);
+    expect(parseNodeLine('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([
+      { id: 7, addr: 'b:1' },
+    ]);
+    expect(parseNodeLine('--peers b:1').join).toBe(false);
     const refusals: readonly (readonly [string, string])[] = [
       ['--join --peers 1=b:1', 'Peers with ids need --id for this node too'],
       ['--join --id 4', 'Option --join needs --peers'],
@@ -320,7 +324,7 @@ describe('node: parseNodeOptions()', () => {
       ['--join --id 4 --peers b:1 a:1', 'Option --id is 4, but there are 2 nodes'],
       ['--join --id 4 --cluster blue --peers b:1', 'Option --cluster needs ids'],
     ];
-    for (const [line, says] of refusals) expect(() => planOf(line)).toThrow(says);
+    for (const [line, says] of refusals) expect(() => parseNodeLine(line)).toThrow(says);
   });
 
   test('a short election timeout shortens the heartbeat with it', () => {
@@ -329,7 +333,7 @@ describe('node: parseNodeOptions()', () => {
   });
 
   test('a removed initial member rejoins when it is listed among the initial members', () => {
-    expect(planOf('--join --id 1 --peers c:1 b:1 a:1')).toMatchObject({
+    expect(parseNodeLine('--join --id 1 --peers c:1 b:1 a:1')).toMatchObject({
       id: 1,
       addr: 'a:1',
       peers: [
@@ -339,7 +343,7 @@ describe('node: parseNodeOptions()', () => {
       join: true,
       wasFounder: true,
     });
-    expect(planOf('--join --id 4 --peers b:1 c:1 d:1').wasFounder).toBeUndefined();
+    expect(parseNodeLine('--join --id 4 --peers b:1 c:1 d:1').wasFounder).toBeUndefined();
   });
 
   test.each([
@@ -350,16 +354,16 @@ describe('node: parseNodeOptions()', () => {
     '--no-forward',
     '--id 1',
   ])('an initial member that lost its disk rejoins with its original options: %s', (line) => {
-    const { join, ...before } = planOf(line);
+    const { join, ...before } = parseNodeLine(line);
     expect(join).toBe(false);
-    expect(planOf(`${line} --join`)).toEqual({ ...before, join: true, wasFounder: true });
+    expect(parseNodeLine(`${line} --join`)).toEqual({ ...before, join: true, wasFounder: true });
   });
 
   test('listens on the advertised address, unless another one is given', () => {
-    expect(placesOf()).toEqual(['kv-0:8001', 'kv-0:9001']);
-    expect(placesOf('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '0.0.0.0:9001']);
-    expect(placesOf('--listen', '[::]:1', '--client-listen', '::1')).toEqual(['[::]:1', '[::1]:9001']);
-    expect(() => placesOf('--listen', 'h:1', '--client-listen', 'h:1')).toThrow('cannot both use h:1');
+    expect(parseAddresses()).toEqual(['kv-0:8001', 'kv-0:9001']);
+    expect(parseAddresses('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '0.0.0.0:9001']);
+    expect(parseAddresses('--listen', '[::]:1', '--client-listen', '::1')).toEqual(['[::]:1', '[::1]:9001']);
+    expect(() => parseAddresses('--listen', 'h:1', '--client-listen', 'h:1')).toThrow('cannot both use h:1');
     // The node listens on loopback, so no other machine can reach it, whatever name it advertises.
     const inside = readArgs(node, ['--addr', 'kv-0:8001', '--listen', '127.0.0.1']);
     expect(parseNodeOptions(inside).listen).toBe('127.0.0.1:8001');

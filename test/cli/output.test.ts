@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { computeEditDistance, findNearestWord } from '../../src/lib/nearest.ts';
 import { CliOutput, FileSink, formatSafeJson } from '../../src/cli/output.ts';
-import { MemorySink, fakeContext } from './fake-context.ts';
+import { MemorySink, createFakeContext } from './fake-context.ts';
 
 describe('Output', () => {
   test('a broken pipe drops the rest, resolves closed, and lets flush() pass', async () => {
@@ -21,7 +21,7 @@ describe('Output', () => {
 
   test('output lost to a full disk is reported, and fails the command', async () => {
     const descriptor = openSync('/dev/full', 'w');
-    const context = { ...fakeContext({}), out: new CliOutput(new FileSink(descriptor)) };
+    const context = { ...createFakeContext({}), out: new CliOutput(new FileSink(descriptor)) };
     expect(await run(['--version'], context)).toBe(1);
     expect(context.errSink.text).toMatch(/^oxide-kv: Cannot write to standard output: ENOSPC/);
     closeSync(descriptor);

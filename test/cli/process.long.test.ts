@@ -7,9 +7,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { until } from '../cluster/support.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { openPty } from '../support/pty.ts';
-import { runHere } from './fake-context.ts';
+import { runInProcess } from './fake-context.ts';
 import { BIN, Cli } from './processes.ts';
 
 const directory = await mkdtemp(join(tmpdir(), 'oxide-kv-cli-'));
@@ -18,7 +18,7 @@ afterAll(() => rm(directory, { recursive: true, force: true }));
 test.each(['node', 'serve'])(
   '%s exits with an error when its disk has failed permanently',
   async (command) => {
-    const port = await freePorts(2);
+    const port = await findFreePorts(2);
     const data = join(directory, `failing-${command}`);
     const isNode = command === 'node';
     const client = `127.0.0.1:${isNode ? port + 1 : port}`;
@@ -26,11 +26,11 @@ test.each(['node', 'serve'])(
       ? ['--addr', `127.0.0.1:${port}`, '--client-addr', client]
       : ['--nodes', '1', '--client-port', String(port)];
     const server = new Cli([command, '--json', '--data', data, ...place]);
-    await server.printed(/"event":"ready"/);
+    await server.waitForOutput(/"event":"ready"/);
     const env = { OXIDE_KV_ENDPOINT: client };
-    expect(await runHere(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
+    expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
     await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
-    expect(await runHere(['snapshot'], { env })).toMatchObject({ code: 1 });
+    expect(await runInProcess(['snapshot'], { env })).toMatchObject({ code: 1 });
     const said = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
     expect(await server.finished).toMatchObject({ end: 1, out: said });
   },
@@ -58,7 +58,7 @@ test('a server stops when the npx process that started it is killed', async () =
 });
 
 test('node: an address may change with --cluster, and without it the data directory is rejected at the new address', async () => {
-  const base = await freePorts(4);
+  const base = await findFreePorts(4);
   const path = join(directory, 'moved');
   const start = (port: number, ...more: readonly string[]): Cli =>
     new Cli(
@@ -69,9 +69,9 @@ test('node: an address may change with --cluster, and without it the data direct
     );
   const first = start(base, '--cluster', 'blue');
   try {
-    await first.printed(/"ready"/);
+    await first.waitForOutput(/"ready"/);
     const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:${base + 1}` };
-    expect(await runHere(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
+    expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
   } finally {
     await first.stop();
   }
@@ -84,9 +84,9 @@ test('node: an address may change with --cluster, and without it the data direct
   }
   const moved = start(base + 2, '--cluster', 'blue');
   try {
-    await moved.printed(/"ready"/);
+    await moved.waitForOutput(/"ready"/);
     const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:${base + 3}` };
-    expect(await runHere(['get', 'k'], { env })).toMatchObject({ code: 0, out: 'v' });
+    expect(await runInProcess(['get', 'k'], { env })).toMatchObject({ code: 0, out: 'v' });
   } finally {
     await moved.stop();
   }
@@ -105,52 +105,59 @@ test.each([
 );
 
 test('node: a fourth process joins with the cluster name and one address, and replaces one of the three members', async () => {
-  const base = await freePorts(8);
-  const addressOf = (id: number): string => `127.0.0.1:${base + id - 1}`;
-  const clientOf = (id: number): string => `127.0.0.1:${base + 3 + id}`;
-  const env = { OXIDE_KV_ENDPOINT: [1, 2, 3, 4].map(clientOf).join(',') };
+  const base = await findFreePorts(8);
+  const getPeerAddress = (id: number): string => `127.0.0.1:${base + id - 1}`;
+  const getClientAddress = (id: number): string => `127.0.0.1:${base + 3 + id}`;
+  const env = { OXIDE_KV_ENDPOINT: [1, 2, 3, 4].map(getClientAddress).join(',') };
   const start = (id: number, ...more: readonly string[]): Cli =>
     new Cli(
-      ['node', '--addr', addressOf(id), '--client-addr', clientOf(id), '--id', String(id)].concat(
-        ['--cluster', 'green', '--data', join(directory, `green-${id}`)],
-        more,
-      ),
+      [
+        'node',
+        '--addr',
+        getPeerAddress(id),
+        '--client-addr',
+        getClientAddress(id),
+        '--id',
+        String(id),
+      ].concat(['--cluster', 'green', '--data', join(directory, `green-${id}`)], more),
     );
-  const founder = (id: number): Cli =>
-    start(id, '--peers', ...[1, 2, 3].map((other) => `${other}=${addressOf(other)}`));
-  const nodes = new Map([1, 2, 3].map((id) => [id, founder(id)]));
+  const startInitialMember = (id: number): Cli =>
+    start(id, '--peers', ...[1, 2, 3].map((other) => `${other}=${getPeerAddress(other)}`));
+  const nodes = new Map([1, 2, 3].map((id) => [id, startInitialMember(id)]));
   try {
-    await Promise.all([...nodes.values()].map((node) => node.printed(/for nodes/)));
-    expect(await runHere(['set', 'k', 'v', '--timeout', '20000'], { env })).toMatchObject({ code: 0 });
-    const fourth = start(4, '--join', '--peers', `1=${addressOf(1)}`);
+    await Promise.all([...nodes.values()].map((node) => node.waitForOutput(/for nodes/)));
+    expect(await runInProcess(['set', 'k', 'v', '--timeout', '20000'], { env })).toMatchObject({ code: 0 });
+    const fourth = start(4, '--join', '--peers', `1=${getPeerAddress(1)}`);
     nodes.set(4, fourth);
-    await fourth.printed(/to add it +oxide-kv member add 4/);
-    await fourth.printed(/ n4 runs Oxide-KV \d+\.\d+\.\d+\n/);
-    expect(await runHere(['member', 'add', '4', addressOf(4)], { env })).toMatchObject({ code: 0 });
-    await fourth.printed(/the members are n1 n2 n3 n4\n/);
+    await fourth.waitForOutput(/to add it +oxide-kv member add 4/);
+    await fourth.waitForOutput(/ n4 runs Oxide-KV \d+\.\d+\.\d+\n/);
+    expect(await runInProcess(['member', 'add', '4', getPeerAddress(4)], { env })).toMatchObject({ code: 0 });
+    await fourth.waitForOutput(/the members are n1 n2 n3 n4\n/);
     // The new node was given only one address, and finds the others in the log.
     expect((await nodes.get(1)?.stop('SIGTERM'))?.end).toBe(0);
     // A newly elected leader rejects the removal until it has heard from the remaining members.
     await until(
       'the leader removes it',
-      async () => (await runHere(['member', 'remove', '1'], { env })).code === 0,
+      async () => (await runInProcess(['member', 'remove', '1'], { env })).code === 0,
     );
     // The wording depends on whether the new node has become the leader by now.
-    await fourth.printed(/is committed: (?:the members are|a majority holds it:) n2 n3 n4\n/);
-    expect(await runHere(['get', 'k'], { env: { OXIDE_KV_ENDPOINT: clientOf(4) } })).toMatchObject({
+    await fourth.waitForOutput(/is committed: (?:the members are|a majority holds it:) n2 n3 n4\n/);
+    expect(
+      await runInProcess(['get', 'k'], { env: { OXIDE_KV_ENDPOINT: getClientAddress(4) } }),
+    ).toMatchObject({
       out: 'v',
     });
     // The removed node comes back, and learns why its peers ignore it.
-    const first = founder(1);
+    const first = startInitialMember(1);
     nodes.set(1, first);
-    await first.printed(/is refused by n\d: n1 is no longer a member of this cluster/);
+    await first.waitForOutput(/is refused by n\d: n1 is no longer a member of this cluster/);
     // An initial member that restarts with its original options finds the newest member in its log.
     expect((await nodes.get(2)?.stop('SIGTERM'))?.end).toBe(0);
-    const second = founder(2);
+    const second = startInitialMember(2);
     nodes.set(2, second);
     expect((await nodes.get(3)?.stop('SIGKILL'))?.end).toBe('SIGKILL');
-    const members = { OXIDE_KV_ENDPOINT: [2, 4].map(clientOf).join(',') };
-    expect(await runHere(['set', 'k', 'w', '--timeout', '20000'], { env: members })).toMatchObject({
+    const members = { OXIDE_KV_ENDPOINT: [2, 4].map(getClientAddress).join(',') };
+    expect(await runInProcess(['set', 'k', 'w', '--timeout', '20000'], { env: members })).toMatchObject({
       code: 0,
     });
   } finally {
@@ -158,26 +165,26 @@ test('node: a fourth process joins with the cluster name and one address, and re
   }
 }, 60_000);
 
-function pathOf(name: string): string {
+function resolvePath(name: string): string {
   return join(directory, `hangup-${name}`);
 }
 
 function read(name: string): string {
-  return existsSync(pathOf(name)) ? readFileSync(pathOf(name), 'utf8') : '';
+  return existsSync(resolvePath(name)) ? readFileSync(resolvePath(name), 'utf8') : '';
 }
 
 test('a server stops cleanly when its terminal closes, and keeps running under nohup', async () => {
-  const port = await freePorts(2);
+  const port = await findFreePorts(2);
   const pty = openPty();
   for (const [i, prefix] of ['', 'nohup '].entries()) {
-    const words = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${pathOf(`data-${i}`)}`;
-    pty.keys(`${words} > ${pathOf(`log-${i}`)} 2>&1 & echo $! > ${pathOf(`pid-${i}`)}`, 'Enter');
+    const words = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${resolvePath(`data-${i}`)}`;
+    pty.keys(`${words} > ${resolvePath(`log-${i}`)} 2>&1 & echo $! > ${resolvePath(`pid-${i}`)}`, 'Enter');
   }
   await until('both serve', () => read('log-0').includes('Ready') && read('log-1').includes('Ready'));
   onTestFinished(() => void process.kill(Number(read('pid-1'))));
   pty.close();
   const isThere = async (i: number): Promise<boolean> =>
-    (await runHere(['status', '--node', '-e', `127.0.0.1:${port + i}`])).code === 0;
+    (await runInProcess(['status', '--node', '-e', `127.0.0.1:${port + i}`])).code === 0;
   await until('one ends', async () => !(await isThere(0)));
   expect(read('log-0')).toMatch(/Stopping\n$/);
   // The check is repeated because a busy machine may respond to a health check too late.
@@ -187,9 +194,9 @@ test('a server stops cleanly when its terminal closes, and keeps running under n
 describe('the temporary data of a demo', () => {
   test('are removed when Ctrl-C is pressed twice', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
-    const port = String(await freePorts(1));
+    const port = String(await findFreePorts(1));
     const demo = new Cli(['demo', '--plain', '--nodes', '1', '--client-port', port], { env: { TMPDIR } });
-    await demo.printed(/leader/);
+    await demo.waitForOutput(/leader/);
     expect(readdirSync(TMPDIR)).toHaveLength(1);
     demo.child.kill('SIGINT');
     demo.child.kill('SIGINT');

@@ -10,8 +10,8 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
 import { levelIn } from '../../src/demo/lessons/level-link.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
-import { freePorts } from '../support/ports.ts';
-import { runHere } from './fake-context.ts';
+import { findFreePorts } from '../support/ports.ts';
+import { runInProcess } from './fake-context.ts';
 import { BIN, cli, Cli } from './processes.ts';
 
 let directory = '';
@@ -34,21 +34,21 @@ describe('without a server', () => {
   });
 
   test('a client says that nobody listens, and what to do', async () => {
-    const endpoint = `127.0.0.1:${await freePorts(1)}`;
+    const endpoint = `127.0.0.1:${await findFreePorts(1)}`;
     const message = `Cannot reach ${endpoint}: connection refused. Start one with \`oxide-kv serve\``;
     const env = { OXIDE_KV_ENDPOINT: endpoint };
-    expect(await runHere(['get', 'k', '--timeout', '1000'], { env })).toEqual({
+    expect(await runInProcess(['get', 'k', '--timeout', '1000'], { env })).toEqual({
       code: 69,
       out: '',
       err: `oxide-kv: ${message}\n`,
     });
-    const json = await runHere(['set', 'k', 'v', '--timeout', '1000', '--json'], { env });
+    const json = await runInProcess(['set', 'k', 'v', '--timeout', '1000', '--json'], { env });
     expect({ ...json, out: JSON.parse(json.out) }).toEqual({
       code: 69,
       out: { ok: false, code: 'unavailable', message },
       err: '',
     });
-    const status = await runHere(['status', '--timeout', '1000'], { env });
+    const status = await runInProcess(['status', '--timeout', '1000'], { env });
     expect(status.code).toBe(69);
     expect(status.out).toContain(`${endpoint}  connection refused`);
   });
@@ -60,7 +60,7 @@ describe('without a server', () => {
     };
     const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
     const address = `127.0.0.1:${server.port}`;
-    const result = await runHere(['set', 'k', 'v', '--json', '--timeout', '500', '-e', address]);
+    const result = await runInProcess(['set', 'k', 'v', '--json', '--timeout', '500', '-e', address]);
     expect(JSON.parse(result.out)).toMatchObject({
       ok: false,
       code: 'unknown',
@@ -90,8 +90,8 @@ interface Ready {
   readonly nodes: readonly { readonly id: number; readonly client: string }[];
 }
 
-async function readyLine(process: Cli): Promise<Ready> {
-  const match = await process.printed(/^(\{"event":"ready".*\})\n/m);
+async function waitForReadyLine(process: Cli): Promise<Ready> {
+  const match = await process.waitForOutput(/^(\{"event":"ready".*\})\n/m);
   return JSON.parse(match[1] ?? '');
 }
 
@@ -103,9 +103,9 @@ describe('serve', () => {
 
   beforeAll(async () => {
     data = join(directory, 'serve');
-    port = await freePorts(3);
+    port = await findFreePorts(3);
     server = new Cli(['serve', '--json', '--data', data, '--client-port', String(port)]);
-    const ready = await readyLine(server);
+    const ready = await waitForReadyLine(server);
     expect(ready.nodes).toEqual([0, 1, 2].map((i) => ({ id: i + 1, client: `127.0.0.1:${port + i}` })));
     expect([1, 2, 3]).toContain(ready.leader);
     env = { OXIDE_KV_ENDPOINT: ready.nodes.map(({ client }) => client).join(',') };
@@ -116,50 +116,54 @@ describe('serve', () => {
   });
 
   test('set, get, cas, scan, del', async () => {
-    expect(await runHere(['set', 'greeting', 'hello'], { env })).toMatchObject({
+    expect(await runInProcess(['set', 'greeting', 'hello'], { env })).toMatchObject({
       code: 0,
       out: expect.stringMatching(/^OK, revision [0-9]+\n$/),
     });
-    expect(await runHere(['get', 'greeting'], { env })).toEqual({ code: 0, out: 'hello', err: '' });
-    expect(await runHere(['cas', 'greeting', 'hello', 'ciao'], { env })).toMatchObject({
+    expect(await runInProcess(['get', 'greeting'], { env })).toEqual({ code: 0, out: 'hello', err: '' });
+    expect(await runInProcess(['cas', 'greeting', 'hello', 'ciao'], { env })).toMatchObject({
       code: 0,
       out: 'OK\n',
     });
-    expect(await runHere(['cas', 'greeting', 'hello', 'ciao'], { env })).toEqual({
+    expect(await runInProcess(['cas', 'greeting', 'hello', 'ciao'], { env })).toEqual({
       code: 1,
       out: '',
       err: 'Not set: key "greeting" does not hold the expected value\n',
     });
-    expect(await runHere(['cas', 'greeting', 'x', '--absent', '--json'], { env })).toMatchObject({
+    expect(await runInProcess(['cas', 'greeting', 'x', '--absent', '--json'], { env })).toMatchObject({
       code: 1,
       out: expect.stringContaining('"code":"compare_failed"'),
     });
-    expect(await runHere(['scan', 'greet'], { env })).toEqual({ code: 0, out: 'greeting\tciao\n', err: '' });
-    expect(await runHere(['scan', 'nothing'], { env })).toEqual({ code: 0, out: '', err: '' });
-    expect(await runHere(['del', 'greeting'], { env })).toMatchObject({ code: 0, out: 'Deleted\n' });
-    expect(await runHere(['del', 'greeting', '--json'], { env })).toMatchObject({
+    expect(await runInProcess(['scan', 'greet'], { env })).toEqual({
+      code: 0,
+      out: 'greeting\tciao\n',
+      err: '',
+    });
+    expect(await runInProcess(['scan', 'nothing'], { env })).toEqual({ code: 0, out: '', err: '' });
+    expect(await runInProcess(['del', 'greeting'], { env })).toMatchObject({ code: 0, out: 'Deleted\n' });
+    expect(await runInProcess(['del', 'greeting', '--json'], { env })).toMatchObject({
       code: 1,
       out: '{"ok":true,"existed":false}\n',
     });
-    expect(await runHere(['get', 'greeting'], { env })).toEqual({
+    expect(await runInProcess(['get', 'greeting'], { env })).toEqual({
       code: 1,
       out: '',
       err: 'Key "greeting" not found\n',
     });
-    expect(await runHere(['get', 'greeting', '--json'], { env })).toMatchObject({
+    expect(await runInProcess(['get', 'greeting', '--json'], { env })).toMatchObject({
       code: 1,
       out: '{"found":false,"key":"greeting"}\n',
     });
-    await Promise.all(['a/1', 'a/2', 'b'].map((key) => runHere(['set', key, '1'], { env })));
-    expect(await runHere(['del', '--prefix', 'a/'], { env })).toMatchObject({
+    await Promise.all(['a/1', 'a/2', 'b'].map((key) => runInProcess(['set', key, '1'], { env })));
+    expect(await runInProcess(['del', '--prefix', 'a/'], { env })).toMatchObject({
       code: 0,
       out: 'Deleted 2 keys\n',
     });
-    expect(await runHere(['del', '--prefix', 'a/'], { env })).toMatchObject({
+    expect(await runInProcess(['del', '--prefix', 'a/'], { env })).toMatchObject({
       code: 1,
       err: 'No key begins with "a/"\n',
     });
-    expect(await runHere(['del', '--prefix', '', '--json'], { env })).toMatchObject({
+    expect(await runInProcess(['del', '--prefix', '', '--json'], { env })).toMatchObject({
       out: '{"ok":true,"deleted":1}\n',
     });
   });
@@ -172,10 +176,10 @@ describe('serve', () => {
     out.child.stdout.on('data', (part: Buffer) => parts.push(part));
     await out.finished;
     expect(Buffer.concat(parts).equals(bytes)).toBe(true);
-    expect(await runHere(['get', 'bytes', '--base64'], { env })).toMatchObject({
+    expect(await runInProcess(['get', 'bytes', '--base64'], { env })).toMatchObject({
       out: `${bytes.toString('base64')}\n`,
     });
-    expect(JSON.parse((await runHere(['get', 'bytes', '--json'], { env })).out)).toEqual({
+    expect(JSON.parse((await runInProcess(['get', 'bytes', '--json'], { env })).out)).toEqual({
       found: true,
       key: 'bytes',
       valueBase64: bytes.toString('base64'),
@@ -184,14 +188,14 @@ describe('serve', () => {
 
   test('awkward keys come back as they went in', async () => {
     const keys = ['__proto__', 'é😀', ' ', '\u001b[2J'];
-    const sets = await Promise.all(keys.map((key) => runHere(['set', `odd/${key}`, key], { env })));
+    const sets = await Promise.all(keys.map((key) => runInProcess(['set', `odd/${key}`, key], { env })));
     expect(sets.map(({ code }) => code)).toEqual(keys.map(() => 0));
-    const gets = await Promise.all(keys.map((key) => runHere(['get', `odd/${key}`], { env })));
+    const gets = await Promise.all(keys.map((key) => runInProcess(['get', `odd/${key}`], { env })));
     expect(gets.map(({ out }) => out)).toEqual(keys);
     expect((await cli(['get', 'odd/é😀'], { env })).out).toBe('é😀');
-    const rows = (await runHere(['scan', 'odd/', '--json'], { env })).out.trimEnd().split('\n');
+    const rows = (await runInProcess(['scan', 'odd/', '--json'], { env })).out.trimEnd().split('\n');
     expect(rows).toHaveLength(keys.length);
-    const limited = await runHere(['scan', 'odd/', '--limit', '2', '--keys-only'], { env });
+    const limited = await runInProcess(['scan', 'odd/', '--limit', '2', '--keys-only'], { env });
     expect(limited.out).toBe('odd/\u001b[2J\nodd/ \n');
     expect(limited.err).toContain('there are more');
   });
@@ -208,7 +212,7 @@ describe('serve', () => {
   test('scan ends quietly when its reader closes the pipe', async () => {
     const stdin = 'x'.repeat(300_000);
     for (const key of ['big/1', 'big/2', 'big/3']) {
-      expect(await runHere(['set', key, '-'], { env, stdin })).toMatchObject({ code: 0 });
+      expect(await runInProcess(['set', key, '-'], { env, stdin })).toMatchObject({ code: 0 });
     }
     const scan = new Cli(['scan', 'big/'], { env });
     scan.child.stdout.once('data', () => scan.child.stdout.destroy());
@@ -216,7 +220,7 @@ describe('serve', () => {
   });
 
   test('status shows every node, whichever is asked', async () => {
-    const all = await runHere(['status'], { env });
+    const all = await runInProcess(['status'], { env });
     expect(all.code).toBe(0);
     const lines = all.out.trimEnd().split('\n');
     expect(lines[0]).toMatch(
@@ -224,16 +228,16 @@ describe('serve', () => {
     );
     expect(lines).toHaveLength(5);
     expect(lines.filter((line) => / leader /.test(line))).toHaveLength(1);
-    const { leader, nodes } = JSON.parse((await runHere(['status', '--json'], { env })).out);
+    const { leader, nodes } = JSON.parse((await runInProcess(['status', '--json'], { env })).out);
     expect(nodes.map((node: { raft: { id: number } }) => node.raft.id)).toEqual([1, 2, 3]);
     const follower = `127.0.0.1:${port + (leader === 1 ? 1 : 0)}`;
-    const one = await runHere(['status', '-e', follower], { env });
+    const one = await runInProcess(['status', '-e', follower], { env });
     expect(one.code).toBe(0);
     expect(one.out.trimEnd().split('\n')).toHaveLength(5);
   });
 
   test('moves to the next free block if a port is taken, or fails with --strict-ports', async () => {
-    const strict = await runHere([
+    const strict = await runInProcess([
       'serve',
       '--strict-ports',
       '--data',
@@ -254,7 +258,7 @@ describe('serve', () => {
       String(port),
     ];
     const next = new Cli(args);
-    const { nodes } = await readyLine(next);
+    const { nodes } = await waitForReadyLine(next);
     expect(nodes[0]?.client).not.toBe(`127.0.0.1:${port}`);
     expect(next.err).toContain(`port ${port} or one after it is taken`);
     expect((await next.stop('SIGINT')).end).toBe(0);
@@ -262,35 +266,41 @@ describe('serve', () => {
 
   test('opens the nodes that a directory has, however many they are', async () => {
     const again = new Cli(['serve', '--json', '--data', join(directory, 'next'), '--client-port', '0']);
-    expect((await readyLine(again)).nodes).toHaveLength(1);
+    expect((await waitForReadyLine(again)).nodes).toHaveLength(1);
     expect((await again.stop()).end).toBe(0);
   });
 
   test('a data directory in use is rejected in one sentence', async () => {
-    const second = await runHere(['serve', '--data', data, '--client-port', String(await freePorts(3))]);
+    const second = await runInProcess([
+      'serve',
+      '--data',
+      data,
+      '--client-port',
+      String(await findFreePorts(3)),
+    ]);
     expect(second).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
   });
 
   test('SIGTERM stops cleanly with 0, and the data is there after the next start', async () => {
-    expect(await runHere(['set', 'kept', 'yes'], { env })).toMatchObject({ code: 0 });
+    expect(await runInProcess(['set', 'kept', 'yes'], { env })).toMatchObject({ code: 0 });
     // Log rotation, reloads and terminals send these to servers.
     for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGHUP', 'SIGPIPE', 'SIGWINCH', 'SIGCONT'] as const)
       server.child.kill(signal);
-    expect(await runHere(['get', 'kept'], { env })).toMatchObject({ code: 0 });
+    expect(await runInProcess(['get', 'kept'], { env })).toMatchObject({ code: 0 });
     const stopped = await server.stop('SIGTERM');
     expect(stopped.end).toBe(0);
     expect(stopped.err).not.toMatch(/debugger/i);
     expect(stopped.err).toMatch(/^[-\dT:.]+Z n[1-3] .*⇒ leader in term \d/m);
     expect(stopped.out.trimEnd().split('\n')).toHaveLength(1);
     server = new Cli(['serve', '--data', data, '--client-port', String(port)]);
-    await server.printed(/^Ready: node [1-3] leads/m);
-    expect(await runHere(['get', 'kept'], { env })).toMatchObject({ code: 0, out: 'yes' });
+    await server.waitForOutput(/^Ready: node [1-3] leads/m);
+    expect(await runInProcess(['get', 'kept'], { env })).toMatchObject({ code: 0, out: 'yes' });
     expect((await server.stop('SIGINT')).end).toBe(0);
   });
 });
 
 test('node: three processes form a cluster, and two of them continue without the third', async () => {
-  const base = await freePorts(6);
+  const base = await findFreePorts(6);
   const addresses = [0, 1, 2].map((i) => `127.0.0.1:${base + i}`);
   const clients = [3, 4, 5].map((i) => `127.0.0.1:${base + i}`);
   const env = { OXIDE_KV_ENDPOINT: clients.join(',') };
@@ -304,10 +314,10 @@ test('node: three processes form a cluster, and two of them continue without the
   const nodes = [start(0, '--events'), start(1), start(2)];
   try {
     // A node may win, lose or only hear of the election. In each case it logs that it has left term 0.
-    await nodes[0]?.printed(/^\{"event":"cluster",.*"level":1,.*"text":"[^"]*term [1-9]/m);
+    await nodes[0]?.waitForOutput(/^\{"event":"cluster",.*"level":1,.*"text":"[^"]*term [1-9]/m);
     await until('events are on standard error', () => /term [1-9]/.test(nodes[1]?.err ?? ''));
     for (const [i, node] of nodes.entries()) {
-      const match = await node.printed(/^(\{"event":"ready".*\})\n/);
+      const match = await node.waitForOutput(/^(\{"event":"ready".*\})\n/);
       expect(JSON.parse(match[1] ?? '')).toEqual({
         event: 'ready',
         id: i + 1,
@@ -315,12 +325,12 @@ test('node: three processes form a cluster, and two of them continue without the
         client: clients[i],
       });
     }
-    expect(await runHere(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
-    const { leader } = JSON.parse((await runHere(['status', '--json'], { env })).out);
+    expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
+    const { leader } = JSON.parse((await runInProcess(['status', '--json'], { env })).out);
     expect((await nodes[leader - 1]?.stop('SIGKILL'))?.end).toBe('SIGKILL');
-    expect(await runHere(['set', 'k', 'w'], { env })).toMatchObject({ code: 0 });
-    expect(await runHere(['get', 'k'], { env })).toMatchObject({ code: 0, out: 'w' });
-    const { out } = await runHere(['status'], { env });
+    expect(await runInProcess(['set', 'k', 'w'], { env })).toMatchObject({ code: 0 });
+    expect(await runInProcess(['get', 'k'], { env })).toMatchObject({ code: 0, out: 'w' });
+    const { out } = await runInProcess(['status'], { env });
     expect(out).toMatch(
       new RegExp(`^n[0-9] n[0-9]: It cannot reach n${leader} at ${addresses[leader - 1]}: `, 'm'),
     );
@@ -334,9 +344,9 @@ test('node: three processes form a cluster, and two of them continue without the
 
 describe('demo without a terminal', () => {
   test.each([[[]], [['--simulated']]])('says why it prints lines, and stops cleanly: %j', async (options) => {
-    const port = String(await freePorts(1));
+    const port = String(await findFreePorts(1));
     const demo = new Cli(['demo', ...options, '--nodes', '1', '--client-port', port]);
-    await demo.printed(/leader/);
+    await demo.waitForOutput(/leader/);
     const { end, err } = await demo.stop('SIGINT');
     expect(end).toBe(0);
     expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
@@ -344,9 +354,9 @@ describe('demo without a terminal', () => {
 
   test('--json prints one object per line, and the data is removed when a service manager stops the demo', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
-    const args = ['demo', '--json', '--nodes', '1', '--client-port', String(await freePorts(1))];
+    const args = ['demo', '--json', '--nodes', '1', '--client-port', String(await findFreePorts(1))];
     const demo = new Cli(args, { env: { TMPDIR } });
-    await demo.printed(/leader.*\n/);
+    await demo.waitForOutput(/leader.*\n/);
     expect(readdirSync(TMPDIR)).toHaveLength(1);
     for (const line of demo.out.trimEnd().split('\n')) expect(() => JSON.parse(line)).not.toThrow();
     expect(await demo.stop('SIGTERM')).toMatchObject({ end: 0, err: '' });
@@ -356,12 +366,12 @@ describe('demo without a terminal', () => {
 
 describe('demo --screen-reader', () => {
   test('reports events, runs commands, and ends when told to', async () => {
-    const port = String(await freePorts(3));
+    const port = String(await findFreePorts(3));
     const demo = new Cli(['demo', '--screen-reader', '--nodes', '3', '--client-port', port]);
-    await demo.printed(/A real cluster of 3 nodes is ready/);
-    await demo.printed(/n\d wins term \d/);
+    await demo.waitForOutput(/A real cluster of 3 nodes is ready/);
+    await demo.waitForOutput(/n\d wins term \d/);
     demo.child.stdin.write('set color red\n');
-    await demo.printed(/set color red: at index \d+\./);
+    await demo.waitForOutput(/set color red: at index \d+\./);
     demo.child.stdin.write('quit\n');
     expect(await demo.finished).toMatchObject({ end: 0, err: '' });
   });
@@ -372,7 +382,7 @@ test('lesson FILE serves the page, and prints the link to the level', async () =
   const headers =
     '# Away\n# cluster: 3 nodes, seed 1\n# tools: crash\n# text: Go.\n# goal: leader n2\n# hint: No.\n# why: So.\n';
   lesson.child.stdin.end(`${headers}run until leader\n# you\ncrash n1\n`);
-  const [, page = '', fragment = ''] = await lesson.printed(/(http:\S+)#(\S+)/);
+  const [, page = '', fragment = ''] = await lesson.waitForOutput(/(http:\S+)#(\S+)/);
   expect(await (await fetch(page)).text()).toContain('data-classroom');
   expect((await levelIn(fragment)).title).toBe('Away');
   expect(await lesson.stop('SIGINT')).toMatchObject({ end: 0, err: '' });

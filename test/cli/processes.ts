@@ -91,7 +91,7 @@ export class Cli {
   }
 
   /** Waits until standard output matches `pattern`. Rejects if the process ends first, or after `withinMs`. */
-  async printed(pattern: RegExp, withinMs: number = 40_000): Promise<RegExpExecArray> {
+  async waitForOutput(pattern: RegExp, withinMs: number = 40_000): Promise<RegExpExecArray> {
     const timer = setTimeout(() => {
       this.#isLate = true;
       this.#wake();

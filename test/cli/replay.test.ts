@@ -2,7 +2,7 @@
 import { beforeAll, expect, test } from 'vitest';
 import { decodeRun, encodeRun } from '../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
-import { type Ended, runHere } from './fake-context.ts';
+import { type CommandResult, runInProcess } from './fake-context.ts';
 
 let text = '';
 
@@ -13,8 +13,8 @@ beforeAll(async () => {
   await cluster.stop();
 });
 
-async function replay(given: string, ...options: readonly string[]): Promise<Ended> {
-  return await runHere(['replay', '-', ...options], { stdin: given });
+async function replay(given: string, ...options: readonly string[]): Promise<CommandResult> {
+  return await runInProcess(['replay', '-', ...options], { stdin: given });
 }
 
 test('prints the events, and confirms that the run was the same', async () => {
@@ -27,7 +27,7 @@ test('prints the events, and confirms that the run was the same', async () => {
 test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
   'takes a link that begins with %s',
   async (page) => {
-    expect(await runHere(['replay', page + text, '--plain'])).toMatchObject({
+    expect(await runInProcess(['replay', page + text, '--plain'])).toMatchObject({
       code: 0,
       err: expect.stringContaining('Replayed the run'),
     });
@@ -51,7 +51,7 @@ test.each([
   ['-', 'hello', 1, /does not look like/],
   ['no such file', '', 64, /Cannot read the run: ENOENT/],
 ])('rejects a text that is not a run: %j %j', async (given, stdin, expected, why) => {
-  const { code, err } = await runHere(['replay', given, '--plain'], { stdin });
+  const { code, err } = await runInProcess(['replay', given, '--plain'], { stdin });
   expect(code).toBe(expected);
   expect(err).toMatch(why);
 });

@@ -1,9 +1,9 @@
 /** Tests the output and exit codes of `demo --script`. The scripts themselves are tested in test/demo/lessons. */
 import { expect, test } from 'vitest';
-import { type Ended, runHere } from './fake-context.ts';
+import { type CommandResult, runInProcess } from './fake-context.ts';
 
-async function play(script: string, ...options: readonly string[]): Promise<Ended> {
-  return await runHere(['demo', '--nodes', '3', '--seed', '1', '--script', '-', ...options], {
+async function play(script: string, ...options: readonly string[]): Promise<CommandResult> {
+  return await runInProcess(['demo', '--nodes', '3', '--seed', '1', '--script', '-', ...options], {
     stdin: script,
   });
 }

@@ -10,24 +10,24 @@ import { readArgs } from '../../src/cli/args.ts';
 import { command as node, parseNodeOptions } from '../../src/cli/commands/node.ts';
 import { until } from '../cluster/support.ts';
 import { createNumberedEnvelope } from '../conformance/transport.ts';
-import { freePorts } from '../support/ports.ts';
-import { runHere } from './fake-context.ts';
+import { findFreePorts } from '../support/ports.ts';
+import { runInProcess } from './fake-context.ts';
 import { Cli } from './processes.ts';
 
 let directory = '';
-const fileOf = (name: string): string => join(directory, name);
+const resolveFile = (name: string): string => join(directory, name);
 
 /** Returns the addresses on which a node with a secret listens for peers and for clients. */
-function places(...more: readonly string[]): readonly unknown[] {
+function parseListenAddresses(...more: readonly string[]): readonly unknown[] {
   const plan = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...more]));
   return [plan.listen, plan.clientAddr, plan.clientListen];
 }
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'oxide-kv-secret-'));
-  await writeFile(fileOf('secret'), new Uint8Array(32).fill(1));
-  await writeFile(fileOf('other'), new Uint8Array(32).fill(2));
-  await writeFile(fileOf('short'), new Uint8Array(31).fill(3), { mode: 0o600 });
+  await writeFile(resolveFile('secret'), new Uint8Array(32).fill(1));
+  await writeFile(resolveFile('other'), new Uint8Array(32).fill(2));
+  await writeFile(resolveFile('short'), new Uint8Array(31).fill(3), { mode: 0o600 });
 });
 
 afterAll(() => rm(directory, { recursive: true, force: true }));
@@ -37,22 +37,32 @@ describe('node --secret', () => {
     ['short', /^oxide-kv: The secret in ".*short" has 31 bytes, expected at least 32\n/],
     ['missing', /^oxide-kv: Cannot read the secret: ENOENT/],
   ])('rejects a %s secret, and prints the command that creates one', async (name, message) => {
-    const { code, err } = await runHere(['node', '--addr', '127.0.0.1:8001', '--secret', fileOf(name)]);
+    const { code, err } = await runInProcess([
+      'node',
+      '--addr',
+      '127.0.0.1:8001',
+      '--secret',
+      resolveFile(name),
+    ]);
     expect(code).toBe(64);
     expect(err).toMatch(message);
-    expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${fileOf(name)})`);
+    expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${resolveFile(name)})`);
   });
 
   test('opens the peer port to other machines, and keeps the client port local', () => {
-    expect(places()).toEqual(['kv-0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
-    expect(places('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
-    expect(places('--insecure-listen')).toEqual(['kv-0:8001', 'kv-0:9001', 'kv-0:9001']);
-    expect(() => places('--client-addr', 'kv-0:9001')).toThrow('Refused to listen on kv-0');
-    expect(() => places('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
+    expect(parseListenAddresses()).toEqual(['kv-0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
+    expect(parseListenAddresses('--listen', '0.0.0.0')).toEqual([
+      '0.0.0.0:8001',
+      '127.0.0.1:9001',
+      '127.0.0.1:9001',
+    ]);
+    expect(parseListenAddresses('--insecure-listen')).toEqual(['kv-0:8001', 'kv-0:9001', 'kv-0:9001']);
+    expect(() => parseListenAddresses('--client-addr', 'kv-0:9001')).toThrow('Refused to listen on kv-0');
+    expect(() => parseListenAddresses('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
   });
 
   test('keeps out a node with another secret, and both say why', async () => {
-    const base = await freePorts(6);
+    const base = await findFreePorts(6);
     const addresses = [0, 1, 2].map((i) => `127.0.0.1:${base + i}`);
     const clients = [3, 4, 5].map((i) => `127.0.0.1:${base + i}`);
     const nodes = ['secret', 'secret', 'other'].map(
@@ -65,15 +75,15 @@ describe('node --secret', () => {
             '--client-addr',
             clients[i] ?? '',
             '--secret',
-            fileOf(secret),
-          ].concat(['--data', fileOf(`node-${i}`), '--peers'], addresses),
+            resolveFile(secret),
+          ].concat(['--data', resolveFile(`node-${i}`), '--peers'], addresses),
         ),
     );
     const problemsAt = async (i: number): Promise<string> =>
-      (await runHere(['status', '-e', clients[i] ?? ''])).out;
+      (await runInProcess(['status', '-e', clients[i] ?? ''])).out;
     try {
-      await Promise.all(nodes.map((each) => each.printed(/for nodes/)));
-      expect(await runHere(['set', 'k', 'v', '-e', clients[0] ?? ''])).toMatchObject({ code: 0 });
+      await Promise.all(nodes.map((each) => each.waitForOutput(/for nodes/)));
+      expect(await runInProcess(['set', 'k', 'v', '-e', clients[0] ?? ''])).toMatchObject({ code: 0 });
       await until('both sides tell', async () => {
         const [first, third] = [await problemsAt(0), await problemsAt(2)];
         return (
@@ -98,21 +108,21 @@ describe('a secret or private key', () => {
     ['get k --cert FILE --key FILE', {}],
     ['status --cert FILE', { OXIDE_KV_KEY: 'FILE' }],
   ])('causes one warning if other users can access it: %s', async (line, variables) => {
-    const path = fileOf('private');
+    const path = resolveFile('private');
     const argv = line.split(' ').map((word) => (word === 'FILE' ? path : word));
     const env = Object.fromEntries(Object.keys(variables).map((name) => [name, path]));
     await writeFile(path, 'x');
     const counts = [];
     for (const mode of [0o644, 0o640, 0o604, 0o602, 0o600, 0o400, 0o700]) {
       await chmod(path, mode);
-      counts.push((await runHere(argv, { env })).err.split(`chmod 600 ${path}`).length - 1);
+      counts.push((await runInProcess(argv, { env })).err.split(`chmod 600 ${path}`).length - 1);
     }
     expect(counts).toEqual([1, 1, 1, 1, 0, 0, 0]);
   });
 });
 
 test('proto prints a schema with which another protobuf library decodes a batch', async () => {
-  const { code, out } = await runHere(['proto']);
+  const { code, out } = await runInProcess(['proto']);
   expect(code).toBe(0);
   const { root } = protobuf.parse(out);
   const { requestStream, responseStream, requestType } = root.lookupService('Peers').methods['Talk'] ?? {};

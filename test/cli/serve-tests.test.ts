@@ -1,14 +1,14 @@
 /** Tests `serve --test` in this process. */
 import { expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
-import { freePorts } from '../support/ports.ts';
-import { fakeContext } from './fake-context.ts';
+import { findFreePorts } from '../support/ports.ts';
+import { createFakeContext } from './fake-context.ts';
 
 test('serve --test serves probes at --listen-metrics-urls, and commands at the client port', async () => {
-  const port = await freePorts(2);
+  const port = await findFreePorts(2);
   const signals = new EventTarget();
   const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));
-  const context = fakeContext({});
+  const context = createFakeContext({});
   const options = ['--nodes', '1', '--client-port', String(port), '--listen-metrics-urls', String(port + 1)];
   const ended = run(['serve', '--test', '--json', ...options], {
     ...context,

@@ -1,9 +1,9 @@
 /** Tests the `two-phase` walkthrough on real clusters. */
 import { expect, test } from 'vitest';
-import { runHere } from './fake-context.ts';
+import { runInProcess } from './fake-context.ts';
 
 test('two-phase runs all its steps on real clusters', async () => {
-  const { code, out } = await runHere(['two-phase']);
+  const { code, out } = await runInProcess(['two-phase']);
   expect(code).toBe(0);
   const shown = out.split('\n').filter((line) => /lock on|record of/.test(line));
   expect(shown[0]).toBe('    record of carl = 0                        lock on bob = 110, by carl 1');

@@ -7,7 +7,7 @@ import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
 import { catchErrorCode, sendLine } from '../cluster/support.ts';
-import { type Ended, runHere } from './fake-context.ts';
+import { type CommandResult, runInProcess } from './fake-context.ts';
 
 let clusters: readonly Cluster[] = [];
 let folder = '';
@@ -26,11 +26,11 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-async function cli(words: readonly string[], endpoint = `${a}+${b}`, stdin = ''): Promise<Ended> {
-  return await runHere(words, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
+async function cli(words: readonly string[], endpoint = `${a}+${b}`, stdin = ''): Promise<CommandResult> {
+  return await runInProcess(words, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
 }
 
-async function refused(endpoint: string, why: RegExp): Promise<void> {
+async function expectRejected(endpoint: string, why: RegExp): Promise<void> {
   await expect(connect(endpoint)).rejects.toMatchObject({
     code: 'bad_request',
     message: expect.stringMatching(why),
@@ -179,13 +179,13 @@ describe('while a cluster is down', () => {
 describe('clusters that do not belong together are rejected', () => {
   test('a cluster with keys of its own, and a missing, foreign or repeated cluster', async () => {
     await cli(['set', 'own', '1'], c);
-    await refused(`${a}+${c}`, /cluster 2 has keys of its own: `export` them, and `import` them/);
+    await expectRejected(`${a}+${c}`, /cluster 2 has keys of its own: `export` them, and `import` them/);
     await (await connect(`${a}+${b}`)).close();
-    await refused(`${a}+${a}`, /given twice/);
-    await refused(`${b}+${c}`, /cluster 2 has keys of its own/);
+    await expectRejected(`${a}+${a}`, /given twice/);
+    await expectRejected(`${b}+${c}`, /cluster 2 has keys of its own/);
     await clusters[2]?.reset();
-    await refused(`${a}+${b}+${c}`, /cluster 3 is not a shard/);
-    await refused(`${a}+`, /"" is not an endpoint/);
+    await expectRejected(`${a}+${b}+${c}`, /cluster 3 is not a shard/);
+    await expectRejected(`${a}+`, /"" is not an endpoint/);
   });
 
   test('but many clients may mark new clusters as shards at the same time', async () => {
@@ -193,7 +193,7 @@ describe('clusters that do not belong together are rejected', () => {
     const clients = await Promise.all(endpoints.map((endpoint) => connect(endpoint)));
     await clients[0]?.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));
     for (const client of clients) expect(await client.scan('')).toHaveLength(KEYS.length);
-    await refused(`${a}+${b}`, /cluster 1 belongs to a different set of shards: list exactly/);
+    await expectRejected(`${a}+${b}`, /cluster 1 belongs to a different set of shards: list exactly/);
     await Promise.all(clients.map((client) => client.close()));
   });
 });

@@ -6,15 +6,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { getErrorMessage } from '../../src/lib/errors.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { Cli } from './processes.ts';
 import { requireKernel } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const KEYS = 60;
 /** The time limits for rejecting a write while a resource is exhausted, and for accepting writes again afterwards. */
-const REFUSED_MS = 1000;
-const BACK_MS = 15_000;
+const REJECTED_MS = 1000;
+const RECOVERED_MS = 15_000;
 
 let directory = '';
 let server: Cli | undefined;
@@ -56,8 +56,8 @@ class Client {
 }
 
 /** Retries a write, because a busy machine may elect another leader. Returns `ok`, or the last response after a timeout. */
-async function written(client: Client, key: string): Promise<string> {
-  const untilMs = performance.now() + BACK_MS;
+async function writeWithRetry(client: Client, key: string): Promise<string> {
+  const untilMs = performance.now() + RECOVERED_MS;
   for (;;) {
     const answer = await client.set(key);
     if (answer.includes('"ok"')) return 'ok';
@@ -67,8 +67,8 @@ async function written(client: Client, key: string): Promise<string> {
 }
 
 /** Waits until a process has printed a match on either output stream. */
-async function said(process: Cli, pattern: RegExp): Promise<void> {
-  const untilMs = performance.now() + BACK_MS;
+async function waitForMessage(process: Cli, pattern: RegExp): Promise<void> {
+  const untilMs = performance.now() + RECOVERED_MS;
   while (!pattern.test(process.out + process.err)) {
     if (performance.now() > untilMs) throw new Error(`Nothing of ${pattern}: ${process.out}${process.err}`);
     await new Promise((resolve) => setTimeout(resolve, 50));
@@ -77,7 +77,7 @@ async function said(process: Cli, pattern: RegExp): Promise<void> {
 
 async function writeAll(client: Client): Promise<void> {
   for (let i = 0; i < KEYS; i++) {
-    expect(await written(client, `k${i}`)).toBe('ok');
+    expect(await writeWithRetry(client, `k${i}`)).toBe('ok');
   }
 }
 
@@ -125,29 +125,29 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
   test.each(ENGINES)(
     'serves reads at every node, rejects writes at once, and accepts them again when there is space (%s)',
     async (engine) => {
-      const port = await freePorts(3);
+      const port = await findFreePorts(3);
       const data = join(directory, 'data');
       const args = ['--data', data, '--client-port', String(port), '--engine', engine];
       server = new Cli(['serve', ...args, '--json', '--events']);
-      await server.printed(/"ready"/);
+      await server.waitForOutput(/"ready"/);
       const clients = [0, 1, 2].map((i) => new Client(port + i));
       const [first = new Client(port)] = clients;
       await writeAll(first);
       fill(join(directory, 'other'));
-      await server.printed(/the rest is kept for|cannot write, the disk is full/);
+      await server.waitForOutput(/the rest is kept for|cannot write, the disk is full/);
       // By then, every node has checked its free space and reported it.
       await new Promise((resolve) => setTimeout(resolve, 1000));
       for (let round = 0; round < 6; round++) {
         for (const client of clients) {
           const beganMs = performance.now();
           expect(await client.set('refused')).toContain('storage_full');
-          expect(performance.now() - beganMs).toBeLessThan(REFUSED_MS);
+          expect(performance.now() - beganMs).toBeLessThan(REJECTED_MS);
           expect(await client.get('k1')).toContain('vvv');
         }
         await new Promise((resolve) => setTimeout(resolve, 500));
       }
       rmSync(join(directory, 'other'));
-      expect(await written(first, 'again')).toBe('ok');
+      expect(await writeWithRetry(first, 'again')).toBe('ok');
       await Promise.all(clients.map(expectAll));
       expect(await first.get('refused')).toContain('not_found');
       expect(server.out, 'nobody gives leadership up for it').not.toMatch(/able to write|finished a write/);
@@ -165,23 +165,23 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
   test.each(ENGINES.flatMap((engine) => [['node', engine] as const, ['serve', engine] as const]))(
     '%s keeps serving reads, and later completes the failed work by itself (%s)',
     async (command, engine) => {
-      const port = await freePorts(4);
+      const port = await findFreePorts(4);
       const place = ['--data', join(directory, 'data'), '--engine', engine];
       const args =
         command === 'node'
           ? ['node', ...place, '--addr', `127.0.0.1:${port + 3}`, '--client-addr', `127.0.0.1:${port}`]
           : ['serve', ...place, '--client-port', String(port), '--json', '--events'];
       server = new Cli(args, { filesMax: 200 });
-      await server.printed(command === 'node' ? /leader in term/ : /"ready"/);
+      await server.waitForOutput(command === 'node' ? /leader in term/ : /"ready"/);
       const client = new Client(port);
       await writeAll(client);
       const others = Array.from({ length: 300 }, () => new Client(port));
       await new Promise((resolve) => setTimeout(resolve, 1000));
       const compacted = client.ask('Compact');
-      await said(server, /gives up a snapshot and tries again later: .*EMFILE/);
+      await waitForMessage(server, /gives up a snapshot and tries again later: .*EMFILE/);
       for (const { socket } of others) socket.destroy();
       expect(await compacted).toContain('"ok"');
-      expect(await written(client, 'again')).toBe('ok');
+      expect(await writeWithRetry(client, 'again')).toBe('ok');
       await expectAll(client);
       expect(server.out).not.toContain('stops voting');
     },

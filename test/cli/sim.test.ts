@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
-import { type Ended, fakeContext, runHere } from './fake-context.ts';
+import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
-async function runWords(...argv: readonly string[]): Promise<Ended> {
-  return await runHere(['sim', ...argv]);
+async function runWords(...argv: readonly string[]): Promise<CommandResult> {
+  return await runInProcess(['sim', ...argv]);
 }
 
 /** Removes the timings from the output. */
-function timeless(text: string): string {
+function stripTimings(text: string): string {
   return text.replace(/ in \S+ s \(\d+ ×\)/, '');
 }
 
@@ -69,7 +69,7 @@ describe('sim', () => {
       ending.signal.addEventListener('abort', () => resolve());
     });
     const context = {
-      ...fakeContext({}),
+      ...createFakeContext({}),
       // Ctrl-C arrives just after the first violation has ended the run.
       watchSignals: () => ({ stopped, isStopped: false, release: () => ending.abort() }),
     };
@@ -82,7 +82,7 @@ describe('sim', () => {
     const first = await runWords('--seed', '17', '--trace');
     expect(first.code).toBe(0);
     expect(first.out.split('\n').length).toBeGreaterThan(100);
-    expect(timeless((await runWords('--seed', '17', '--trace')).out)).toBe(timeless(first.out));
+    expect(stripTimings((await runWords('--seed', '17', '--trace')).out)).toBe(stripTimings(first.out));
   }, 60_000);
 
   test('lists what can be broken', async () => {

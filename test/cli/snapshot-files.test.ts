@@ -18,13 +18,13 @@ import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/index.ts';
 import { readIdentity } from '../../src/storage/data-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { type Ended, fakeContext, runHere } from './fake-context.ts';
+import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
 let folder = '';
 let file = '';
 
-async function cli(words: readonly string[], endpoint = ''): Promise<Ended> {
-  return await runHere(words, { env: { OXIDE_KV_ENDPOINT: endpoint } });
+async function cli(words: readonly string[], endpoint = ''): Promise<CommandResult> {
+  return await runInProcess(words, { env: { OXIDE_KV_ENDPOINT: endpoint } });
 }
 
 beforeAll(async () => {
@@ -108,12 +108,12 @@ describe('oxide-kv snapshot', () => {
     const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
     const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:1,${cluster.node(1).client}` };
     const path = join(folder, 'kept.db');
-    expect(await runHere(['snapshot', 'save', path], { env })).toMatchObject({ code: 0 });
+    expect(await runInProcess(['snapshot', 'save', path], { env })).toMatchObject({ code: 0 });
     const older = readFileSync(path);
     await cluster.client().set('newer', '1');
     const signal = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
     expect(
-      await run(['snapshot', 'save', path], { ...fakeContext({ env }), watchSignals: () => signal }),
+      await run(['snapshot', 'save', path], { ...createFakeContext({ env }), watchSignals: () => signal }),
     ).toBe(130);
     expect(readFileSync(path).equals(older)).toBe(true);
     expect(readdirSync(folder).filter((name) => name.startsWith('kept'))).toEqual(['kept.db']);
@@ -182,7 +182,7 @@ describe('oxide-kv snapshot', () => {
     expect(execFileSync('sh', ['-c', command], { encoding: 'utf8' })).toBe(target);
     expect(readdirSync(data)).toEqual(['cluster.json', 'node-1']);
     const words = ['snapshot', 'restore', '-', '--data', join(folder, 'piped'), '--nodes', '3'];
-    const piped = await runHere(words, { stdin: readFileSync(file) });
+    const piped = await runInProcess(words, { stdin: readFileSync(file) });
     expect(piped.out).toMatch(/^Restored 3 keys /);
     expect(piped.out).toMatch(/ --id 1 --cluster \S+ --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT\n$/);
     // The command must also work for an empty directory, with --join.

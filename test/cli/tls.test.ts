@@ -34,7 +34,9 @@ beforeAll(async () => {
   for (const [name, text] of Object.entries(files)) writeFileSync(file(name), text, { mode: 0o600 });
   const tls = ['--cert', file('node.pem'), '--key', file('node.key'), '--client-ca', file('ca.pem')];
   store = new Cli(['serve', '-n', '1', '--client-port', '0', '--data', file('data'), ...tls]);
-  const [, found = ''] = await store.printed(/ -e (\S+) --ca CA --cert CERT --key KEY\n.* --cacert CA /);
+  const [, found = ''] = await store.waitForOutput(
+    / -e (\S+) --ca CA --cert CERT --key KEY\n.* --cacert CA /,
+  );
   endpoint = found;
 });
 
@@ -68,7 +70,7 @@ test('a server warns of an expired certificate, and keeps reporting it while it 
   const old = ['--cert', file('old.pem'), '--key', file('other.key')];
   const server = new Cli(['serve', '-n', '1', '--client-port', '0', '--data', file('old'), ...old]);
   onTestFinished(async () => void (await server.stop()));
-  const [, at = ''] = await server.printed(/ -e (\S+) --ca CA/);
+  const [, at = ''] = await server.waitForOutput(/ -e (\S+) --ca CA/);
   const problem =
     'Its certificate for clients has expired at 2020-01-02T00:00:00.000Z, and clients refuse it';
   expect(server.err).toContain(`Warning: ${problem}: renew it, and start the node again`);

@@ -5,14 +5,14 @@ import { EXIT } from '../../src/cli/failure.ts';
 import { run } from '../../src/cli/main.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { temporaryDirectory, until } from '../cluster/support.ts';
-import { fakeContext } from './fake-context.ts';
+import { createFakeContext } from './fake-context.ts';
 
 test.each(['serve', 'demo'])('%s --transport tcp starts a cluster on sockets', async (command) => {
   const start = vi.spyOn(Cluster, 'start');
   onTestFinished(() => start.mockRestore());
   const signals = new EventTarget();
   const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));
-  const context = fakeContext({});
+  const context = createFakeContext({});
   const options = ['--nodes', '2', '--client-port', '0', '--data', join(temporaryDirectory(), 'data')];
   const ended = run([command, '--transport', 'tcp', '--json', ...options], {
     ...context,
@@ -32,7 +32,7 @@ test.each([
   ['demo --transport udp', 'Option --transport is "udp", expected channel or tcp'],
   ['serve --test --transport tcp', 'Option --transport does nothing with --test'],
 ])('%s is a usage error', async (line, message) => {
-  const context = fakeContext({});
+  const context = createFakeContext({});
   expect(await run(line.split(' '), context)).toBe(EXIT.usage);
   expect(context.errSink.text).toContain(message);
 });

@@ -4,18 +4,18 @@ import { run as runCommand } from '../../src/cli/main.ts';
 import { createErrorReply } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
-import { type Ended, type FakeContext, fakeContext } from './fake-context.ts';
+import { type CommandResult, type FakeContext, createFakeContext } from './fake-context.ts';
 
 interface Server {
   readonly service: FakeService;
   readonly port: number;
-  readonly run: (...argv: readonly string[]) => Promise<Ended>;
+  readonly run: (...argv: readonly string[]) => Promise<CommandResult>;
   /** Whether a command has reported that it is waiting, and has kept waiting for a while. */
   readonly hasWaited: () => boolean;
 }
 
 /** Starts a server for one test, so that the tests can wait concurrently. */
-async function serving(use: (server: Server) => Promise<void>): Promise<void> {
+async function withServer(use: (server: Server) => Promise<void>): Promise<void> {
   const service = new FakeService();
   service.status = { ...STATUS, members: [] };
   service.data.set('k', Buffer.from('v'));
@@ -31,7 +31,7 @@ async function serving(use: (server: Server) => Promise<void>): Promise<void> {
       service,
       port: server.port,
       run: async (...argv) => {
-        const context = fakeContext(options);
+        const context = createFakeContext(options);
         contexts.push(context);
         const code = await runCommand(argv, context);
         return { code, out: context.outSink.text, err: context.errSink.text };
@@ -61,8 +61,8 @@ const COMMANDS: readonly (readonly string[])[] = [
   ['transfer', '2'],
 ];
 
-const saysSo = (...argv: readonly string[]): Promise<void> =>
-  serving(async ({ service, port, run, hasWaited }) => {
+const expectWaitReport = (...argv: readonly string[]): Promise<void> =>
+  withServer(async ({ service, port, run, hasWaited }) => {
     service.intercept = (request) => {
       if (request.kind === 'status' || hasWaited()) return undefined;
       return createErrorReply(
@@ -77,13 +77,14 @@ const saysSo = (...argv: readonly string[]): Promise<void> =>
     for (const line of out.split('\n').slice(0, -1)) JSON.parse(line);
   });
 
-test.concurrent.each(COMMANDS)('%s %s says after a second that there is no leader', saysSo);
+test.concurrent.each(COMMANDS)('%s %s says after a second that there is no leader', expectWaitReport);
 
 // This test runs alone, because the command must hear from the node within its first second.
-test('status --wait says after a second that there is no leader', () => saysSo('status', '--wait', '10s'));
+test('status --wait says after a second that there is no leader', () =>
+  expectWaitReport('status', '--wait', '10s'));
 
 test.concurrent('a membership change waits for the one in progress, and says so', () =>
-  serving(async ({ service, run, hasWaited }) => {
+  withServer(async ({ service, run, hasWaited }) => {
     const pending = createErrorReply(
       'change_pending',
       'The membership change at index 7 is not complete yet',
@@ -105,7 +106,7 @@ test.concurrent('a membership change waits for the one in progress, and says so'
   }));
 
 test.concurrent('adding an existing member suggests that the node may have moved', () =>
-  serving(async ({ service, run }) => {
+  withServer(async ({ service, run }) => {
     service.status = STATUS;
     service.intercept = ({ kind }) =>
       kind === 'changeMembers' ? createErrorReply('already_member', 'Node 3 is a member already') : undefined;

@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { Cli, cli } from './processes.ts';
 import { requireLinux } from '../support/requirements.ts';
 
@@ -39,7 +39,7 @@ test(
     execFileSync('cc', ['-shared', '-fPIC', '-o', join(folder, 'weak.so'), join(folder, 'weak.c'), '-ldl']);
     const env = { LD_PRELOAD: join(folder, 'weak.so') };
     const data = join(folder, 'data');
-    const port = await freePorts(2);
+    const port = await findFreePorts(2);
     const addresses = ['--addr', `127.0.0.1:${port}`, '--client-addr', `127.0.0.1:${port + 1}`];
     const commands = [
       ['serve', '--nodes', '3', '--client-port', String(port), '--data', data],
@@ -48,7 +48,7 @@ test(
     for (const command of commands) {
       const first = new Cli(command, { env });
       onTestFinished(() => void first.child.kill('SIGKILL'));
-      await first.printed(/leader in term \d/);
+      await first.waitForOutput(/leader in term \d/);
       // There is one warning for all nodes and syncs.
       expect(first.err.match(WARNING), first.err).toHaveLength(1);
       expect(first.out).not.toContain('cannot sync');

@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { type SingleNode, startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import {
   listFollowers,
   sendLine,
@@ -36,7 +36,7 @@ describe('Cluster servers', () => {
   test('without forwarding, a follower responds that it is not the leader, and names the leader', async () => {
     const cluster = await startCluster({
       nodes: 2,
-      clientPorts: { basePort: await freePorts(2), forward: false },
+      clientPorts: { basePort: await findFreePorts(2), forward: false },
     });
     const leader = await cluster.leader();
     const [follower] = listFollowers(cluster);
@@ -58,7 +58,7 @@ describe('Cluster servers', () => {
   });
 
   test('serve probes at a separate address, with one port per node', async () => {
-    const port = await freePorts(2);
+    const port = await findFreePorts(2);
     const cluster = await startCluster({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
     const asked = async (i: number): Promise<string> =>
       fetch(`http://127.0.0.1:${port + i}/readyz`).then((answer) => answer.text());
@@ -85,7 +85,7 @@ describe('Cluster servers', () => {
 describe('startSingleNode()', () => {
   test('forms a cluster over TCP that survives the stop of one node, and lets it rejoin', async () => {
     const directory = temporaryDirectory();
-    const basePort = await freePorts(6);
+    const basePort = await findFreePorts(6);
     const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
     const clientAddresses = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
     const start = async (id: number): Promise<SingleNode> => {
@@ -126,7 +126,7 @@ describe('startSingleNode()', () => {
 
   test('rejects a malformed address and a taken port', async () => {
     const dataDir = temporaryDirectory();
-    const port = await freePorts(2);
+    const port = await findFreePorts(2);
     const options = { id: 1, clientAddr: `127.0.0.1:${port}`, peers: [], dataDir, forward: true };
     await expect(startSingleNode({ ...options, addr: 'nowhere' })).rejects.toMatchObject({
       code: 'bad_request',

@@ -10,7 +10,7 @@ import type { Command } from '../../src/kv/command.ts';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { linksTo } from '../support/links.ts';
+import { listTransports } from '../support/links.ts';
 import { catchErrorCode, sharedCluster, startCluster, createStoreClient } from './support.ts';
 
 const shared = sharedCluster({ clientPorts: true });
@@ -90,7 +90,7 @@ async function openEmpty(open: () => Promise<ClusterClient>): Promise<ClusterCli
   return client;
 }
 
-describe.each(linksTo(() => running))('a client over %s', (_link, open) => {
+describe.each(listTransports(() => running))('a client over %s', (_link, open) => {
   test('sets, gets, deletes, scans and compares text and bytes', async () => {
     await using client = await openEmpty(open);
     const first = await client.set('a', '1');

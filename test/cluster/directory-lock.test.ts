@@ -4,7 +4,7 @@ import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { Cli } from '../cli/processes.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { Contender, listLocks, tryLock } from './contender.ts';
 import { temporaryDirectory, until } from './support.ts';
 
@@ -75,12 +75,12 @@ describe('DirectoryLock.take()', () => {
 });
 
 test('a killed `serve` can be restarted at once', async () => {
-  const port = String(await freePorts(1));
+  const port = String(await findFreePorts(1));
   const args = ['serve', '--json', '--nodes', '1', '--data', temporaryDirectory(), '--client-port', port];
   for (let life = 0; life < 2; life++) {
     const child = new Cli(args);
     onTestFinished(async () => void (await child.stop('SIGKILL')));
-    await child.printed(/"ready"/);
+    await child.waitForOutput(/"ready"/);
     await child.stop('SIGKILL');
   }
 });

@@ -2,12 +2,12 @@
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { startSingleNode } from '../../src/cluster/standalone-node.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { startCluster, temporaryDirectory } from './support.ts';
 
 test('a standalone node remembers its engine too', async () => {
   const dataDir = temporaryDirectory();
-  const port = await freePorts(2);
+  const port = await findFreePorts(2);
   const clientPort = port + 1;
   const options = {
     id: 1,

@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
 import { Cli } from '../cli/processes.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import {
   catchErrorCode,
   collectEvents,
@@ -102,10 +102,10 @@ describe('Cluster.start() and stop()', () => {
 describe('Cluster.start() rejects', () => {
   test('a directory that another process uses', async () => {
     const directory = temporaryDirectory();
-    const port = String(await freePorts(1));
+    const port = String(await findFreePorts(1));
     const other = new Cli(['serve', '--json', '--nodes', '1', '--data', directory, '--client-port', port]);
     onTestFinished(async () => void (await other.stop('SIGKILL')));
-    await other.printed(/"ready"/);
+    await other.waitForOutput(/"ready"/);
     await expect(Cluster.start({ nodes: 1, dataDir: directory })).rejects.toMatchObject({
       name: 'StartError',
       message: expect.stringMatching(/^Cannot open data directory ".*": it is in use by process \d+/),
@@ -139,7 +139,7 @@ describe('Cluster.start() rejects', () => {
   });
 
   test('a taken port if ports are strict, and otherwise uses the next block and reports that', async () => {
-    const basePort = await freePorts(8);
+    const basePort = await findFreePorts(8);
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(basePort + 1, '127.0.0.1', resolve));
     onTestFinished(() => void server.close());

@@ -5,7 +5,7 @@ import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
-import { linksTo } from '../support/links.ts';
+import { listTransports } from '../support/links.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
 
 /** This time to live is far longer than any test waits. */
@@ -45,7 +45,7 @@ async function writeAll(store: FencedClient): Promise<readonly unknown[]> {
   ];
 }
 
-describe.each(linksTo(() => cluster))('a lock over %s', (_link, open) => {
+describe.each(listTransports(() => cluster))('a lock over %s', (_link, open) => {
   test('provides a full client, whose writes are rejected once the lock is lost', async () => {
     const [client, other] = await Promise.all([open(), open()]);
     await client.lock('fenced', async (signal, _token, store) => {

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, type Transaction, connect, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
-import { linksTo } from '../support/links.ts';
+import { listTransports } from '../support/links.ts';
 
 let clusters: readonly Cluster[];
 
@@ -15,7 +15,7 @@ afterAll(() => Promise.all(clusters.map((cluster) => cluster.stop())));
 
 const CLIENTS: readonly [string, () => ClusterClient | Promise<ClusterClient>][] = [
   // The sharded clients already cover TCP.
-  ...linksTo(() => at(clusters, 0)).filter(([name]) => name !== 'TCP'),
+  ...listTransports(() => at(clusters, 0)).filter(([name]) => name !== 'TCP'),
   ['ports to two shards', () => sharded(clusters.slice(1).map((cluster) => cluster.client()))],
   [
     'TCP to two shards',

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { ClientPorts } from '../../src/cluster/ports.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 
 async function reserve(...request: Parameters<typeof ClientPorts.reserve>): Promise<ClientPorts> {
   const ports = await ClientPorts.reserve(...request);
@@ -12,7 +12,7 @@ async function reserve(...request: Parameters<typeof ClientPorts.reserve>): Prom
 }
 
 test('ClientPorts.reserve() gives each of many clusters a block of its own', async () => {
-  const basePort = await freePorts(12);
+  const basePort = await findFreePorts(12);
   const all = await Promise.all([1, 2, 3, 4].map(() => reserve({ basePort }, 3)));
   const blocks = all.map((ports) => [1, 2, 3].map((id) => (ports.get(id)?.port ?? 0) - basePort));
   expect(blocks.toSorted(([a = 0], [b = 0]) => a - b)).toEqual([
@@ -41,7 +41,7 @@ test('a port stays reserved until its server opens', async () => {
 });
 
 test('ClientPorts.add() gives a later node the port of its id, or any if that is taken', async () => {
-  const basePort = await freePorts(3);
+  const basePort = await findFreePorts(3);
   const ports = await reserve({ basePort }, 1);
   const other = await reserve({ basePort: basePort + 2 }, 1);
   expect(await ports.add(2)).toBeUndefined();

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { SocketTransport } from '../../src/net/socket.ts';
 import { HELLO } from '../conformance/transport.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { sleep } from './support.ts';
 
 const HOST = '127.0.0.1';
@@ -11,7 +11,7 @@ const HOST = '127.0.0.1';
 const refused = (): Envelope => HELLO;
 
 test('SocketTransport dials a peer at once when the peer has dialled it', async () => {
-  const basePort = await freePorts(2);
+  const basePort = await findFreePorts(2);
   const listen = async (
     self: number,
     hear: { readonly connected: (peer: number) => void; readonly receive: () => void },

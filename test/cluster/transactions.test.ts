@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, connect } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { linksTo } from '../support/links.ts';
+import { listTransports } from '../support/links.ts';
 import { createStoreClient, until } from './support.ts';
 
 let cluster: Cluster;
@@ -14,7 +14,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.stop());
 
-const LINKS = linksTo(() => cluster);
+const LINKS = listTransports(() => cluster);
 
 describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
   test('expires a key after its time to live and not before, unless it is set again', async () => {

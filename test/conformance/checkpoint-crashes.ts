@@ -12,17 +12,17 @@ import {
   type Contents,
   DIRECTORY,
   type StoreFactory,
-  contentsOf,
+  readContents,
   deliver,
-  identityOf,
+  getSourceIdentity,
   newDisk,
   openSource,
-  partsOf,
+  readParts,
   save,
-  scribble,
+  writeRandomVersions,
 } from '../support/checkpoints.ts';
-import { often } from '../support/often.ts';
-import { VersionWriter, answersOf } from '../support/version-model.ts';
+import { scaleIterations } from '../support/often.ts';
+import { VersionWriter, collectResults } from '../support/version-model.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
 const FAULTS: readonly Fault[] = [
@@ -53,23 +53,23 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
     const fs = newDisk();
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
-    scribble(writer, new Random('old'), 40);
+    writeRandomVersions(writer, new Random('old'), 40);
     save(store, { index: 5, term: 1 }, ['old']);
-    const old = contentsOf(store);
-    scribble(writer, new Random('new'), 40);
+    const old = readContents(store);
+    writeRandomVersions(writer, new Random('new'), 40);
     return { fs, store, old };
   };
 
   const sender = open(newDisk());
   const senderWriter = new VersionWriter([sender.engine]);
-  scribble(senderWriter, new Random('sent'), 60);
+  writeRandomVersions(senderWriter, new Random('sent'), 60);
   senderWriter.next();
   senderWriter.put('large', new Uint8Array(80_000).fill(0xc3));
   save(sender, { index: 9, term: 2 }, ['sent']);
 
   const source = openSource(sender);
-  const identity = identityOf(sender, source);
-  const parts = partsOf(source);
+  const identity = getSourceIdentity(sender, source);
+  const parts = readParts(source);
 
   const scenarios: readonly Scenario[] = [
     { name: 'a checkpoint', run: (store) => void save(store, { index: 9, term: 2 }, ['new']) },
@@ -91,7 +91,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
         (_kind, fault) => {
           let failures = 0;
           for (let n = 1, isThrough = false; !isThrough; n++) {
-            for (let seed = 0; seed < often(SEEDS_PER_CALL_MAX) && !isThrough; seed++) {
+            for (let seed = 0; seed < scaleIterations(SEEDS_PER_CALL_MAX) && !isThrough; seed++) {
               const { fs, store, old } = prepareStore();
               let left = n;
               fs.intercept = (call) => {
@@ -148,14 +148,14 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
             continue;
           }
           if (failure !== undefined) store.install(incoming);
-          const installed = contentsOf(store);
+          const installed = readContents(store);
           expect(newStates.some((state) => isEqual(state, installed))).toBe(true);
           while (store.engine.work());
           if (isFollowed) {
             save(store, { index: 20, term: 3 }, ['next']);
             const next = open(fs.crash(new Random(n), 'worst'));
             expect(next.newest).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
-            expect(answersOf(next.engine)).toEqual(installed.answers);
+            expect(collectResults(next.engine)).toEqual(installed.answers);
           } else checkRecovery(fs, { old: installed, isDone: true, seed: `room/${n}` });
         }
         expect(failures).toBeGreaterThan(0);
@@ -172,7 +172,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
         const first = fs.crash(random);
         first.intercept = nthCall(n, { kind: 'powerCut' });
         try {
-          contentsOf(open(first));
+          readContents(open(first));
           isThrough = first.calls < n;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
@@ -183,7 +183,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
     });
 
     test('random scenarios with power cuts recover their last checkpoint', () => {
-      for (let i = 1; i <= often(50); i++) runRandomScenario(make, `life/${i}`);
+      for (let i = 1; i <= scaleIterations(50); i++) runRandomScenario(make, `life/${i}`);
     });
   });
 
@@ -191,7 +191,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
   const newStates = scenarios.map(({ run }) => {
     const { store } = prepareStore();
     run(store);
-    return contentsOf(store);
+    return readContents(store);
   });
 
   /**
@@ -202,17 +202,17 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
     what: { readonly old: Contents; readonly isDone: boolean; readonly seed: string },
   ): void {
     const after = fs.crash(new Random(what.seed));
-    const found = contentsOf(open(after));
+    const found = readContents(open(after));
     const isNew = newStates.some((state) => isEqual(state, found));
     if (!isNew && (what.isDone || !isEqual(found, what.old)))
       expect.fail(`${what.seed}: found ${String(found.newest?.meta.index)}, ${found.answers.length} answers`);
     const last = after.crash(new Random(0), 'worst');
     const store = open(last);
-    if (!isEqual(contentsOf(store), found)) expect.fail(`${what.seed}: what was found did not stay`);
+    if (!isEqual(readContents(store), found)) expect.fail(`${what.seed}: what was found did not stay`);
     save(store, { index: 20, term: 3 }, ['next']);
     const next = open(last.crash(new Random(0), 'worst'));
     expect(next.newest).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
-    if (next.engine.stats.kind === 'memory') expect(answersOf(next.engine)).toEqual(found.answers);
+    if (next.engine.stats.kind === 'memory') expect(collectResults(next.engine)).toEqual(found.answers);
   }
 }
 
@@ -247,7 +247,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
   let writer = new VersionWriter([store.engine]);
   let horizon = 0;
   let index = 0;
-  let promised: DurableState = { contents: contentsOf(store), horizon, revision: 0 };
+  let promised: DurableState = { contents: readContents(store), horizon, revision: 0 };
   let writing:
     | { readonly steps: ReturnType<CheckpointStore['begin']>; readonly promise: DurableState }
     | undefined;
@@ -256,7 +256,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     index += 1;
     const newest = { meta: { index, term: 1, horizon }, state: [`at ${writer.revision}`] };
     const promise = {
-      contents: { newest, answers: answersOf(store.engine, horizon) },
+      contents: { newest, answers: collectResults(store.engine, horizon) },
       horizon,
       revision: writer.revision,
     };
@@ -270,7 +270,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     }
   };
   const compare = (what: string): void => {
-    const found = contentsOf(store, promised.horizon);
+    const found = readContents(store, promised.horizon);
     if (!isEqual(found, promised.contents)) expect(found, `${name}: ${what}`).toEqual(promised.contents);
   };
   const restart = (): void => {
@@ -289,10 +289,10 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     if (store.newest === undefined) return;
     const disk = newDisk();
     const other = open(disk);
-    scribble(new VersionWriter([other.engine]), random, random.int(0, 20));
+    writeRandomVersions(new VersionWriter([other.engine]), random, random.int(0, 20));
     const source = openSource(store);
-    const incoming = other.receive(identityOf(store, source));
-    deliver(incoming, partsOf(source), random);
+    const incoming = other.receive(getSourceIdentity(store, source));
+    deliver(incoming, readParts(source), random);
     source.close();
     while (incoming.verify().kind === 'more');
     other.install(incoming);
@@ -305,7 +305,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
 
   for (let step = 0; step < 80; step++) {
     const choice = random.int(0, 9);
-    if (choice <= 2) scribble(writer, random, random.int(1, 60));
+    if (choice <= 2) writeRandomVersions(writer, random, random.int(1, 60));
     else if (choice <= 4) {
       if (writing === undefined) begin();
       else advance(random.int(1, 4));

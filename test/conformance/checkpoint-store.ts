@@ -14,21 +14,21 @@ import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import {
   DIRECTORY,
   type StoreFactory,
-  contentsOf,
-  copyOf,
+  readContents,
+  copyDisk,
   deliver,
-  filesOf,
-  identityOf,
+  listFiles,
+  getSourceIdentity,
   newDisk,
   openSource,
-  partsOf,
+  readParts,
   save,
-  scribble,
+  writeRandomVersions,
   transfer,
-  verdictOf,
+  verifyIncoming,
 } from '../support/checkpoints.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
-import { NOW, VersionWriter, answersOf, workOut } from '../support/version-model.ts';
+import { NOW, VersionWriter, collectResults, finishWork } from '../support/version-model.ts';
 import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
@@ -43,7 +43,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
   const createStoreWithCheckpoint = (seed = 'written', fs: CrashFileSystem = newDisk()) => {
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
-    scribble(writer, new Random(seed), 200);
+    writeRandomVersions(writer, new Random(seed), 200);
     save(store, { index: 5, term: 1 }, ['first']);
     return { fs, store, writer };
   };
@@ -51,7 +51,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
   describe(`CheckpointStore conformance: ${name}`, () => {
     test('a new store is empty', () => {
       const store = open(newDisk());
-      expect(contentsOf(store)).toEqual({ newest: undefined, answers: [] });
+      expect(readContents(store)).toEqual({ newest: undefined, answers: [] });
       store.close();
     });
 
@@ -60,22 +60,22 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const store = open(fs);
       const { engine } = store;
       const writer = new VersionWriter([engine], 2 ** 40);
-      scribble(writer, new Random('whole'), 300);
+      writeRandomVersions(writer, new Random('whole'), 300);
       writer.next();
       writer.put('\xff', new Uint8Array(0), -(2n ** 63n));
       writer.put('large', new Uint8Array(2 ** 20).fill(0xfe), 2n ** 63n - 1n);
       const meta = { index: 12, term: 3, config: { voters: [1, 2], note: 'é', none: null } };
       save(store, meta, STATE);
-      const before = contentsOf(store);
+      const before = readContents(store);
       expect(before.newest).toEqual({ meta, state: STATE });
       expect(store.engine).toBe(engine);
-      expect(contentsOf(reopenAfterCrash(fs))).toEqual(before);
+      expect(readContents(reopenAfterCrash(fs))).toEqual(before);
     });
 
     test('a checkpoint of an empty store is recovered too', () => {
       const fs = newDisk();
       save(open(fs), { index: 0, term: 0 });
-      expect(contentsOf(reopenAfterCrash(fs))).toEqual({
+      expect(readContents(reopenAfterCrash(fs))).toEqual({
         newest: { meta: { index: 0, term: 0 }, state: [] },
         answers: [],
       });
@@ -84,20 +84,20 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     test('writes after begin() are not in that checkpoint, but are in the engine and in the next checkpoint', () => {
       for (const last of [6, 7]) {
         const { fs, store, writer } = createStoreWithCheckpoint();
-        let expected = answersOf(store.engine);
+        let expected = collectResults(store.engine);
         const random = new Random('meanwhile');
         const steps = store.begin({ index: 6, term: 1 }, ['six']);
         // Continue the current revision, and then write both existing and new keys.
         writer.put('later', utf8('x'));
-        scribble(writer, random, 100);
-        for (let isDone = false; !isDone; isDone = steps.advance()) scribble(writer, random, 3);
+        writeRandomVersions(writer, random, 100);
+        for (let isDone = false; !isDone; isDone = steps.advance()) writeRandomVersions(writer, random, 3);
         expect(store.engine.get('later', NOW)?.value).toBe('x');
         if (last === 7) {
-          expected = answersOf(store.engine);
+          expected = collectResults(store.engine);
           save(store, { index: 7, term: 1 }, ['six']);
         }
         const newest = { meta: { index: last, term: 1 }, state: ['six'] };
-        expect(contentsOf(reopenAfterCrash(fs))).toEqual({ newest, answers: expected });
+        expect(readContents(reopenAfterCrash(fs))).toEqual({ newest, answers: expected });
       }
     });
 
@@ -105,13 +105,13 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const { fs, store, writer } = createStoreWithCheckpoint();
       const kept = 120;
       store.engine.compact(kept);
-      const before = answersOf(store.engine, kept);
+      const before = collectResults(store.engine, kept);
       const steps = store.begin({ index: 6, term: 1 }, []);
       store.engine.compact(writer.revision);
-      workOut(store.engine);
-      while (!steps.advance()) workOut(store.engine);
-      workOut(store.engine);
-      expect(answersOf(reopenAfterCrash(fs).engine, kept)).toEqual(before);
+      finishWork(store.engine);
+      while (!steps.advance()) finishWork(store.engine);
+      finishWork(store.engine);
+      expect(collectResults(reopenAfterCrash(fs).engine, kept)).toEqual(before);
     });
 
     test('a large checkpoint is written in many bounded steps', () => {
@@ -134,21 +134,21 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
 
     test('abort() keeps the previous checkpoint and all versions in the engine', () => {
       const { fs, store, writer } = createStoreWithCheckpoint();
-      const first = contentsOf(store);
-      scribble(writer, new Random('more'), 100);
+      const first = readContents(store);
+      writeRandomVersions(writer, new Random('more'), 100);
       for (const advances of [0, 1, 2]) {
         const steps = store.begin({ index: 6, term: 1 }, ['never']);
-        scribble(writer, new Random(advances), 10);
+        writeRandomVersions(writer, new Random(advances), 10);
         let isDone = false;
         for (let i = 0; i < advances && !isDone; i++) isDone = steps.advance();
         if (isDone) break;
         steps.abort();
       }
       if (store.newest?.meta.index === 5) expect(store.newest).toEqual(first.newest);
-      const now = answersOf(store.engine);
+      const now = collectResults(store.engine);
       save(store, { index: 7, term: 1 }, ['seven']);
-      expect(answersOf(store.engine)).toEqual(now);
-      expect(contentsOf(reopenAfterCrash(fs)).answers).toEqual(now);
+      expect(collectResults(store.engine)).toEqual(now);
+      expect(readContents(reopenAfterCrash(fs)).answers).toEqual(now);
     });
 
     test('the newest checkpoint can be sent, whichever call failed while another was replacing it', () => {
@@ -169,20 +169,20 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
 
     test('a restart discards the versions that were written after the newest checkpoint', () => {
       const { fs, store, writer } = createStoreWithCheckpoint();
-      const first = contentsOf(store);
-      scribble(writer, new Random('lost'), 50);
+      const first = readContents(store);
+      writeRandomVersions(writer, new Random('lost'), 50);
       store.begin({ index: 6, term: 1 }, ['never']).advance();
       const again = reopenAfterCrash(fs);
-      if (again.newest?.meta.index === 5) expect(contentsOf(again)).toEqual(first);
+      if (again.newest?.meta.index === 5) expect(readContents(again)).toEqual(first);
       // Replaying the log writes the same versions again.
-      scribble(new VersionWriter([again.engine], 200), new Random('lost'), 50);
-      expect(answersOf(again.engine).length).toBeGreaterThan(first.answers.length);
+      writeRandomVersions(new VersionWriter([again.engine], 200), new Random('lost'), 50);
+      expect(collectResults(again.engine).length).toBeGreaterThan(first.answers.length);
     });
 
     test('a source returns the same bytes on every read, each time in a new buffer', () => {
       const { store } = createStoreWithCheckpoint();
       const source = openSource(store);
-      const parts = partsOf(source);
+      const parts = readParts(source);
       const whole = Buffer.concat(parts.map(([, bytes]) => bytes));
       expect(whole.length).toBe(source.totalBytes);
       expect(crc32(whole)).toBe(source.crc32);
@@ -196,21 +196,21 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       }
       const second = openSource(store);
       expect([second.totalBytes, second.crc32]).toEqual([source.totalBytes, source.crc32]);
-      expect(Buffer.concat(partsOf(second).map(([, bytes]) => bytes)).equals(whole)).toBe(true);
+      expect(Buffer.concat(readParts(second).map(([, bytes]) => bytes)).equals(whole)).toBe(true);
       source.close();
       second.close();
     });
 
     test('a source stays readable until it is closed, despite later checkpoints', () => {
       const { store, writer } = createStoreWithCheckpoint();
-      const first = contentsOf(store);
+      const first = readContents(store);
       const identity = { ...store.newest?.meta };
       const source = openSource(store);
       const checked = store.openSource();
       for (let index = 6; index < 10; index++) {
-        scribble(writer, new Random(index), 100);
+        writeRandomVersions(writer, new Random(index), 100);
         store.engine.compact(writer.revision - 20);
-        workOut(store.engine);
+        finishWork(store.engine);
         save(store, { index, term: 2 });
       }
       const target = open(newDisk());
@@ -220,10 +220,10 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         totalBytes: source.totalBytes,
         crc32: source.crc32,
       });
-      deliver(incoming, partsOf(source), new Random('old'));
-      expect(verdictOf(incoming)).toBe('whole');
+      deliver(incoming, readParts(source), new Random('old'));
+      expect(verifyIncoming(incoming)).toBe('whole');
       target.install(incoming);
-      expect(contentsOf(target)).toEqual(first);
+      expect(readContents(target)).toEqual(first);
       while (!checked.check());
       expect(checked.crc32).toBe(source.crc32);
       source.close();
@@ -234,7 +234,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       for (const seed of ['a', 'b', 'c']) {
         const { store } = createStoreWithCheckpoint(seed);
         const { fs, store: target, writer } = createStoreWithCheckpoint('another');
-        scribble(writer, new Random('unsaved'), 20);
+        writeRandomVersions(writer, new Random('unsaved'), 20);
         const random = new Random(seed);
         save(store, { index: 9, term: 2, config: ['x'] }, STATE);
         const { engine } = target;
@@ -247,8 +247,8 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         incoming.close();
         expect(target.engine).toBe(engine);
         expect(iterator.next().done).toBe(true);
-        expect(contentsOf(target)).toEqual(contentsOf(store));
-        expect(contentsOf(reopenAfterCrash(fs))).toEqual(contentsOf(store));
+        expect(readContents(target)).toEqual(readContents(store));
+        expect(readContents(reopenAfterCrash(fs))).toEqual(readContents(store));
       }
     });
 
@@ -258,12 +258,12 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       save(store, { index: 9, term: 2 });
       target.install(transfer(store, target, new Random(1)));
       for (const each of [store, target])
-        scribble(new VersionWriter([each.engine], 200), new Random('same'), 100);
-      expect(answersOf(target.engine)).toEqual(answersOf(store.engine));
+        writeRandomVersions(new VersionWriter([each.engine], 200), new Random('same'), 100);
+      expect(collectResults(target.engine)).toEqual(collectResults(store.engine));
       save(target, { index: 11, term: 2 }, ['on']);
       store.install(transfer(target, store, new Random(2)));
-      expect(contentsOf(store)).toEqual(contentsOf(target));
-      expect(answersOf(reopenAfterCrash(fs).engine)).toEqual(answersOf(store.engine));
+      expect(readContents(store)).toEqual(readContents(target));
+      expect(collectResults(reopenAfterCrash(fs).engine)).toEqual(collectResults(store.engine));
     });
 
     test('receiving resumes after a restart and after a power cut, and a partial checkpoint is never used', () => {
@@ -274,12 +274,12 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       }
       save(store, { index: 9, term: 2 }, ['big']);
       const source = openSource(store);
-      const identity = identityOf(store, source);
-      const parts = partsOf(source);
+      const identity = getSourceIdentity(store, source);
+      const parts = readParts(source);
       // The last UNSYNCED_BYTES_MAX bytes are not trusted after a crash, so the transfer must be longer than that.
       expect(source.totalBytes).toBeGreaterThan(1.1 * UNSYNCED_BYTES_MAX);
       let { fs, store: target } = createStoreWithCheckpoint('another');
-      const first = contentsOf(target);
+      const first = readContents(target);
       const random = new Random('receiving');
       for (const end of ['restart', 'cut'] as const) {
         const incoming = target.receive(identity);
@@ -289,16 +289,16 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         target.close();
         if (end === 'cut') fs = fs.crash(random);
         target = open(fs);
-        expect(contentsOf(target)).toEqual(first);
+        expect(readContents(target)).toEqual(first);
         const resumed = target.receive(identity);
         expect(resumed.received, end).toBeGreaterThan(0);
         resumed.close();
       }
       const incoming = target.receive(identity);
       deliver(incoming, parts, random);
-      expect(verdictOf(incoming)).toBe('whole');
+      expect(verifyIncoming(incoming)).toBe('whole');
       expect(target.install(incoming)).toEqual(store.newest);
-      expect(answersOf(reopenAfterCrash(fs).engine)).toEqual(answersOf(store.engine));
+      expect(collectResults(reopenAfterCrash(fs).engine)).toEqual(collectResults(store.engine));
       source.close();
     });
 
@@ -306,8 +306,8 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const { store } = createStoreWithCheckpoint();
       save(store, { index: 9, term: 2 }, ['sent']);
       const source = openSource(store);
-      const identity = identityOf(store, source);
-      const parts = partsOf(source);
+      const identity = getSourceIdentity(store, source);
+      const parts = readParts(source);
       const random = new Random('damage');
       const target = open(newDisk());
       for (let i = 0; i < 30; i++) {
@@ -320,17 +320,17 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
           return [offset, copy] as const;
         });
         deliver(incoming, damaged, random);
-        expect(verdictOf(incoming), `byte ${damagedByte}`).toBe('damaged');
+        expect(verifyIncoming(incoming), `byte ${damagedByte}`).toBe('damaged');
         expect(() => target.install(incoming)).toThrow();
         incoming.discard();
       }
       for (const wrong of [{ crc32: 1 }, { index: 10 }, { term: 3 }]) {
         const incoming = target.receive({ ...identity, ...wrong });
         deliver(incoming, parts, random);
-        expect(verdictOf(incoming)).toBe('damaged');
+        expect(verifyIncoming(incoming)).toBe('damaged');
         incoming.discard();
       }
-      expect(contentsOf(target)).toEqual({ newest: undefined, answers: [] });
+      expect(readContents(target)).toEqual({ newest: undefined, answers: [] });
       source.close();
     });
 
@@ -338,20 +338,20 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const { store } = createStoreWithCheckpoint();
       save(store, { index: 9, term: 2 });
       const source = openSource(store);
-      const identity = identityOf(store, source);
-      const parts = partsOf(source);
+      const identity = getSourceIdentity(store, source);
+      const parts = readParts(source);
       const fs = newDisk();
       const target = open(fs);
       const empty = fs.usedBytes;
       const first = target.receive(identity);
       deliver(first, parts, new Random('others'));
-      expect(verdictOf(first)).toBe('whole');
+      expect(verifyIncoming(first)).toBe('whole');
       first.close();
       expect(fs.usedBytes).toBeGreaterThan(empty);
       const second = target.receive({ ...identity, crc32: 7 });
       expect(fs.usedBytes).toBe(empty);
       deliver(second, parts, new Random('others'));
-      expect(verdictOf(second)).toBe('damaged');
+      expect(verifyIncoming(second)).toBe('damaged');
       second.discard();
       second.discard();
       expect(fs.usedBytes).toBe(empty);
@@ -362,11 +362,11 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const random = new Random('rot');
       const { fs, store } = createStoreWithCheckpoint();
       save(store, { index: 6, term: 1 }, ['six']);
-      const right = contentsOf(store);
+      const right = readContents(store);
       store.close();
       let found = 0;
       for (let i = 0; i < 60; i++) {
-        const files = filesOf(fs);
+        const files = listFiles(fs);
         const path = files[random.int(0, files.length - 1)] ?? expect.fail('no files');
         const whole = fs.peek(path);
         if (whole.length === 0) continue;
@@ -375,8 +375,8 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         damaged[at] = (damaged[at] ?? 0) ^ (1 << random.int(0, 7));
         fs.poke(path, damaged);
         try {
-          const again = open(copyOf(fs));
-          expect(contentsOf(again), `${path}, byte ${at}`).toEqual(right);
+          const again = open(copyDisk(fs));
+          expect(readContents(again), `${path}, byte ${at}`).toEqual(right);
         } catch (error) {
           if (!(error instanceof CorruptionError || error instanceof StorageError)) throw error;
           found += 1;

@@ -2,8 +2,8 @@
 import { describe, expect, test } from 'vitest';
 
 import { Random } from '../../src/lib/random.ts';
-import { often } from '../support/often.ts';
-import { type EngineFactory, Story } from '../support/version-model.ts';
+import { scaleIterations } from '../support/often.ts';
+import { type EngineFactory, RandomScenario } from '../support/version-model.ts';
 
 /** @param size.stories the maximum number of random sequences. A failure names the seed that reproduces it */
 export function describeEngineEquivalence(
@@ -13,13 +13,13 @@ export function describeEngineEquivalence(
 ): void {
   describe(`Engine equivalence: ${name}`, () => {
     test('both engines return the same results for random operations', () => {
-      for (let i = 1; i <= often(size.stories); i++) {
+      for (let i = 1; i <= scaleIterations(size.stories); i++) {
         const seed = `answers/${i}`;
         const random = new Random(seed);
         const a = factories.a(random.fork('a'));
         const b = factories.b(random.fork('b'));
         try {
-          expect(new Story(a, b, random).run(size.steps)).toBeGreaterThan(0);
+          expect(new RandomScenario(a, b, random).run(size.steps)).toBeGreaterThan(0);
         } catch (error) {
           throw new Error(`In story ${seed}`, { cause: error });
         }

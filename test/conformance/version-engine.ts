@@ -11,10 +11,10 @@ import {
   ModelEngine,
   NOW,
   VersionWriter,
-  answersOf,
-  historyOf,
-  shown,
-  workOut,
+  collectResults,
+  readHistory,
+  formatVersion,
+  finishWork,
 } from '../support/version-model.ts';
 import { describeEngineEquivalence } from './same-answers.ts';
 
@@ -40,7 +40,11 @@ const ODD_KEYS = [
   '\xff\xff',
 ];
 
-const model: EngineFactory = () => ({ engine: new ModelEngine(), disturb: () => {}, close: () => {} });
+const model: EngineFactory = () => ({
+  engine: new ModelEngine(),
+  doBackgroundWork: () => {},
+  close: () => {},
+});
 
 function keys(versions: Iterable<Version>): readonly string[] {
   return Array.from(versions, (version) => version.key);
@@ -72,8 +76,8 @@ export function versionEngineConformance(
     const checkBeforeAndAfterFlush = (check: () => void): void => {
       check();
       for (let i = 0; i < 3; i++) {
-        subject.disturb();
-        workOut(engine);
+        subject.doBackgroundWork();
+        finishWork(engine);
         check();
       }
     };
@@ -91,7 +95,7 @@ export function versionEngineConformance(
         expect(engine.get('a', NOW)).toBeUndefined();
         expect([...engine.scan(ALL_KEYS, NOW)]).toEqual([]);
         expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
-        expect(workOut(engine)).toBeLessThan(10);
+        expect(finishWork(engine)).toBeLessThan(10);
         expect(engine.pressurePercent).toSatisfy((percent: number) => percent >= 0 && percent <= 100);
       });
     });
@@ -121,7 +125,7 @@ export function versionEngineConformance(
       ];
       checkBeforeAndAfterFlush(() => {
         for (const [revision, version] of seen)
-          expect(shown(engine.get('a', revision)), `at ${revision}`).toBe(shown(version));
+          expect(formatVersion(engine.get('a', revision)), `at ${revision}`).toBe(formatVersion(version));
         expect(engine.get('b', NOW)).toBeUndefined();
         expect(engine.get('', NOW)).toBeUndefined();
         expect(engine.get('A'.repeat(70_000), NOW)).toBeUndefined();
@@ -168,8 +172,8 @@ export function versionEngineConformance(
         expect(
           [0, 1, 2, 3, 4, 5, 6, 7, NOW].map((revision) => keys(engine.scan(ALL_KEYS, revision)).join('')),
         ).toEqual(['', 'a', 'ab', 'b', 'bc', 'abc', 'ab', 'ab', 'ab']);
-        expect(Array.from(engine.scan(ALL_KEYS, 5), shown)).toEqual(
-          ['a', 'b', 'c'].map((key) => shown(engine.get(key, 5))),
+        expect(Array.from(engine.scan(ALL_KEYS, 5), formatVersion)).toEqual(
+          ['a', 'b', 'c'].map((key) => formatVersion(engine.get(key, 5))),
         );
       });
     });
@@ -187,8 +191,8 @@ export function versionEngineConformance(
         expect(formatChanges(engine, 3, 3)).toBe('');
         expect(formatChanges(engine, 4, 2)).toBe('');
         expect(formatChanges(engine, 5, NOW)).toBe('');
-        expect([...engine.changes({ start: 'a', end: 'b' }, 0, 4)].map(shown)).toEqual([
-          shown(engine.get('a', 2)),
+        expect([...engine.changes({ start: 'a', end: 'b' }, 0, 4)].map(formatVersion)).toEqual([
+          formatVersion(engine.get('a', 2)),
         ]);
       });
     });
@@ -230,19 +234,19 @@ export function versionEngineConformance(
         from.scan(range, 700),
         from.changes(range, 700, revision),
       ];
-      const expected = open(all).map((versions) => Array.from(versions, shown));
+      const expected = open(all).map((versions) => Array.from(versions, formatVersion));
       const found: string[][] = expected.map(() => []);
       const held = open(engine);
       for (let isOpen = true; isOpen;) {
         isOpen = false;
         write(5);
         if (random.chance(0.1)) engine.compact(writer.revision);
-        if (random.chance(0.1)) subject.disturb();
+        if (random.chance(0.1)) subject.doBackgroundWork();
         engine.work();
         for (const [i, iterator] of held.entries()) {
           const next = iterator.next();
           if (next.done === true) continue;
-          found[i]?.push(shown(next.value));
+          found[i]?.push(formatVersion(next.value));
           isOpen = true;
         }
       }
@@ -269,13 +273,13 @@ export function versionEngineConformance(
       };
       write(1500);
       engine.compact(700);
-      const expected = historyOf(all, 800);
+      const expected = readHistory(all, 800);
       const steps = engine.history(800);
       for (let step = steps.next(); ; step = steps.next()) {
         if (step.done === true) {
           const history = step.value;
           expect(
-            Array.from(history.versions(), (version) => `of ${history.keys} keys: ${shown(version)}`),
+            Array.from(history.versions(), (version) => `of ${history.keys} keys: ${formatVersion(version)}`),
           ).toEqual(expected);
           history.versions().return?.();
           history.close();
@@ -283,7 +287,7 @@ export function versionEngineConformance(
         }
         write(1);
         engine.compact(writer.revision - 3);
-        subject.disturb();
+        subject.doBackgroundWork();
         engine.work();
       }
     });
@@ -307,7 +311,7 @@ export function versionEngineConformance(
       const changes = engine.changes(ALL_KEYS, 1, 3);
       engine.compact(3);
       checkBeforeAndAfterFlush(() => {});
-      expect(Array.from(scan, shown)[0]).toMatch(/^61@1\./);
+      expect(Array.from(scan, formatVersion)[0]).toMatch(/^61@1\./);
       expect(Array.from(changes, (version) => version.revision)).toEqual([3, 2]);
     });
 
@@ -341,8 +345,8 @@ export function versionEngineConformance(
       for (const revision of [700, 300, 701, 999, 1000, 1000]) {
         engine.compact(revision);
         const horizon = Math.max(701, revision);
-        const expected = answersOf(all, horizon);
-        checkBeforeAndAfterFlush(() => expect(answersOf(engine, horizon)).toEqual(expected));
+        const expected = collectResults(all, horizon);
+        checkBeforeAndAfterFlush(() => expect(collectResults(engine, horizon)).toEqual(expected));
       }
       put('later');
       remove('later');

@@ -24,9 +24,9 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
 import { DIRECTORY, newDisk } from '../support/checkpoints.ts';
-import { drawOperation } from '../support/kv-draw.ts';
+import { generateOperation } from '../support/kv-draw.ts';
 import { KvModel } from '../support/kv-model.ts';
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const ALL = createPrefixRange('k');
@@ -265,7 +265,7 @@ describe('the budget', () => {
     const [lazy, ...eager] = [new Replica('memory'), new Replica('memory'), new Replica('lsm')];
     const reasons = new Set<string>();
     for (let i = 0; i < 3000; i++) {
-      const operation = drawOperation(random, lazy.machine.store.revision);
+      const operation = generateOperation(random, lazy.machine.store.revision);
       const limits = {
         keysVisitedMax: random.int(0, 12),
         bytesVisitedMax: random.int(0, 60),
@@ -293,8 +293,8 @@ describe('the budget', () => {
     'is added to a command by the leader, and never by a client (session %o)',
     (session) => {
       for (const operation of [remove(ALL), steps(WRITE), createPut('a', '1', 7n)]) {
-        const command = addBudget(encodeCommand(commandOf(operation, session)));
-        expect(decodeCommand(command)).toEqual({ ...commandOf(operation, session), budget: BUDGET });
+        const command = addBudget(encodeCommand(createLogCommand(operation, session)));
+        expect(decodeCommand(command)).toEqual({ ...createLogCommand(operation, session), budget: BUDGET });
         expect(validateRequest({ kind: 'write', command })).toMatchObject({ code: 'bad_request' });
       }
     },
@@ -305,7 +305,7 @@ describe('the budget', () => {
     const machine = new StateMachine(engine);
     const operations = Array.from({ length: 30 }, (_, i) => createPut(formatKey(i), 'v'.repeat(1_000_000)));
     for (const operation of [...operations, remove(ALL)])
-      machine.apply(machine.applied + 1, encodeCommand(commandOf(operation)));
+      machine.apply(machine.applied + 1, encodeCommand(createLogCommand(operation)));
     const get = vi.spyOn(engine, 'get');
     const keys: string[] = [];
     for (let position = { after: 31, skip: 0 }; position.after === 31;) {

@@ -1,5 +1,5 @@
 /** A watch that keeps reading changes gets exactly the changes that happened, whatever is compacted and restored meanwhile. */
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Change, type Operation, createPut } from '../../src/kv/operation.ts';
@@ -8,14 +8,14 @@ import { contains, ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { VersionEngine } from '../../src/storage/version-engine.ts';
-import { drawOperation, drawRange } from '../support/kv-draw.ts';
+import { generateOperation, generateRange } from '../support/kv-draw.ts';
 import { KvModel, type LedgerEvent } from '../support/kv-model.ts';
 import { ModelEngine } from '../support/model-engine.ts';
 
 const NOTHING = new Uint8Array(0);
 
 function apply(machine: StateMachine, operation: Operation): void {
-  machine.apply(machine.applied + 1, encodeCommand(commandOf(operation)));
+  machine.apply(machine.applied + 1, encodeCommand(createLogCommand(operation)));
 }
 
 /** Reads changes from a revision on until there are no more. @returns the revisions of the changes in each response */
@@ -48,12 +48,12 @@ describe('ChangeLog', () => {
       const model = new KvModel();
       const followers: { readonly range: KeyRange; after: number }[] = [];
       for (let i = 0; i < 400; i++) {
-        const operation = drawOperation(random, model.revision);
+        const operation = generateOperation(random, model.revision);
         apply(machine, operation);
         model.apply(operation);
         if (random.chance(0.3)) engine.work();
         if (random.chance(0.05))
-          followers.push({ range: drawRange(random), after: random.int(0, model.revision) });
+          followers.push({ range: generateRange(random), after: random.int(0, model.revision) });
         // Simulate an installed snapshot, which keeps the versions but clears the recent changes in memory.
         if (random.chance(0.02)) machine.restore(machine.applied, machine.formatStateLines());
         for (const follower of followers) {

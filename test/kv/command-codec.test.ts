@@ -1,4 +1,4 @@
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
 import { ANY_SESSION, decodeCommand, encodeCommand, tagCommand } from '../../src/kv/command-codec.ts';
@@ -6,7 +6,7 @@ import type { Command } from '../../src/kv/command.ts';
 import { concatBytes, equalBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { often } from '../support/often.ts';
+import { scaleIterations } from '../support/often.ts';
 import { HOSTILE_BYTES, HOSTILE_KEYS } from './hostile.ts';
 
 const SESSION = { id: 7, seq: 1, ackedBelow: 0 };
@@ -19,10 +19,10 @@ const LARGE_SESSION = {
 function createCommands(key: string, bytes: Uint8Array): Command[] {
   const value = latin1(bytes);
   const plain: Command[] = [
-    commandOf(createPut(key, value)),
-    commandOf(createDelete(key)),
-    commandOf(createCas(key, undefined, value)),
-    commandOf(createCas(key, value, 'other')),
+    createLogCommand(createPut(key, value)),
+    createLogCommand(createDelete(key)),
+    createLogCommand(createCas(key, undefined, value)),
+    createLogCommand(createCas(key, value, 'other')),
   ];
   return plain.flatMap((command) => [
     command,
@@ -64,7 +64,7 @@ describe('encodeCommand(), decodeCommand()', () => {
 
   it('follow the documented format', () => {
     const session = { id: 0x0102, seq: 3, ackedBelow: 2 };
-    const bytes = encodeCommand(commandOf(createCas('k\xff', 'a', 'bc'), session));
+    const bytes = encodeCommand(createLogCommand(createCas('k\xff', 'a', 'bc'), session));
     expect(Buffer.from(bytes).toString('hex')).toBe(
       ['1103', '0201000000000000', '0300000000000000', '0200000000000000', '02000000', '6bff']
         .concat(['01000000', '61', '6263'])
@@ -76,29 +76,32 @@ describe('encodeCommand(), decodeCommand()', () => {
     for (const command of COMMANDS) {
       if (command.kind === 'openSession') continue;
       const { session = SESSION, operation } = command;
-      const encoded = encodeCommand(commandOf(operation, ANY_SESSION));
+      const encoded = encodeCommand(createLogCommand(operation, ANY_SESSION));
       tagCommand(encoded, session);
       const whole = concatBytes([utf8('before'), encoded, utf8('after')]);
-      expect(decodeCommand(whole, 6, whole.length - 5)).toEqual(commandOf(operation, session));
+      expect(decodeCommand(whole, 6, whole.length - 5)).toEqual(createLogCommand(operation, session));
     }
   });
 });
 
 describe('encodeCommand()', () => {
   it('rejects a key that is not latin-1, and session numbers that are not safe integers', () => {
-    expect(() => encodeCommand(commandOf(createDelete('Ā')))).toThrow('one byte a character');
-    expect(() => encodeCommand(commandOf(createDelete('k'), { ...SESSION, seq: 0 }))).toThrow(
+    expect(() => encodeCommand(createLogCommand(createDelete('Ā')))).toThrow('one byte a character');
+    expect(() => encodeCommand(createLogCommand(createDelete('k'), { ...SESSION, seq: 0 }))).toThrow(
       'session numbers',
     );
-    expect(() => encodeCommand(commandOf(createDelete('k'), { ...SESSION, ackedBelow: 2 ** 53 }))).toThrow(
-      'safe range',
-    );
+    expect(() =>
+      encodeCommand(createLogCommand(createDelete('k'), { ...SESSION, ackedBelow: 2 ** 53 })),
+    ).toThrow('safe range');
   });
 });
 
 describe('decodeCommand()', () => {
   it('rejects every proper prefix of a command without a value with a CorruptionError', () => {
-    for (const command of [commandOf(createDelete('key')), commandOf(createDelete('key'), SESSION)]) {
+    for (const command of [
+      createLogCommand(createDelete('key')),
+      createLogCommand(createDelete('key'), SESSION),
+    ]) {
       const bytes = encodeCommand(command);
       for (let length = 0; length < bytes.length; length++) {
         expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);
@@ -141,7 +144,7 @@ describe('decodeCommand()', () => {
     const random = new Random('command fuzz');
     const small = COMMANDS.filter((command) => encodeCommand(command).length < 150);
     const seeds = small.map((command) => encodeCommand(command));
-    const rounds = often(100_000);
+    const rounds = scaleIterations(100_000);
     let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
       const bytes = mutate(random, seeds);

@@ -1,4 +1,4 @@
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -14,23 +14,23 @@ function encodeAndDescribe(command: Command): string {
 describe('describeCommand()', () => {
   it('describes what a command does', () => {
     const session = { id: 1, seq: 1, ackedBelow: 0 };
-    expect(encodeAndDescribe(commandOf(createPut('x', '5'), session))).toBe('x=5');
-    expect(encodeAndDescribe(commandOf(createDelete('x')))).toBe('del x');
-    expect(encodeAndDescribe(commandOf(createCas('x', '1', '2')))).toBe('cas x 1→2');
-    expect(encodeAndDescribe(commandOf(createCas('x', undefined, '2')))).toBe('cas x ∅→2');
+    expect(encodeAndDescribe(createLogCommand(createPut('x', '5'), session))).toBe('x=5');
+    expect(encodeAndDescribe(createLogCommand(createDelete('x')))).toBe('del x');
+    expect(encodeAndDescribe(createLogCommand(createCas('x', '1', '2')))).toBe('cas x 1→2');
+    expect(encodeAndDescribe(createLogCommand(createCas('x', undefined, '2')))).toBe('cas x ∅→2');
     expect(encodeAndDescribe({ kind: 'openSession', id: undefined })).toBe('open session');
-    expect(encodeAndDescribe(commandOf(createPut(textToLatin1('größe'), textToLatin1('🦀'))))).toBe(
+    expect(encodeAndDescribe(createLogCommand(createPut(textToLatin1('größe'), textToLatin1('🦀'))))).toBe(
       'größe=🦀',
     );
   });
 
   it('shortens keys and values', () => {
     const value = '0123456789'.repeat(10);
-    expect(encodeAndDescribe(commandOf(createPut('k', value)))).toBe('k=012345678901234567890…');
-    expect(encodeAndDescribe(commandOf(createPut('a-very-long-key-indeed', value)))).toBe(
+    expect(encodeAndDescribe(createLogCommand(createPut('k', value)))).toBe('k=012345678901234567890…');
+    expect(encodeAndDescribe(createLogCommand(createPut('a-very-long-key-indeed', value)))).toBe(
       'a-very-long…=0123456789…',
     );
-    expect(encodeAndDescribe(commandOf(createCas('a-long-key', value, value)))).toBe(
+    expect(encodeAndDescribe(createLogCommand(createCas('a-long-key', value, value)))).toBe(
       'cas a-long-… 0123…→0123…',
     );
   });
@@ -45,9 +45,9 @@ describe('describeCommand()', () => {
     for (const value of long.map(latin1)) {
       for (const key of [...HOSTILE_KEYS, value.slice(0, 65_536)]) {
         for (const command of [
-          commandOf(createPut(key, value)),
-          commandOf(createDelete(key)),
-          commandOf(createCas(key, value, value)),
+          createLogCommand(createPut(key, value)),
+          createLogCommand(createDelete(key)),
+          createLogCommand(createCas(key, value, value)),
         ] satisfies Command[]) {
           expect(Array.from(encodeAndDescribe(command)).length).toBeLessThanOrEqual(24);
         }

@@ -14,7 +14,7 @@ import type {
 } from '../../src/kv/operation.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
-import { often } from '../support/often.ts';
+import { scaleIterations } from '../support/often.ts';
 
 const LEASE_COUNT = 30;
 /** How much faster or slower than real time the clock of a node may run. */
@@ -166,7 +166,7 @@ function createLeaderClock(): {
 describe('LeaseClock', () => {
   it('never expires a lease early, despite slow commits, new leaders, restarts and clock drift', () => {
     let endedCount = 0;
-    for (let seed = 1; seed <= often(100); seed++) {
+    for (let seed = 1; seed <= scaleIterations(100); seed++) {
       const world = new LeaseCluster(seed);
       for (let i = 0; i < 800; i++) world.step();
       endedCount += world.endedCount;

@@ -1,4 +1,4 @@
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { decodeCommand, encodeCommand } from '../../src/kv/command-codec.ts';
 import { checkOperation } from '../../src/kv/operation-checks.ts';
@@ -27,9 +27,9 @@ import { CorruptionError, OxideError } from '../../src/lib/errors.ts';
 import { createSingleKeyRange, getSingleKey } from '../../src/lib/key-range.ts';
 import { type Codec, createCodec } from '../../src/lib/codec/schema.ts';
 import { Random } from '../../src/lib/random.ts';
-import { drawOperation, drawRangeQuery, drawTxn } from '../support/kv-draw.ts';
+import { generateOperation, generateRangeQuery, generateTxn } from '../support/kv-draw.ts';
 import { ModelEngine } from '../support/model-engine.ts';
-import { stride } from '../support/often.ts';
+import { getStride } from '../support/often.ts';
 
 const OPERATION = createCodec('operation', operationLayout);
 const QUERY = createCodec('query', queryForm);
@@ -58,7 +58,7 @@ function checkCodec<T>(form: Codec<T>, value: T): void {
     if (!isRejected(form, bytes.subarray(0, length))) expect.fail(`cut to ${length} bytes`);
   }
   expect(isRejected(form, concatBytes([bytes, Uint8Array.of(0)]))).toBe(true);
-  for (let bit = 0; bit < bytes.length * 8; bit += stride()) {
+  for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
     const flipped = bytes.slice();
     flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7));
     isRejected(form, flipped);
@@ -76,12 +76,12 @@ function generateSamples(count: number): {
   const machine = new StateMachine(new ModelEngine());
   const all = { operations: [], queries: [], results: [], answers: [] } as ReturnType<typeof generateSamples>;
   for (let i = 0; i < count; i++) {
-    const operation = drawOperation(random, machine.store.revision);
-    const answer = machine.apply(i + 1, encodeCommand(commandOf(operation)));
+    const operation = generateOperation(random, machine.store.revision);
+    const answer = machine.apply(i + 1, encodeCommand(createLogCommand(operation)));
     if (answer.kind !== 'done') expect.fail(answer.kind);
-    const reads = drawTxn(random, machine.store.revision);
+    const reads = generateTxn(random, machine.store.revision);
     const queries: Query[] = [
-      drawRangeQuery(random, machine.store.revision),
+      generateRangeQuery(random, machine.store.revision),
       { kind: 'leaseTimeToLive', id: BigInt(random.int(-6, -1)), keys: true },
       { kind: 'leases' },
       { kind: 'row', key: random.pick(['a', 'b', 'ab']) },
@@ -180,9 +180,9 @@ describe('the codecs of operations, queries and results', () => {
 
   it('encode an operation in a log entry with or without a session, and report invalid entries as corruption', () => {
     for (const operation of operations) {
-      const plain = commandOf(operation);
+      const plain = createLogCommand(operation);
       expect(decodeCommand(encodeCommand(plain))).toEqual(plain);
-      const tagged = commandOf(operation, { id: 3, seq: 4, ackedBelow: 2 });
+      const tagged = createLogCommand(operation, { id: 3, seq: 4, ackedBelow: 2 });
       const bytes = encodeCommand(tagged);
       expect(decodeCommand(bytes)).toEqual(tagged);
       // The value of a plain put has no length prefix, so a truncated value cannot be detected.

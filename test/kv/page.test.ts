@@ -1,5 +1,5 @@
 /** The pages of a range together contain the whole range at one revision, and no page exceeds the limits. */
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, test } from 'vitest';
 import { latin1, utf8 } from '../../src/lib/bytes.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -16,7 +16,10 @@ class Script {
   readonly machine = new StateMachine(new MemoryEngine());
 
   set(key: string, value: Uint8Array): void {
-    this.machine.apply(this.machine.applied + 1, encodeCommand(commandOf(createPut(key, latin1(value)))));
+    this.machine.apply(
+      this.machine.applied + 1,
+      encodeCommand(createLogCommand(createPut(key, latin1(value)))),
+    );
   }
 
   /** Reads one page, and passes the query and the result through their codecs. */
@@ -72,9 +75,9 @@ describe('a page query', () => {
     const at = (revision: number): unknown =>
       machine.query({ kind: 'page', range: { start: '', end: undefined }, revision, limit: 10 });
     expect(at(99)).toMatchObject({ kind: 'refused', reason: 'futureRevision' });
-    for (let i = 1; i <= 3; i++) machine.apply(i, encodeCommand(commandOf(createPut('a', String(i)))));
+    for (let i = 1; i <= 3; i++) machine.apply(i, encodeCommand(createLogCommand(createPut('a', String(i)))));
     const operation = { kind: 'compact', revision: 3 } as const;
-    machine.apply(4, encodeCommand(commandOf(operation)));
+    machine.apply(4, encodeCommand(createLogCommand(operation)));
     expect(at(2)).toMatchObject({ kind: 'refused', reason: 'compacted' });
   });
 });

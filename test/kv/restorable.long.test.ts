@@ -21,7 +21,7 @@ import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
-import { drawOperation } from '../support/kv-draw.ts';
+import { generateOperation } from '../support/kv-draw.ts';
 import { HOSTILE_KEYS } from './hostile.ts';
 
 const DAY = encodeKeyLeaseTtl(86_400_000);
@@ -131,7 +131,7 @@ function applyRandomly(replica: Replica, random: Random, count: number): void {
     const ackedBelow = random.chance(0.02) ? machine.applied : 0;
     const operation = random.chance(0.5)
       ? generateExtremeOperation(random, machine)
-      : drawOperation(random, machine.store.revision);
+      : generateOperation(random, machine.store.revision);
     // A deletion of a wide range would take the store away from its limits.
     if (
       machine.store.count > 1000 &&

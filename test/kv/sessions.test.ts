@@ -1,5 +1,5 @@
 import { utf8 } from '../../src/lib/bytes.ts';
-import { commandOf, rowOf } from '../support/requests.ts';
+import { createLogCommand, createKeyValue } from '../support/requests.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -33,7 +33,7 @@ function open(): number {
 }
 
 function set(id: number, seq: number, value: string, ackedBelow = 0): Result {
-  return apply(commandOf(createPut('x', value), { id, seq, ackedBelow }));
+  return apply(createLogCommand(createPut('x', value), { id, seq, ackedBelow }));
 }
 
 function readStoredValue(): string | undefined {
@@ -47,7 +47,7 @@ function createPutResponse(index: number, revision: number): Result {
 
 /** Creates a response that contains a value of the given size. */
 function createResponseWithSize(bytes: number): SessionResponse {
-  const previous = rowOf('x', new Uint8Array(bytes));
+  const previous = createKeyValue('x', new Uint8Array(bytes));
   return { kind: 'done', index: 1, result: { kind: 'put', revision: 1, previous } };
 }
 
@@ -84,7 +84,7 @@ describe('a session', () => {
   it('recognizes a retry by its sequence number, whatever operation it contains', () => {
     const id = open();
     const first = set(id, 1, 'a');
-    expect(apply(commandOf(createDelete('x'), { id, seq: 1, ackedBelow: 0 }))).toEqual(first);
+    expect(apply(createLogCommand(createDelete('x'), { id, seq: 1, ackedBelow: 0 }))).toEqual(first);
     expect(readStoredValue()).toBe('a');
   });
 
@@ -92,16 +92,16 @@ describe('a session', () => {
     const id = open();
     set(id, 1, 'a');
     const session = { id, seq: 2, ackedBelow: 0 };
-    const first = apply(commandOf(createDelete('x'), session));
+    const first = apply(createLogCommand(createDelete('x'), session));
     expect(first).toMatchObject({ index: 3, result: { revision: 3, deleted: 1 } });
-    expect(apply(commandOf(createDelete('x'), session))).toEqual(first);
+    expect(apply(createLogCommand(createDelete('x'), session))).toEqual(first);
   });
 
   it('returns the originally seen value to a retry of a failed compare-and-set', () => {
     const id = open();
     set(id, 1, 'then');
     const session = { id, seq: 2, ackedBelow: 0 };
-    const cas = commandOf({ ...createCas('x', 'now', 'z'), prevKv: true }, session);
+    const cas = createLogCommand({ ...createCas('x', 'now', 'z'), prevKv: true }, session);
     const first = apply(cas);
     expect(first).toMatchObject({ index: 3, result: { isUnmet: true, previous: { value: utf8('then') } } });
     set(id, 3, 'now');
@@ -172,7 +172,7 @@ describe('a session', () => {
     const id = open();
     const answers = [1, 2, 3].map((seq) => set(id, seq, `v${seq}`));
     const session = { id, seq: 4, ackedBelow: 2 };
-    const cas = commandOf({ ...createCas('x', '\xff', 'z'), prevKv: true }, session);
+    const cas = createLogCommand({ ...createCas('x', '\xff', 'z'), prevKv: true }, session);
     const mismatch = apply(cas);
     const copy = new StateMachine(engine);
     copy.restore(machine.applied, machine.formatStateLines());

@@ -1,4 +1,4 @@
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
@@ -18,17 +18,17 @@ import { CorruptionError } from '../../src/lib/errors.ts';
 import { ALL_KEYS, createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import { drawOperation, drawRangeQuery } from '../support/kv-draw.ts';
+import { generateOperation, generateRangeQuery } from '../support/kv-draw.ts';
 import { KvModel } from '../support/kv-model.ts';
 import { ModelEngine } from '../support/model-engine.ts';
-import { often } from '../support/often.ts';
+import { scaleIterations } from '../support/often.ts';
 
 function applyCommand(machine: StateMachine, command: Command): ReturnType<StateMachine['apply']> {
   return machine.apply(machine.applied + 1, encodeCommand(command));
 }
 
 function apply(machine: StateMachine, operation: Operation): OperationResult {
-  const answer = applyCommand(machine, commandOf(operation));
+  const answer = applyCommand(machine, createLogCommand(operation));
   if (answer.kind !== 'done') expect.fail(answer.kind);
   return answer.result;
 }
@@ -39,7 +39,7 @@ function put(key: string, value: string, lease = 0n): Put {
 
 /** Creates a command for an operation in the session that was opened first. */
 function createSessionCommand(seq: number, operation: Operation): Command {
-  return commandOf(operation, { id: 1, seq, ackedBelow: 0 });
+  return createLogCommand(operation, { id: 1, seq, ackedBelow: 0 });
 }
 
 /** Restores a new state machine from the state lines of another, on the same versions. */
@@ -55,17 +55,17 @@ describe('StateMachine', () => {
   it.each(['model', 'memory'])(
     'agrees with a model that copies the map at every revision, on the %s engine',
     (name) => {
-      for (let seed = 1; seed <= often(20); seed++) {
+      for (let seed = 1; seed <= scaleIterations(20); seed++) {
         const random = new Random(`revisions ${seed}`);
         const engine = name === 'model' ? new ModelEngine() : new MemoryEngine();
         const machine = new StateMachine(engine);
         const model = new KvModel();
         for (let i = 0; i < 400; i++) {
-          const operation = drawOperation(random, model.revision);
+          const operation = generateOperation(random, model.revision);
           expect(apply(machine, operation), `seed ${seed}, operation ${i}`).toEqual(model.apply(operation));
           expect(machine.store.revision).toBe(model.revision);
           if (random.chance(0.3)) engine.work();
-          const query = drawRangeQuery(random, model.revision);
+          const query = generateRangeQuery(random, model.revision);
           const isReadable = query.revision <= 0 || query.revision >= model.compactedRevision;
           if (isReadable && query.revision <= model.revision) {
             expect(machine.query(query), `seed ${seed}, query ${i}`).toEqual(model.range(query));
@@ -89,13 +89,13 @@ describe('StateMachine', () => {
     let source = engines[1];
     const sessions: number[] = [];
     for (let i = 0; i < 600; i++) {
-      const operation = drawOperation(random, machine.store.revision);
+      const operation = generateOperation(random, machine.store.revision);
       const id = sessions.at(random.int(0, Math.max(0, sessions.length - 1)));
       const session =
         id === undefined ? undefined : { id, seq: random.int(1, 40), ackedBelow: random.int(0, 9) };
       const command: Command = random.chance(0.02)
         ? { kind: 'openSession', id: undefined }
-        : commandOf(operation, random.chance(0.5) ? session : undefined);
+        : createLogCommand(operation, random.chance(0.5) ? session : undefined);
       const result = applyCommand(machine, command);
       expect(applyCommand(other, command)).toEqual(result);
       if (result.kind === 'session') sessions.push(result.id);
@@ -224,7 +224,7 @@ describe('StateMachine', () => {
     note();
     apply(machine, put('b', 'v'));
     note();
-    applyCommand(machine, commandOf(createDelete('a')));
+    applyCommand(machine, createLogCommand(createDelete('a')));
     note();
     expect(restoreCopy(machine, engine).store.historyBytes).toBe(machine.store.historyBytes);
     apply(machine, { kind: 'compact', revision: 6 });

@@ -7,7 +7,7 @@ import { connect } from '../../src/client/connect.ts';
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { Cli } from '../cli/processes.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { type Link, Mesh } from './links.ts';
 import type { LinkState } from './proxy.ts';
 import { type FaultCounts, FaultCounter } from './target.ts';
@@ -54,7 +54,7 @@ export class NodeProcesses {
     readonly snapshotEntries: number;
     readonly random: Random;
   }): Promise<NodeProcesses> {
-    const basePort = await freePorts(options.nodeCount * 2);
+    const basePort = await findFreePorts(options.nodeCount * 2);
     const ports = Array.from({ length: options.nodeCount }, (_, i) => basePort + i);
     const mesh = await Mesh.listen(ports, options.random);
     const nodes = new NodeProcesses(options, basePort, mesh);
@@ -141,7 +141,7 @@ export class NodeProcesses {
       this.resume(i);
       this.start(i);
     }
-    await Promise.all(this.#children.map(async (child) => await child?.printed(/\n/)));
+    await Promise.all(this.#children.map(async (child) => await child?.waitForOutput(/\n/)));
   }
 
   /** Finds the leader from the status of the nodes. Returns undefined if none of them leads. */

@@ -6,7 +6,7 @@ import { Cluster } from '../../src/cluster/cluster.ts';
 import { at, defined, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { Cli } from '../cli/processes.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { attack } from './nemesis.ts';
 import { NodeProcesses } from './nodes.ts';
 import { type FaultCounts, FaultCounter, type Pause, type TortureTarget } from './target.ts';
@@ -58,7 +58,7 @@ class ServeTarget implements TortureTarget {
   }
 
   async start(): Promise<void> {
-    this.#basePort = await freePorts(this.#options.nodeCount);
+    this.#basePort = await findFreePorts(this.#options.nodeCount);
     await this.#spawn();
   }
 
@@ -91,7 +91,7 @@ class ServeTarget implements TortureTarget {
     const args = ['serve', '--json', '--events', '--strict-ports', '--data', directory];
     args.push('--nodes', String(nodeCount), '--client-port', String(this.#basePort));
     this.#child = new Cli(args, { died: (reason) => this.deaths.push(`"serve" ${reason}`) });
-    await this.#child.printed(/\n/);
+    await this.#child.waitForOutput(/\n/);
   }
 
   #endpoints(): readonly string[] {

@@ -16,7 +16,7 @@ import { FieldReader } from '../../src/net/http2/hpack.ts';
 import type { ClientItem, NodeItem } from '../../src/net/client-messages.ts';
 import { MessageSplitter, PREFIX_BYTES } from '../../src/net/grpc-frames.ts';
 import { createErrorReply } from '../../src/net/protocol.ts';
-import { getOf } from '../support/requests.ts';
+import { createGetRequest } from '../support/requests.ts';
 
 /** Decodes the messages, and returns the items of each. */
 function decodeAll<T>(messages: readonly Uint8Array[], decode: (message: Uint8Array) => readonly T[]): T[][] {
@@ -28,7 +28,7 @@ function decodeAll<T>(messages: readonly Uint8Array[], decode: (message: Uint8Ar
 
 test('the items of clients and nodes round-trip in one message', () => {
   const items: readonly ClientItem[] = [
-    { kind: 'request', id: 0, request: getOf('a') },
+    { kind: 'request', id: 0, request: createGetRequest('a') },
     { kind: 'request', id: 1, request: { kind: 'status' } },
     { kind: 'watch', id: 0, watch: { range: createPrefixRange('a'), after: undefined, prevKv: false } },
     { kind: 'more', id: 2 ** 53 - 1 },
@@ -45,7 +45,7 @@ test('the items of clients and nodes round-trip in one message', () => {
 
 test('a long list is split into several messages, in order', () => {
   const requests = Array.from({ length: 40 }, (_, id): ClientItem => {
-    const request = getOf('k'.repeat(id % 2 === 0 ? 65_536 : 1));
+    const request = createGetRequest('k'.repeat(id % 2 === 0 ? 65_536 : 1));
     return { kind: 'request', id, request };
   });
   const parts = decodeAll(encodeClientItems(requests), decodeClientItems);

@@ -1,4 +1,10 @@
-import { getOf, deleted, found, unmet, wrote } from '../support/requests.ts';
+import {
+  createGetRequest,
+  createDeleteReply,
+  createGetReply,
+  createUnmetReply,
+  createPutReply,
+} from '../support/requests.ts';
 import { MEMBERS_MAX, bootstrapConfig } from '../../src/raft/membership.ts';
 import { describe, expect, it } from 'vitest';
 import { equalBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
@@ -21,7 +27,7 @@ import { makeEntry } from '../../src/raft/entry.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { HOSTILE_BYTES } from '../kv/hostile.ts';
-import { often } from '../support/often.ts';
+import { scaleIterations } from '../support/often.ts';
 import { findTypeError } from './ill-typed.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
@@ -50,7 +56,7 @@ const REQUESTS: readonly Request[] = [
   },
   ...HOSTILE_BYTES.flatMap((key): Request[] => {
     return [
-      getOf(latin1(key)),
+      createGetRequest(latin1(key)),
       { kind: 'write', command: key },
       {
         kind: 'query',
@@ -142,12 +148,12 @@ const ERROR_CODES: readonly ErrorCode[] = [
 const REPLIES: readonly Reply[] = [
   { kind: 'ok', index: 0 },
   { kind: 'ok', index: MAX },
-  wrote(7, MAX),
-  deleted(4_294_967_296, true),
-  unmet(3),
-  unmet(3, utf8('now')),
-  found(undefined),
-  ...HOSTILE_BYTES.map((value) => found(value)),
+  createPutReply(7, MAX),
+  createDeleteReply(4_294_967_296, true),
+  createUnmetReply(3),
+  createUnmetReply(3, utf8('now')),
+  createGetReply(undefined),
+  ...HOSTILE_BYTES.map((value) => createGetReply(value)),
   { kind: 'session', id: 12 },
   { kind: 'leader', leader: 3 },
   { kind: 'status', status: STATUS },
@@ -528,7 +534,7 @@ describe('every decoder', () => {
       createFuzzTarget(REQUEST_ITEMS, FROM_CLIENT.encode, FROM_CLIENT.decodeIfValid),
       createFuzzTarget(REPLY_ITEMS, FROM_NODE.encode, FROM_NODE.decodeIfValid),
     ];
-    const rounds = often(100_000);
+    const rounds = scaleIterations(100_000);
     let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
       const codec = codecs[round % codecs.length];

@@ -6,8 +6,8 @@ import type { JsonCodec } from '../../src/lib/codec/json.ts';
 import type { ProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import { Random } from '../../src/lib/random.ts';
 import * as messages from '../../src/net/etcd-messages.ts';
-import { anyValueOf } from '../support/any-value.ts';
-import { often } from '../support/often.ts';
+import { generateValue } from '../support/any-value.ts';
+import { scaleIterations } from '../support/often.ts';
 
 type AnyMessage = Declaration & ProtobufCodec<unknown> & JsonCodec<unknown>;
 const ALL: readonly AnyMessage[] = Object.values(messages);
@@ -124,9 +124,9 @@ function checkRandomValues(
   run: (message: AnyMessage, value: object, random: Random) => void,
 ): void {
   const random = new Random(seed);
-  for (let left = often(most); left > 0; left--) {
+  for (let left = scaleIterations(most); left > 0; left--) {
     const message = random.pick(ALL);
-    run(message, Object(anyValueOf(message, random)), random);
+    run(message, Object(generateValue(message, random)), random);
   }
 }
 

@@ -9,7 +9,7 @@ import {
   readEnvelopeNumber,
   createNumberedEnvelope,
 } from '../conformance/transport.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 
 export const HOST = '127.0.0.1';
 
@@ -96,7 +96,7 @@ function isProbe({ envelope }: { readonly envelope: Envelope }): boolean {
 
 /** Starts two nodes and connects them. */
 export async function openRig(secret?: Uint8Array): Promise<TransportRig> {
-  const ports = { 1: await freePorts(1), 2: await freePorts(1) };
+  const ports = { 1: await findFreePorts(1), 2: await findFreePorts(1) };
   const open = (id: 1 | 2): Promise<TestNode> => {
     const peer = id === 1 ? 2 : 1;
     return TestNode.open(id, ports[id], { id: peer, port: ports[peer] }, { secret, saysHello: true });

@@ -2,7 +2,7 @@
  * Tests that a node can decode every request that a client may send. One request over a limit would make it reject the whole
  * frame.
  */
-import { getOf } from '../support/requests.ts';
+import { createGetRequest } from '../support/requests.ts';
 import { latin1 } from '../../src/lib/bytes.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -14,7 +14,7 @@ import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { validateRequest } from '../../src/net/limits.ts';
 import { LIMITS, type LeaderRequest } from '../../src/net/protocol.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
-import { often } from '../support/often.ts';
+import { scaleIterations } from '../support/often.ts';
 
 const { keyBytesMax, requestBytesMax } = LIMITS;
 const { addressCharsMax, memberChangesMax, nodeIdMax } = LIMITS;
@@ -31,10 +31,10 @@ const CASES: readonly {
   readonly request: LeaderRequest;
   readonly says: string | undefined;
 }[] = [
-  { name: 'get, key at the limit', request: getOf(latin1(bytes(keyBytesMax))), says: undefined },
+  { name: 'get, key at the limit', request: createGetRequest(latin1(bytes(keyBytesMax))), says: undefined },
   {
     name: 'get, key over it',
-    request: getOf(latin1(bytes(keyBytesMax + 1))),
+    request: createGetRequest(latin1(bytes(keyBytesMax + 1))),
     says: 'Key has 65537 bytes, the limit is 65536',
   },
   {
@@ -160,7 +160,7 @@ describe('a write that a node accepts', () => {
       OPEN_SESSION,
     ].map(({ command }) => command);
     const machine = new StateMachine(new MemoryEngine());
-    const rounds = often(50_000);
+    const rounds = scaleIterations(50_000);
     let takenCount = 0;
     for (let round = 0; round < rounds; round++) {
       const command = at(seeds, random.int(0, seeds.length - 1)).slice(0, random.int(0, 60));

@@ -11,7 +11,7 @@ import { ENVELOPES, envelope } from '../../src/net/codec.ts';
 import { packFrame, unpackFrame } from '../../src/net/msgpack.ts';
 import { type Envelope, LIMITS } from '../../src/net/protocol.ts';
 import { encodeEntries, makeEntry } from '../../src/raft/entry.ts';
-import { anyValueOf } from '../support/any-value.ts';
+import { generateValue } from '../support/any-value.ts';
 
 const plain = new Packr({ useRecords: false });
 const pack = (value: unknown): Uint8Array => new Uint8Array(plain.pack(value));
@@ -26,7 +26,7 @@ function nameKind(sent: Envelope): string {
 }
 
 const random = new Random('msgpack');
-const SAMPLES = Array.from({ length: 2000 }, () => anyValueOf(envelope, random));
+const SAMPLES = Array.from({ length: 2000 }, () => generateValue(envelope, random));
 const BY_KIND = new Map(SAMPLES.map((sample) => [nameKind(sample), sample]));
 
 /** Yields each tuple that results from replacing one item, at any depth, or from making one array shorter or longer. */

@@ -9,11 +9,11 @@ import { ENVELOPES, envelope } from '../../src/net/codec.ts';
 import { PREFIX_BYTES, setPrefix } from '../../src/net/grpc-frames.ts';
 import { PeerCall } from '../../src/net/peer-stream.ts';
 import { decodeBatch, encodeBatch } from '../../src/net/peer-messages.ts';
-import { anyValueOf } from '../support/any-value.ts';
+import { generateValue } from '../support/any-value.ts';
 import { PREFACE, frame, settings } from '../support/http2-frames.ts';
-import { often, tryMore } from '../support/often.ts';
+import { scaleIterations, useMoreIterations } from '../support/often.ts';
 
-tryMore();
+useMoreIterations();
 
 const OWN = { protocol: 5, id: 1, run: 5, version: '0.9.0' };
 /** The checksum takes one byte for its tag and five for its value. */
@@ -78,10 +78,10 @@ function feedCorruptedInput(random: Random, role: 'server' | 'client', words: re
 describe('PeerCall', () => {
   test.each(['server', 'client'] as const)('a %s never throws on corrupted input', async (role) => {
     const random = new Random(`broken calls of a ${role}`);
-    const words = Array.from({ length: 200 }, () => encodeBatch([anyValueOf(envelope, random)])).filter(
+    const words = Array.from({ length: 200 }, () => encodeBatch([generateValue(envelope, random)])).filter(
       ({ length }) => length < 5_000,
     );
-    const rounds = often(40_000);
+    const rounds = scaleIterations(40_000);
     let heardCount = 0;
     for (let round = 0; round < rounds; round++) {
       heardCount += feedCorruptedInput(random, role, [
@@ -100,8 +100,8 @@ describe('PeerCall', () => {
 describe('a batch', () => {
   test('decodes to what was sent, and is rejected if it was damaged', () => {
     const random = new Random('batches');
-    for (let left = often(5_000); left > 0; left--) {
-      const envelopes = [anyValueOf(envelope, random), anyValueOf(envelope, random)];
+    for (let left = scaleIterations(5_000); left > 0; left--) {
+      const envelopes = [generateValue(envelope, random), generateValue(envelope, random)];
       const message = Uint8Array.from(encodeBatch(envelopes).subarray(PREFIX_BYTES));
       const read = decodeBatch(message);
       expect(read && ENVELOPES.encode(read)).toEqual(ENVELOPES.encode(envelopes));

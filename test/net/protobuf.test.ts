@@ -9,8 +9,8 @@ import { generateProtoFile } from '../../src/lib/codec/protobuf-text.ts';
 import { Random } from '../../src/lib/random.ts';
 import { ENVELOPES, envelope } from '../../src/net/codec.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
-import { anyValueOf } from '../support/any-value.ts';
-import { often } from '../support/often.ts';
+import { generateValue } from '../support/any-value.ts';
+import { scaleIterations } from '../support/often.ts';
 
 const ours = createProtobufCodec(envelope);
 const theirs = protobuf
@@ -32,8 +32,8 @@ describe('the .proto file of the messages between nodes', () => {
   test('lets protobufjs encode everything that we decode', () => {
     const random = new Random('protobufjs');
     const kinds = new Set<unknown>();
-    for (let left = often(10_000); left > 0; left--) {
-      const value = anyValueOf(envelope, random);
+    for (let left = scaleIterations(10_000); left > 0; left--) {
+      const value = generateValue(envelope, random);
       kinds.add(value.kind);
       // Converting to a plain object drops any field that the .proto file does not declare.
       const read = theirs.toObject(theirs.decode(ours.encode(value)));
@@ -46,8 +46,8 @@ describe('the .proto file of the messages between nodes', () => {
 
 test('a corrupted message is rejected without any other error', () => {
   const random = new Random('broken envelopes');
-  for (let left = often(10_000); left > 0; left--) {
-    const whole = ours.encode(anyValueOf(envelope, random));
+  for (let left = scaleIterations(10_000); left > 0; left--) {
+    const whole = ours.encode(generateValue(envelope, random));
     for (let way = 0; way < 10; way++) {
       const bytes = Uint8Array.from(whole.subarray(0, random.int(1, 2_000)));
       for (let i = random.int(1, 4); i > 0; i--)

@@ -12,8 +12,8 @@ import {
   readEnvelopeNumber,
   createNumberedEnvelope,
 } from '../conformance/transport.ts';
-import { often } from '../support/often.ts';
-import { freePorts } from '../support/ports.ts';
+import { scaleIterations } from '../support/often.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { HOST, TestNode, openRig } from './life.ts';
 
 const SECRET = new Uint8Array(32).fill(7);
@@ -31,7 +31,7 @@ afterEach(async () => {
 async function startPair(
   ...secrets: readonly (Uint8Array | undefined)[]
 ): Promise<readonly [TestNode, TestNode]> {
-  const ports = [await freePorts(1), await freePorts(1)] as const;
+  const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
   const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] }, { secret: secrets[0] });
   const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { secret: secrets[1] });
   for (const { transport } of [first, second]) closers.push(() => transport.close());
@@ -41,7 +41,7 @@ async function startPair(
 /** Connects node 2 to node 1 through a proxy, and records the bytes from node 2 until node 1 has received a message. */
 async function recordTraffic(callee: TestNode, port: number): Promise<Buffer> {
   const parts: Buffer[] = [];
-  const proxyPort = await freePorts(1);
+  const proxyPort = await findFreePorts(1);
   const proxy = createServer((from) => {
     const to = connect({ host: HOST, port });
     for (const socket of [from, to]) socket.on('error', () => socket.destroy());
@@ -50,7 +50,12 @@ async function recordTraffic(callee: TestNode, port: number): Promise<Buffer> {
   });
   proxy.listen(proxyPort, HOST);
   await once(proxy, 'listening');
-  const caller = await TestNode.open(2, await freePorts(1), { id: 1, port: proxyPort }, { secret: SECRET });
+  const caller = await TestNode.open(
+    2,
+    await findFreePorts(1),
+    { id: 1, port: proxyPort },
+    { secret: SECRET },
+  );
   await eventually(() => {
     caller.transport.send(1, [createNumberedEnvelope(7)]);
     expect(callee.received.length).toBeGreaterThan(0);
@@ -92,7 +97,7 @@ describe('a secret', () => {
   });
 
   test('encrypts the traffic, and makes replaying it useless', async () => {
-    const port = await freePorts(1);
+    const port = await findFreePorts(1);
     const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());
     const recording = await recordTraffic(callee, port);
@@ -103,7 +108,7 @@ describe('a secret', () => {
   });
 
   test('admits nodes, however many other connections are silent or stall in the handshake', async () => {
-    const port = await freePorts(1);
+    const port = await findFreePorts(1);
     const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());
     const silent = Array.from({ length: 200 }, (_, i) => {
@@ -113,7 +118,7 @@ describe('a secret', () => {
       return socket;
     });
     closers.push(async () => silent.forEach((socket) => socket.destroy()));
-    const caller = await TestNode.open(2, await freePorts(1), { id: 1, port }, { secret: SECRET });
+    const caller = await TestNode.open(2, await findFreePorts(1), { id: 1, port }, { secret: SECRET });
     closers.push(() => caller.transport.close());
     await eventually(() => {
       caller.transport.send(1, [createNumberedEnvelope(7)]);
@@ -122,12 +127,12 @@ describe('a secret', () => {
   });
 
   test('a corrupted handshake closes only its own connection', async () => {
-    const port = await freePorts(1);
+    const port = await findFreePorts(1);
     const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
     closers.push(() => callee.transport.close());
     const recording = await recordTraffic(callee, port);
     const random = new Random('broken handshakes');
-    for (let left = often(2_000); left > 0; left--) {
+    for (let left = scaleIterations(2_000); left > 0; left--) {
       const bytes = Buffer.from(recording);
       for (let i = random.int(1, 4); i > 0; i--) bytes[random.int(0, 300)] = random.int(0, 255);
       await sendAndClose(port, bytes.subarray(0, random.int(1, bytes.length)));
@@ -138,7 +143,7 @@ describe('a secret', () => {
 });
 
 test('a node issues no session ticket, even to a peer that asks for one', async () => {
-  const port = await freePorts(1);
+  const port = await findFreePorts(1);
   const secret = new Secret(SECRET);
   const server = createServer((socket) =>
     secret.secure(socket, () => undefined).on('error', () => undefined),

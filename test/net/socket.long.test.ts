@@ -18,7 +18,7 @@ import {
 } from '../conformance/transport.ts';
 import { LinkProxy } from '../live/proxy.ts';
 import { PREFACE, frame, settings } from '../support/http2-frames.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { HOST, TestNode, UNKNOWN_NODE_ID, at, openRig } from './life.ts';
 
 const closers: (() => Promise<unknown>)[] = [];
@@ -67,8 +67,8 @@ async function startAlone(): Promise<{
   readonly port: number;
   readonly peerPort: number;
 }> {
-  const port = await freePorts(1);
-  const peerPort = await freePorts(1);
+  const port = await findFreePorts(1);
+  const peerPort = await findFreePorts(1);
   const node = await TestNode.open(1, port, { id: 2, port: peerPort });
   closers.push(() => node.transport.close());
   return { node, port, peerPort };
@@ -159,7 +159,7 @@ describe('SocketTransport with untrusted connections', () => {
   });
 
   test('closes a connection that sends no handshake, or an incomplete one', async () => {
-    const port = await freePorts(1);
+    const port = await findFreePorts(1);
     const node = await TestNode.open(1, port, undefined, { greetingMs: 50 });
     closers.push(() => node.transport.close());
     const silent = await call(port);
@@ -327,7 +327,7 @@ describe('SocketTransport', () => {
   });
 
   test('dials a node that becomes a peer, and stops dialling a former peer', async () => {
-    const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
+    const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], undefined);
     const second = await TestNode.open(2, ports[1], undefined);
     const third = await TestNode.open(3, ports[2], undefined);
@@ -352,7 +352,7 @@ describe('SocketTransport', () => {
   });
 
   test('dials a peer at its new address', async () => {
-    const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
+    const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     const second = await TestNode.open(2, ports[2], undefined);
     for (const { transport } of [first, second]) closers.push(() => transport.close());
@@ -361,7 +361,7 @@ describe('SocketTransport', () => {
   });
 
   test('tries a peer’s alternative address until the peer is found at its main one', async () => {
-    const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
+    const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], undefined);
     closers.push(() => first.transport.close());
     const elsewhere = await TestNode.open(2, ports[2], undefined);
@@ -374,7 +374,7 @@ describe('SocketTransport', () => {
   });
 
   test('responds to a peer that has moved on that peer’s own connection', async () => {
-    const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
+    const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     closers.push(() => first.transport.close());
     await eventually(() => expect(first.transport.reach).toMatchObject([{ why: 'connection refused' }]));
@@ -389,7 +389,7 @@ describe('SocketTransport', () => {
   });
 
   test('sends large messages on the peer’s connection when its own is permanently gone', async () => {
-    const ports = [await freePorts(1), await freePorts(1)] as const;
+    const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
     const link = await LinkProxy.listen(ports[1], new Random('link'));
     const first = await TestNode.open(1, ports[0], { id: 2, port: link.port }, { saysHello: true });
     const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { saysHello: true });
@@ -404,7 +404,7 @@ describe('SocketTransport', () => {
   });
 
   test('detects a cut link without traffic, and does not mistake an idle link for one', async () => {
-    const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
+    const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], undefined);
     const third = await TestNode.open(3, ports[2], { id: 1, port: ports[0] });
     for (const { transport } of [first, third]) closers.push(() => transport.close());
@@ -418,7 +418,7 @@ describe('SocketTransport', () => {
   });
 
   test('replaces a silent connection, but not an idle one', async () => {
-    const ports = [await freePorts(1), await freePorts(1), await freePorts(1)] as const;
+    const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const accepted: Socket[] = [];
     const silent = createServer((socket) => void accepted.push(socket.resume()));
     silent.listen(ports[1], HOST);
@@ -472,7 +472,7 @@ describe('SocketTransport', () => {
   });
 
   test('does not mistake another node for its peer', async () => {
-    const ports = [await freePorts(1), await freePorts(1)] as const;
+    const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     const third = await TestNode.open(3, ports[1], undefined);
     for (const { transport } of [first, third]) closers.push(() => transport.close());
@@ -508,9 +508,9 @@ describe('SocketTransport', () => {
   });
 
   test('delivers everything that accompanies a hello, and no large message before it', async () => {
-    const port = await freePorts(1);
+    const port = await findFreePorts(1);
     const callee = await TestNode.open(2, port, undefined);
-    const caller = await TestNode.open(1, await freePorts(1), { id: 2, port });
+    const caller = await TestNode.open(1, await findFreePorts(1), { id: 2, port });
     closers.push(
       () => callee.transport.close(),
       () => caller.transport.close(),

@@ -161,7 +161,7 @@ function code(reply: Reply | undefined): string | undefined {
 
 test('writes succeed even if their responses together exceed what one session can keep', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 1 });
-  const node = (network.elected().id % 3) + 1;
+  const node = (network.runUntilElected().id % 3) + 1;
   network.ask(node, createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
   const swap = createWriteRequest(createCas('k', 'w', 'x'));
   const swaps = Array.from({ length: 20 }, () => network.submit(node, swap, { forward: true, repeat: true }));
@@ -220,7 +220,7 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
   'no write fails or waits long when the leader crashes while 16 clients write at the followers: seed %i',
   (seed) => {
     const network = new NodeNetwork({ nodes: 3, seed });
-    const leader = network.elected().id;
+    const leader = network.runUntilElected().id;
     const others = [1, 2, 3].filter((id) => id !== leader);
     const heard = others.map((node) => {
       const changes: string[] = [];

@@ -1,5 +1,5 @@
 /** Checks that writes are slowed down in proportion to the earlier write rate, and wait instead of being rejected. */
-import { getOf } from '../support/requests.ts';
+import { createGetRequest } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { LeaderHint, WriteRequest } from '../../src/net/protocol.ts';
@@ -10,7 +10,7 @@ import { Solo } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));
-const GET = getOf('k');
+const GET = createGetRequest('k');
 const SELF: LeaderHint = { id: 1, client: 'here' };
 const OTHER: LeaderHint = { id: 2, client: 'there' };
 

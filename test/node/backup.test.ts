@@ -11,7 +11,7 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
-import { drawOperation } from '../support/kv-draw.ts';
+import { generateOperation } from '../support/kv-draw.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 const TINY: StorageChoice = {
@@ -26,14 +26,14 @@ function startWithHistory(storage: StorageChoice): {
   write: (operation: Operation) => void;
 } {
   const network = new NodeNetwork({ nodes: 1, seed: 3, storage, snapshotEntries: 100 });
-  network.elected();
+  network.runUntilElected();
   const write = (operation: Operation): void => void network.ask(1, createWriteRequest(operation));
   const random = new Random('backup');
   write({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
   write({ kind: 'leaseGrant', id: -5n, ttlSeconds: 30 });
   for (let i = 0; i < 150; i++) {
     write(createPut(`key ${(i * 37) % 100}`, 'x'.repeat((i * 41) % 300), i % 9 === 0 ? 7n : 0n));
-    if (i % 5 === 0) write(drawOperation(random, i));
+    if (i % 5 === 0) write(generateOperation(random, i));
   }
   write(createPut('for a while', 'x', encodeKeyLeaseTtl(60_001)));
   return { network, write };

@@ -1,5 +1,5 @@
 /** Tests a running node whose data directory is deleted, restored, replaced by a copy, or taken over by another process. */
-import { getOf, valueIn } from '../support/requests.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
@@ -12,7 +12,7 @@ import { Solo, newDisk } from './solo.ts';
 /** This is longer than the interval between two checks of the directory. */
 const SOON_MS = 600;
 const FOLDERS: readonly string[] = ['wal', 'snapshots', 'lsm'];
-const GET: Request = getOf('a');
+const GET: Request = createGetRequest('a');
 
 function start(fs: CrashFileSystem, engine: EngineKind, seed: number): Solo {
   const solo = new Solo({
@@ -55,7 +55,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     const compaction = solo.ask({ kind: 'compact' });
     solo.turn(SOON_MS);
     expect(compaction).toEqual([]);
-    expect(valueIn(sendRequest(solo, GET))).toBe('1');
+    expect(extractValue(sendRequest(solo, GET))).toBe('1');
     expect(solo.node.status()).toMatchObject({
       storage: 'short',
       problems: [expect.stringContaining('its data directory was deleted or replaced')],
@@ -99,7 +99,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(solo.node.status().problems).toEqual([
       'It has stopped: Another process has started on "data", whose lock was removed: only one process may write there, so this one stops',
     ]);
-    expect(valueIn(sendRequest(other, GET))).toBe('1');
+    expect(extractValue(sendRequest(other, GET))).toBe('1');
     expect(sendRequest(other, set('3'))).toMatchObject({ kind: 'done' });
   });
 });

@@ -7,7 +7,7 @@ import { NodeNetwork } from '../support/node-network.ts';
 test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {
   const network = new NodeNetwork({ nodes, seed: 7, electsAtOnce: true });
   network.run(30);
-  expect(network.elected().id).toBe(1);
+  expect(network.runUntilElected().id).toBe(1);
   expect(network.nowMs).toBeLessThanOrEqual(30);
 });
 
@@ -19,18 +19,18 @@ test('an initial member that reaches no peer waits, and another one leads', () =
   }
   network.run(30);
   expect(network.up.map(({ running }) => running.status().raft.role)).toEqual(Array(3).fill('follower'));
-  expect(network.elected().id).not.toBe(1);
+  expect(network.runUntilElected().id).not.toBe(1);
 });
 
 test('the first initial member does not disturb the leader when it restarts', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 7, electsAtOnce: true });
   network.run(30);
   network.crash(1);
-  const next = network.elected();
+  const next = network.runUntilElected();
   const { term } = next.running.status().raft;
   network.start(1);
   network.run(network.nowMs + 1000);
-  expect(network.elected().id).toBe(next.id);
+  expect(network.runUntilElected().id).toBe(next.id);
   expect(next.running.status().raft.term).toBe(term);
 });
 
@@ -62,7 +62,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
       electsAtOnce: true,
       soleVoterWaitMs: LISTENS_MS,
     });
-    expect(network.elected().id).toBe(1);
+    expect(network.runUntilElected().id).toBe(1);
     expect(network.nowMs).toBeGreaterThanOrEqual(LISTENS_MS);
     grow(network);
     network.wipe(1);
@@ -71,7 +71,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
 
   test('does not lead a cluster of its own, in which writes would be lost', () => {
     const network = createGrownCluster();
-    network.elected();
+    network.runUntilElected();
     network.start(1);
     expect(becomesLeader(network)).toBe(false);
     // It does not lead after another restart either, when it finds the term of the others on its disk.
@@ -115,12 +115,12 @@ describe('the only initial member of a cluster that has grown since, after it lo
 
   test('stops permanently when it runs on a copy of its directory from when it was alone', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 7, electsAtOnce: true });
-    network.elected();
+    network.runUntilElected();
     network.backUp(1);
     grow(network);
     network.crash(1);
-    const other = network.elected();
-    network.putBack(1);
+    const other = network.runUntilElected();
+    network.restoreBackup(1);
     network.isolate(1);
     network.start(1);
     expect(becomesLeader(network)).toBe(true);

@@ -1,5 +1,5 @@
 /** Checks that a full disk stops no node. Votes and acknowledgements wait for space, and the node continues without a restart. */
-import { getOf, valueIn } from '../support/requests.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
@@ -10,7 +10,7 @@ import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, withoutHandshakes, createPutEntries, snapshotPart } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
-const GET: Request = getOf('before');
+const GET: Request = createGetRequest('before');
 const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));
 
 /** Returns the texts of the node's new disk events. */
@@ -156,19 +156,19 @@ describe('a cluster with a full disk', () => {
     const waits = network.submit(1, set('waits'));
     network.run(network.nowMs + 300);
     expect(network.ask(1, set('refused'))).toMatchObject({ kind: 'error', code: 'storage_full' });
-    expect(valueIn(network.ask(1, GET))).toBe('v'.repeat(300));
+    expect(extractValue(network.ask(1, GET))).toBe('v'.repeat(300));
     expect(host.running.status()).toMatchObject({ storage: 'full', raft: { role: 'leader' } });
     host.fs.capacityBytes = Infinity;
     network.run(network.nowMs + 300);
-    expect(valueIn(network.ask(1, getOf('waits')))).toBe('v'.repeat(300));
-    expect(valueIn(network.ask(1, getOf('refused')))).toBe('absent');
+    expect(extractValue(network.ask(1, createGetRequest('waits')))).toBe('v'.repeat(300));
+    expect(extractValue(network.ask(1, createGetRequest('refused')))).toBe('absent');
     expect(network.ask(1, set('after')).kind).toBe('done');
     expect(waits).toBeDefined();
   });
 
   test('its leader hands over to another node, and then follows without a restart', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 6 });
-    network.elected();
+    network.runUntilElected();
     const full = network.leader?.id ?? 0;
     const other = full === 1 ? 2 : 1;
     expect(network.ask(full, set('before')).kind).toBe('done');
@@ -329,7 +329,7 @@ describe('a restart on a full disk', () => {
       snapshotEntries: 30,
       trailingEntries: 5,
     });
-    network.elected();
+    network.runUntilElected();
     for (let i = 0; i < 100; i++)
       expect(network.ask(network.leader?.id ?? 1, set(`k${i}`)).kind).toBe('done');
     network.run(network.nowMs + 500);
@@ -364,7 +364,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
 
   test('never fills up with old versions', () => {
     const network = new NodeNetwork({ nodes: 1, ...small });
-    network.elected();
+    network.runUntilElected();
     const { fs, running } = network.host(1);
     fs.capacityBytes = 400_000;
     for (let i = 0; i < 1000; i++)
@@ -380,7 +380,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
 
   test('has space again once the data that filled it are deleted', () => {
     const network = new NodeNetwork({ nodes: 3, ...small });
-    network.elected();
+    network.runUntilElected();
     for (const { fs } of network.hosts) fs.capacityBytes = 400_000;
     let count = 0;
     let refusal = overwrite(network, count, 'k0');

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { getOf, valueIn } from '../support/requests.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { Solo, createHello } from './solo.ts';
 
 describe('a node after a handshake', () => {
@@ -40,13 +40,13 @@ describe('handshakes in a cluster', () => {
     for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) network.link(from, to, { loss: 0.7 });
     network.run(2000);
     network.heal();
-    network.elected();
+    network.runUntilElected();
     expect(network.ask(2, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
   });
 
   test('reject a wiped node under its old id, while the others continue', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
-    network.elected();
+    network.runUntilElected();
     expect(network.ask(1, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
     const other = network.leader?.id === 3 ? 2 : 3;
     network.wipe(other);
@@ -66,6 +66,6 @@ describe('handshakes in a cluster', () => {
     for (const id of rest) network.start(id);
     network.run(network.nowMs + 5000);
     expect(network.host(other).running.status().raft.commit).toBe(0);
-    expect(valueIn(network.ask(rest[0] ?? 0, getOf('a')))).toBe('1');
+    expect(extractValue(network.ask(rest[0] ?? 0, createGetRequest('a')))).toBe('1');
   });
 });

@@ -15,7 +15,7 @@ import {
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import { stride } from '../support/often.ts';
+import { getStride } from '../support/often.ts';
 import { createHello, newDisk } from './solo.ts';
 
 type Hello = Extract<Envelope, { readonly kind: 'hello' }>;
@@ -362,7 +362,7 @@ describe('Handshakes', () => {
     open(fs).receive(2, createHello(2, 'first'));
     const whole = fs.peek('data/peers.json');
     expect(decodeUtf8(whole)).toContain('"first"');
-    for (let bit = 0; bit < 8 * whole.length; bit += stride()) {
+    for (let bit = 0; bit < 8 * whole.length; bit += getStride()) {
       const bytes = whole.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       fs.poke('data/peers.json', bytes);

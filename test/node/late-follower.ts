@@ -1,5 +1,5 @@
 /** Helpers for a cluster in virtual time in which one follower is so far behind that it needs a snapshot. */
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { expect } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -76,7 +76,7 @@ function buildSnapshot(rows: number, rowBytes: number): Uint8Array {
   const machine = new StateMachine(store.engine);
   for (let i = 0; i < rows; i++) {
     const [key, value] = [`k${String(i).padStart(6, '0')}`, `${i} `.padEnd(rowBytes, 'x')];
-    machine.apply(i + 1, encodeCommand(commandOf(createPut(key, value))));
+    machine.apply(i + 1, encodeCommand(createLogCommand(createPut(key, value))));
   }
   finishCheckpoint(
     new Checkpoints(store).begin(POSITION, bootstrapConfig([1, 2, 3]), machine.formatStateLines()),

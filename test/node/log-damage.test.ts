@@ -211,7 +211,7 @@ describe('Node with a damaged log', () => {
 
   test('is repaired by its peers, and then takes part in elections again', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 12 });
-    network.elected();
+    network.runUntilElected();
     const leader = network.leader?.id ?? 0;
     const rotten = leader === 1 ? 2 : 1;
     for (let i = 0; i < 20; i++) expect(network.ask(leader, set(`k${i}`)).kind).toBe('done');
@@ -226,7 +226,7 @@ describe('Node with a damaged log', () => {
     expect(healed.status().raft.last).toEqual(network.host(leader).running.status().raft.last);
     expect(healed.stateHash).toBe(network.host(leader).running.stateHash);
     network.crash(leader);
-    network.elected();
+    network.runUntilElected();
     expect(network.ask(rotten, set('after')).kind).toBe('done');
   });
 });

@@ -15,7 +15,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
-import { bring, snapshotBytes } from '../support/snapshots.ts';
+import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
 import { nthCall } from '../support/disk-faults.ts';
 import { finishCheckpoint } from '../support/checkpoints.ts';
 
@@ -147,9 +147,9 @@ function names(term: number, from: number, to: number): readonly string[] {
 
 /** Installs a peer's snapshot of an empty state machine, and returns its serialized state. */
 function install({ checkpoints }: Replica, { index, term }: LogPosition): readonly string[] | undefined {
-  const bytes = snapshotBytes({ index, term, config: toPlainConfig(CONFIG) }, EMPTY);
+  const bytes = buildSnapshotBytes({ index, term, config: toPlainConfig(CONFIG) }, EMPTY);
   const machine = new StateMachine(checkpoints.engine);
-  checkpoints.install(bring(checkpoints, { index, term }, bytes), machine);
+  checkpoints.install(deliverSnapshot(checkpoints, { index, term }, bytes), machine);
   return checkpoints.state;
 }
 

@@ -1,5 +1,5 @@
 /** Tests membership changes on whole nodes in virtual time, from the client's request to the handshake with the new node. */
-import { getOf, valueIn } from '../support/requests.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { assert } from '../../src/lib/assert.ts';
@@ -31,7 +31,7 @@ function buildConfig(step: MemberChange, index: number, before: Config): Config 
 function network(seed: number, waiting = 0, snapshotEntries = 100_000): NodeNetwork {
   const cluster = new NodeNetwork({ nodes: 3, seed, snapshotEntries });
   for (let i = 0; i < waiting; i++) cluster.join();
-  cluster.elected();
+  cluster.runUntilElected();
   return cluster;
 }
 
@@ -55,7 +55,7 @@ function set(cluster: NodeNetwork, at: number, key: string, value = `of ${key}`)
 }
 
 function get(cluster: NodeNetwork, at: number, key: string): Reply {
-  return cluster.ask(at, getOf(key));
+  return cluster.ask(at, createGetRequest(key));
 }
 
 /** Runs until all live members agree on exactly these voters, and have caught up. */
@@ -81,7 +81,7 @@ function readEventTexts(cluster: NodeNetwork, id: number, kind: string): readonl
 /** Crashes a node, and waits until the others know a leader. */
 function crash(cluster: NodeNetwork, id: number): void {
   cluster.crash(id);
-  cluster.elected();
+  cluster.runUntilElected();
   cluster.run(cluster.nowMs + 200);
 }
 
@@ -99,7 +99,7 @@ describe('a membership change', () => {
     expect(change(cluster, at, add(4)).kind).toBe('ok');
     settle(cluster, [1, 2, 3, 4]);
     set(cluster, 4, 'after');
-    expect(valueIn(get(cluster, 4, 'before'))).toBe('of before');
+    expect(extractValue(get(cluster, 4, 'before'))).toBe('of before');
     const members = readStatus(cluster, 4).members.map(({ id, role, address }) => [id, role, address]);
     expect(members).toEqual([
       [1, 'voter', ''],
@@ -111,7 +111,7 @@ describe('a membership change', () => {
     crash(cluster, at);
     set(cluster, 4, 'with three');
     cluster.crash(other(at));
-    expect(cluster.ask(4, getOf('x'))).toMatchObject({ code: 'unavailable' });
+    expect(cluster.ask(4, createGetRequest('x'))).toMatchObject({ code: 'unavailable' });
   });
 
   test('rejects each kind of invalid change with its own error code', () => {
@@ -141,7 +141,7 @@ describe('a membership change', () => {
     const cluster = new NodeNetwork({ nodes: 3, seed: 19, snapshotEntries: 100_000 });
     for (let i = 0; i < 2; i++) cluster.join();
     for (const { running, id } of cluster.up) running.setClient(`host-${id}:9`);
-    cluster.elected();
+    cluster.runUntilElected();
     expect(change(cluster, 1, add(4)).kind).toBe('ok');
     const wrong: readonly (readonly [MemberChange, string])[] = [
       [{ kind: 'add', node: 5, address: 'host-4:1' }, 'host-4:1 is the address of n4; '],
@@ -167,7 +167,7 @@ describe('a membership change', () => {
   test('removes the leader, and still responds to the client that sent it the request', () => {
     for (const seed of [5, 6, 7]) {
       const cluster = network(seed);
-      const leader = cluster.elected().id;
+      const leader = cluster.runUntilElected().id;
       const asked = other(leader);
       const write = cluster.submit(asked, createWriteRequest(createPut('k', 'v')));
       expect(change(cluster, asked, remove(leader)).kind).toBe('ok');
@@ -175,7 +175,7 @@ describe('a membership change', () => {
       expect(write.outcome).toMatchObject({ kind: 'done' });
       const rest = [1, 2, 3].filter((id) => id !== leader);
       settle(cluster, rest);
-      expect(cluster.elected().id).not.toBe(leader);
+      expect(cluster.runUntilElected().id).not.toBe(leader);
       expect(readStatus(cluster, leader).members.map(({ id }) => id)).toEqual(rest);
       cluster.run(cluster.nowMs + 3000);
       expect(readStatus(cluster, leader).raft.role).toBe('follower');
@@ -187,7 +187,7 @@ describe('a membership change', () => {
 
   test('has an unknown outcome if the leader is lost, and may be retried', () => {
     const cluster = network(8, 1);
-    const leader = cluster.elected().id;
+    const leader = cluster.runUntilElected().id;
     cluster.run(cluster.nowMs + 500);
     const asked = other(leader);
     cluster.messages.lose(({ envelope }) => envelope.kind === 'forwarded');
@@ -207,14 +207,17 @@ describe('a membership change', () => {
     const cluster = network(9, 1);
     expect(change(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
     expect(cluster.runUntil(() => readStatus(cluster, 4).raft.commit > 1, 5000)).toBe(true);
-    expect(readStatus(cluster, cluster.elected().id).members[3]).toMatchObject({ id: 4, role: 'learner' });
+    expect(readStatus(cluster, cluster.runUntilElected().id).members[3]).toMatchObject({
+      id: 4,
+      role: 'learner',
+    });
     expect(change(cluster, 1, { kind: 'promote', node: 4 }, remove(2)).kind).toBe('ok');
     settle(cluster, [1, 3, 4]);
   });
 
   test('reaches a node that was away while all members that it knew were replaced', () => {
     const cluster = network(10, 2);
-    const sleeper = other(cluster.elected().id);
+    const sleeper = other(cluster.runUntilElected().id);
     cluster.crash(sleeper);
     const old = [1, 2, 3].filter((id) => id !== sleeper);
     const [first = 0, second = 0] = old;
@@ -234,14 +237,14 @@ describe('a membership change', () => {
 
   test('reaches a node through a snapshot, which includes the addresses of all members', () => {
     const cluster = network(11, 1, 20);
-    const sleeper = other(cluster.elected().id);
+    const sleeper = other(cluster.runUntilElected().id);
     cluster.crash(sleeper);
     expect(change(cluster, other(sleeper), add(4)).kind).toBe('ok');
     settle(cluster, [1, 2, 3, 4]);
     for (let i = 0; i < 60; i++) set(cluster, 4, 'k', `${i}`);
-    expect(cluster.runUntil(() => readStatus(cluster, cluster.elected().id).raft.first > 20, 5000)).toBe(
-      true,
-    );
+    expect(
+      cluster.runUntil(() => readStatus(cluster, cluster.runUntilElected().id).raft.first > 20, 5000),
+    ).toBe(true);
     cluster.start(sleeper);
     settle(cluster, [1, 2, 3, 4]);
     expect(readStatus(cluster, sleeper).raft.first).toBeGreaterThan(1);
@@ -266,16 +269,16 @@ describe('a leadership transfer', () => {
     ] as const) {
       expect(cluster.ask(asked, { kind: 'transferLeader', to })).toEqual({ kind: 'leader', leader: to });
       cluster.run(cluster.nowMs + 300);
-      expect(cluster.elected().id).toBe(to);
+      expect(cluster.runUntilElected().id).toBe(to);
     }
   });
 
   test('chooses another node if none is named', () => {
     const cluster = network(19);
-    const before = cluster.elected().id;
+    const before = cluster.runUntilElected().id;
     const reply = cluster.ask(before, { kind: 'transferLeader', to: 0 });
-    expect(reply).toEqual({ kind: 'leader', leader: cluster.elected().id });
-    expect(cluster.elected().id).not.toBe(before);
+    expect(reply).toEqual({ kind: 'leader', leader: cluster.runUntilElected().id });
+    expect(cluster.runUntilElected().id).not.toBe(before);
   });
 
   test('is rejected with a reason', () => {
@@ -283,12 +286,12 @@ describe('a leadership transfer', () => {
     expect(cluster.ask(1, { kind: 'transferLeader', to: 9 })).toMatchObject({ code: 'not_member' });
     expect(change(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
     expect(cluster.ask(1, { kind: 'transferLeader', to: 4 })).toMatchObject({ code: 'bad_request' });
-    const down = other(cluster.elected().id);
+    const down = other(cluster.runUntilElected().id);
     cluster.crash(down);
-    expect(cluster.ask(cluster.elected().id, { kind: 'transferLeader', to: down })).toMatchObject({
+    expect(cluster.ask(cluster.runUntilElected().id, { kind: 'transferLeader', to: down })).toMatchObject({
       code: 'unknown',
     });
-    set(cluster, cluster.elected().id, 'goes on');
+    set(cluster, cluster.runUntilElected().id, 'goes on');
   });
 });
 
@@ -305,7 +308,7 @@ describe('compact', () => {
     cluster.crash(1);
     cluster.start(1);
     cluster.run(cluster.nowMs + 1000);
-    expect(valueIn(get(cluster, 1, 'k7'))).toBe('of k7');
+    expect(extractValue(get(cluster, 1, 'k7'))).toBe('of k7');
   });
 
   test('responds to all concurrent requests, even before the first write', () => {
@@ -331,7 +334,7 @@ describe('a data directory', () => {
 describe('a node that was removed', () => {
   test('learns of its removal when it returns, and starts no election', () => {
     const cluster = network(12);
-    const leader = cluster.elected().id;
+    const leader = cluster.runUntilElected().id;
     const gone = other(leader);
     cluster.crash(gone);
     expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
@@ -351,7 +354,7 @@ describe('a node that was removed', () => {
 
   test('learns of its removal after a partition, even without a new connection', () => {
     const cluster = network(13);
-    const leader = cluster.elected().id;
+    const leader = cluster.runUntilElected().id;
     const gone = other(leader);
     cluster.isolate(gone);
     expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
@@ -366,14 +369,14 @@ describe('a node that was removed', () => {
 
   test('redirects clients to other nodes at once', () => {
     const cluster = network(18);
-    const leader = cluster.elected().id;
+    const leader = cluster.runUntilElected().id;
     const gone = other(leader);
     cluster.crash(gone);
     expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
     cluster.start(gone);
     cluster.run(cluster.nowMs + 3000);
     const fromMs = cluster.nowMs;
-    for (const request of [createWriteRequest(createPut('a', 'b')), getOf('a')])
+    for (const request of [createWriteRequest(createPut('a', 'b')), createGetRequest('a')])
       expect(cluster.ask(gone, request)).toMatchObject({
         code: 'unavailable',
         message: expect.stringMatching(/^This node is refused by n\d: n\d is no longer a member/),
@@ -383,7 +386,7 @@ describe('a node that was removed', () => {
 
   test('can be added again with its data', () => {
     const cluster = network(14);
-    const leader = cluster.elected().id;
+    const leader = cluster.runUntilElected().id;
     const gone = other(leader);
     expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
     cluster.run(cluster.nowMs + 1000);
@@ -397,7 +400,7 @@ describe('a node that was removed', () => {
 describe('a node that lost its directory', () => {
   test('is rejected and starts no election until it is removed and added again, and then counts towards the majority', () => {
     const cluster = network(15);
-    const leader = cluster.elected().id;
+    const leader = cluster.runUntilElected().id;
     set(cluster, leader, 'a');
     const lost = other(leader);
     cluster.wipe(lost);
@@ -409,7 +412,7 @@ describe('a node that lost its directory', () => {
     expect(change(cluster, leader, remove(lost)).kind).toBe('ok');
     expect(change(cluster, leader, add(lost)).kind).toBe('ok');
     settle(cluster, [1, 2, 3]);
-    expect(valueIn(get(cluster, lost, 'a'))).toBe('of a');
+    expect(extractValue(get(cluster, lost, 'a'))).toBe('of a');
     const third = [1, 2, 3].find((id) => id !== lost && id !== leader) ?? 0;
     crash(cluster, third);
     set(cluster, leader, 'with it');
@@ -423,7 +426,7 @@ describe('a node that lost its directory', () => {
 
   test('is reported with the remedy to remove it, unless too few voters are left to commit the removal', () => {
     const cluster = network(5);
-    cluster.elected();
+    cluster.runUntilElected();
     const listProblemsAfterLoss = (id: number): string => {
       cluster.wipe(id);
       cluster.start(id);
@@ -438,7 +441,7 @@ describe('a node that lost its directory', () => {
 
   test('is not credited with an acknowledgement from its earlier boot', () => {
     const cluster = network(16);
-    const leader = cluster.elected().id;
+    const leader = cluster.runUntilElected().id;
     const lost = other(leader);
     const { messages } = cluster;
     messages.copy(

@@ -1,5 +1,5 @@
 /** Tests edge cases of a single node, in which snapshots, disk faults, peers and requests coincide. */
-import { getOf, valueIn } from '../support/requests.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createPut, encodeKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
@@ -70,7 +70,7 @@ describe('Node with committed entries that the leader lacks', () => {
       problems: [`It has stopped: ${why}`],
       keys: 3,
     });
-    expect(solo.ask(getOf('k1'))).toMatchObject([{ code: 'storage_failed' }]);
+    expect(solo.ask(createGetRequest('k1'))).toMatchObject([{ code: 'storage_failed' }]);
     expect(solo.node.mustRestart).toBe(false);
     // A peer that connects later gets the alarm too.
     solo.node.connected(2);
@@ -129,7 +129,7 @@ describe('Node whose disk fails', () => {
     solo.lead();
     const written = solo.ask(SET);
     solo.turn();
-    const read = solo.ask(getOf('k'));
+    const read = solo.ask(createGetRequest('k'));
     solo.turn();
     const fresh = solo.ask(SET);
     solo.fs.intercept = EIO;
@@ -281,7 +281,7 @@ describe('Node and forwarded requests', () => {
 
   test('does not mistake a reply to its earlier boot for a reply to a current request', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
-    network.elected();
+    network.runUntilElected();
     network.run(network.nowMs + 200);
     const leader = network.leader?.id ?? 0;
     const other = leader === 1 ? 2 : 1;
@@ -312,7 +312,7 @@ function set(text: string): Request {
 describe('a cluster on slow links', () => {
   test.each([1, 2, 3])('holds no election while clients write, at up to 40 ms each way: seed %i', (seed) => {
     const network = new NodeNetwork({ nodes: 3, seed });
-    network.elected();
+    network.runUntilElected();
     for (const from of [1, 2, 3])
       for (const to of [1, 2, 3]) if (from !== to) network.link(from, to, { jitterMs: 40 });
     const roles: string[] = [];
@@ -333,7 +333,7 @@ describe('a cluster on slow links', () => {
 describe('a cluster whose leader loses its disk', () => {
   test('continues without that node, informs its clients, and accepts it again after a restart', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 9 });
-    network.elected();
+    network.runUntilElected();
     const failed = network.leader?.id ?? 0;
     const other = failed === 1 ? 2 : 1;
     expect(network.ask(failed, set('before')).kind).toBe('done');
@@ -357,7 +357,7 @@ describe('a cluster whose leader loses its disk', () => {
       network.host(failed).running.status().raft.applied ===
       network.host(other).running.status().raft.applied;
     expect(network.runUntil(isBack, 5000)).toBe(true);
-    expect(valueIn(network.ask(failed, getOf('k')))).toBe('again');
+    expect(extractValue(network.ask(failed, createGetRequest('k')))).toBe('again');
   });
 });
 

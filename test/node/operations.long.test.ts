@@ -8,7 +8,7 @@ test.each(['memory', 'lsm'] as const)(
   'a node keeps few old versions of a large key that is written often (%s)',
   (kind) => {
     const network = new NodeNetwork({ nodes: 1, seed: 5, storage: { kind } });
-    network.elected();
+    network.runUntilElected();
     const put = (key: string, value: string): unknown =>
       network.ask(1, createWriteRequest(createPut(key, value)));
     let most = 0;

@@ -31,7 +31,7 @@ function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   follower: number;
 } {
   const network = new NodeNetwork({ nodes: 3, seed: 5, ...options });
-  network.elected();
+  network.runUntilElected();
   const leader = network.leader?.id ?? 0;
   return { network, leader, follower: leader === 1 ? 2 : 1 };
 }
@@ -177,7 +177,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     for (let i = 0; i < 60; i++) operate(network, leader, put(`k${i % 7}`, `${i} `.padEnd(100, '.')));
     for (const { id } of network.hosts) network.cutPower(id, 'worst');
     for (const { id } of network.hosts) network.start(id);
-    network.elected();
+    network.runUntilElected();
     const status = network.leader?.running.status();
     expect(status?.snapshotIndex).toBeGreaterThan(10);
     expect(status?.engine.kind).toBe(storage.kind);
@@ -259,7 +259,7 @@ describe('a leader by itself', () => {
     const downMs = network.nowMs;
     network.run(network.nowMs + 4000);
     for (const { id } of network.hosts) network.start(id);
-    network.elected();
+    network.runUntilElected();
     // Wait until all nodes have applied their logs.
     network.run(network.nowMs + 200);
     // The allowed delay is the time without a leader, plus a second, plus a tenth of the lease's remaining time.

@@ -16,7 +16,7 @@ function network(seed: number): {
   readonly other: number;
 } {
   const cluster = new NodeNetwork({ nodes: 3, seed, snapshotEntries: 100_000 });
-  const leader = cluster.elected().id;
+  const leader = cluster.runUntilElected().id;
   cluster.run(cluster.nowMs + 500);
   return { cluster, leader, other: leader === 1 ? 2 : 1 };
 }
@@ -52,7 +52,7 @@ test('a partitioned leader or follower is not ready until the partition heals', 
     cluster.run(cluster.nowMs + 2000);
     expect(checkReadiness(cluster, id)).toBe('It knows no leader');
     cluster.heal();
-    cluster.elected();
+    cluster.runUntilElected();
     cluster.run(cluster.nowMs + 1000);
     expect(checkReadiness(cluster, id)).toBe('');
   }

@@ -1,6 +1,6 @@
 /** Checks that every request gets exactly one reply, and that a write which may have happened never gets a definite error. */
 import type { Result } from '../../src/kv/command.ts';
-import { commandOf, getOf, found } from '../support/requests.ts';
+import { createLogCommand, createGetRequest, createGetReply } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
@@ -23,7 +23,7 @@ import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts
 
 const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));
 const SESSION_SET: WriteRequest = createWriteRequest(createPut('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
-const GET: ReadRequest = getOf('k');
+const GET: ReadRequest = createGetRequest('k');
 const PAGE: ReadRequest = {
   kind: 'query',
   query: { kind: 'page', range: { start: 'k', end: 'l' }, revision: 0, limit: 5 },
@@ -45,7 +45,7 @@ function applied(index: number): Result {
 /** Creates a state machine that has applied `count` puts of `k`. */
 function createMachine(count: number): StateMachine {
   const machine = new StateMachine(new MemoryEngine());
-  for (let i = 1; i <= count; i++) machine.apply(i, encodeCommand(commandOf(createPut('k', `v${i}`))));
+  for (let i = 1; i <= count; i++) machine.apply(i, encodeCommand(createLogCommand(createPut('k', `v${i}`))));
   return machine;
 }
 
@@ -97,7 +97,7 @@ describe('Requests on a leader', () => {
     const desk = new RequestFixture();
     const machine = new StateMachine(new MemoryEngine());
     const value = 'v'.repeat(READ_BYTES_PER_TURN / 2);
-    machine.apply(1, encodeCommand(commandOf(createPut('k', value))));
+    machine.apply(1, encodeCommand(createLogCommand(createPut('k', value))));
     const ids = Array.from({ length: 5 }, () => desk.ask(request));
     desk.dispatch(0, SELF, true);
     for (const id of ids) desk.settle({ id, ok: true, kind: 'readable', index: 1 }, 0);
@@ -257,7 +257,7 @@ describe('Requests on a follower', () => {
     const desk = new RequestFixture(500, false);
     const id = desk.ask(GET);
     expect(desk.dispatch(0, N2, false)).toEqual({ ...NOTHING, forwards: [{ to: 2, id, request: GET }] });
-    desk.requests.onForwardedReply(2, id, found(utf8('theirs')), 5);
+    desk.requests.onForwardedReply(2, id, createGetReply(utf8('theirs')), 5);
     desk.ask(GET, false);
     expect(desk.dispatch(6, N2, false)).toEqual(NOTHING);
     expect(desk.replies).toMatchObject([

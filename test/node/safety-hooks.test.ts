@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
-import { type Catch, catchOf, differing } from '../support/breaking.ts';
+import { type Catch, runMutantScript, listDifferences } from '../support/breaking.ts';
 
 const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
   ['snapshot-without-sessions', { script: 'node/sessions/retry-behind-a-snapshot', by: 'equal states' }],
@@ -26,21 +26,21 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
 describe('mutants of the safety hooks', () => {
   it('every safety hook has a mutant', () => {
     const broken = new Set(
-      SAFETY_HOOK_MUTANTS.flatMap(({ safetyHooks }) => differing(safetyHooks, SAFETY_HOOKS)),
+      SAFETY_HOOK_MUTANTS.flatMap(({ safetyHooks }) => listDifferences(safetyHooks, SAFETY_HOOKS)),
     );
     expect(Object.keys(SAFETY_HOOKS).filter((name) => !broken.has(name))).toEqual([]);
   });
 
   it('every mutant has a unique name, breaks exactly one hook, and has a script', () => {
     for (const { name, safetyHooks, what } of SAFETY_HOOK_MUTANTS) {
-      expect(differing(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
+      expect(listDifferences(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
       expect(what, name).toMatch(/^[A-Z].*\.$/);
     }
     expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual([...CAUGHT.keys()].toSorted());
   });
 
   it.each([...CAUGHT])('%s is caught', (name, { script, by }) => {
-    expect(catchOf(script, undefined), 'the script is green with the duties kept').toBeUndefined();
-    expect(catchOf(script, name)).toBe(by);
+    expect(runMutantScript(script, undefined), 'the script is green with the duties kept').toBeUndefined();
+    expect(runMutantScript(script, name)).toBe(by);
   });
 });

@@ -2,11 +2,11 @@
 import { describe } from 'vitest';
 import { replay } from '../support/words.ts';
 import { testScripts } from '../support/golden-scripts.ts';
-import { nodeScript } from '../support/node-script.ts';
+import { createNodeScript } from '../support/node-script.ts';
 
 describe('node scripts', () => {
   testScripts(new URL('scripts', import.meta.url), (source) => {
-    const script = nodeScript();
+    const script = createNodeScript();
     return replay(source, (command) => script.run(command));
   });
 });

@@ -2,7 +2,7 @@
  * Tests a resource that runs out on all nodes at once. The leader stays, reads continue, and writes resume when the resource is
  * back.
  */
-import { getOf, valueIn } from '../support/requests.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/lib/bytes.ts';
@@ -18,7 +18,7 @@ const ENGINES = [
   ['memory', { kind: 'memory' }],
   ['lsm', { kind: 'lsm', options: { ...LSM_OPTIONS, memtableBytesMax: 2048, openTablesMax: 2 } }],
 ] as const;
-const GET: Request = getOf('k0');
+const GET: Request = createGetRequest('k0');
 const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));
 
 /** Starts a cluster with a leader and some data. */
@@ -28,7 +28,7 @@ function cluster(options: Partial<NodeNetworkOptions> = {}): {
   readonly term: number;
 } {
   const network = new NodeNetwork({ nodes: 3, seed: 3, snapshotEntries: 20, trailingEntries: 5, ...options });
-  network.elected();
+  network.runUntilElected();
   const leader = network.leader?.id ?? 0;
   for (let i = 0; i < 30; i++) expect(network.ask(leader, set(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
@@ -87,7 +87,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
       expect(network.hosts.map(({ running }) => running)).toEqual(lives);
       const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
       expect(hashes.size).toBe(1);
-      expect(valueIn(network.ask(leader, getOf('refused by n1')))).toBe('absent');
+      expect(extractValue(network.ask(leader, createGetRequest('refused by n1')))).toBe('absent');
     },
   );
 
@@ -97,7 +97,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     network.run(network.nowMs + 500);
     for (const id of [1, 2, 3]) network.crash(id);
     for (const id of [1, 2, 3]) expect(network.start(id)).toBe(true);
-    expect(valueIn(network.ask(1, GET))).toBe('v'.repeat(300));
+    expect(extractValue(network.ask(1, GET))).toBe('v'.repeat(300));
     expect(network.ask(1, set('refused'))).toMatchObject({ code: 'storage_full' });
     // Writes that free space are accepted, even if a session has to be opened for them.
     for (let i = 0; i < 20; i++) {

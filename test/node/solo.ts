@@ -2,7 +2,7 @@
  * A single node whose peers are played by the test. The test delivers their messages turn by turn, and records what the node
  * sends.
  */
-import { commandOf } from '../support/requests.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -191,7 +191,7 @@ export function createPutEntries(term: number, from: number, to: number): readon
       term,
       index: from + i,
       kind: 'command',
-      payload: encodeCommand(commandOf(createPut(`k${from + i}`, 'v'))),
+      payload: encodeCommand(createLogCommand(createPut(`k${from + i}`, 'v'))),
     }),
   );
 }

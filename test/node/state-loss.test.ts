@@ -1,5 +1,5 @@
 /** Checks that a node with peers restarts without its damaged data, abstains from elections, and is repaired by a snapshot. */
-import { getOf } from '../support/requests.ts';
+import { createGetRequest } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -22,7 +22,7 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
 const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(40)));
-const get = (key: string): Request => getOf(key);
+const get = (key: string): Request => createGetRequest(key);
 /** These options flush data from memory to tables quickly. */
 const TREE = {
   kind: 'lsm',
@@ -65,7 +65,7 @@ function startClusterWithData(storage: StorageChoice): NodeNetwork {
     trailingEntries: 5,
     segmentBytesMax: 2000,
   });
-  network.elected();
+  network.runUntilElected();
   for (let i = 0; i < 100; i++) expect(ask(network, set(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
   return network;
@@ -124,7 +124,7 @@ describe.each([
     expectRepaired(network, rotten);
     // The node counts again, so it and one other node can elect a leader and accept writes.
     network.crash(network.leader?.id ?? 0);
-    network.elected();
+    network.runUntilElected();
     expect(ask(network, set('after')).kind).toBe('done');
     expect(ask(network, get('k7')).kind).toBe('read');
   });
@@ -144,7 +144,7 @@ describe.each([
       network.crash(leader);
       expect(network.start(leader)).toBe(true);
     }
-    network.elected();
+    network.runUntilElected();
     expect(network.leader?.id).not.toBe(leader);
     network.run(network.nowMs + 3000);
     expectRepaired(network, leader);
@@ -153,7 +153,7 @@ describe.each([
 
   test('on the only voter: the node stops, reports the location, and changes nothing', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1, storage, snapshotEntries: 30 });
-    network.elected();
+    network.runUntilElected();
     for (let i = 0; i < 100; i++) expect(network.ask(1, set(`k${i}`)).kind).toBe('done');
     const { fs } = network.host(1);
     const names = fs.list('data/wal');
@@ -296,7 +296,7 @@ describe('a manifest that is truncated at a record boundary', () => {
       trailingEntries: 5,
       segmentBytesMax: 2000,
     });
-    network.elected();
+    network.runUntilElected();
     for (let i = 0; i < 100; i++) expect(network.ask(1, set(`k${i}`)).kind).toBe('done');
     network.crash(1);
     const { fs } = network.host(1);

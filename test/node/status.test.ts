@@ -7,9 +7,9 @@ import { type TestNode, NodeNetwork } from '../support/node-network.ts';
 
 /** Returns the leader, some time after its election. */
 function waitForLeader(network: NodeNetwork): TestNode {
-  network.elected();
+  network.runUntilElected();
   network.run(network.nowMs + 1000);
-  return network.elected();
+  return network.runUntilElected();
 }
 
 function readStatus({ running }: TestNode): Required<NodeStatus> {
@@ -17,7 +17,7 @@ function readStatus({ running }: TestNode): Required<NodeStatus> {
 }
 
 function measureLease(network: NodeNetwork, { id, running }: TestNode): number {
-  return Math.max(0, running.status().raft.leaseUntilMs - network.clockOf(id));
+  return Math.max(0, running.status().raft.leaseUntilMs - network.readClock(id));
 }
 
 describe('the status of a node', () => {

@@ -6,13 +6,13 @@ import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import type { Input, LogPosition, Message, Output } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
-import { often } from '../support/often.ts';
+import { scaleIterations } from '../support/often.ts';
 
 const VOTERS = [1, 2, 3, 4, 5];
 
 describe('determinism', () => {
   it('replaying the inputs of a core gives the same outputs', () => {
-    const inputs = recordInputs(new Random('inputs'), often(10_000));
+    const inputs = recordInputs(new Random('inputs'), scaleIterations(10_000));
     expect(replayInputs(inputs)).toEqual(replayInputs(inputs));
   });
 });
@@ -22,7 +22,7 @@ describe('step() never throws on input from a peer', () => {
     const random = new Random('any message');
     const seen = new Set<string>();
     let drops = 0;
-    const lives = often(500);
+    const lives = scaleIterations(500);
     for (let life = 0; life < lives; life++) {
       const host = new Host(random);
       for (let i = 0; i < 500; i++) {
@@ -46,7 +46,7 @@ describe('step() never throws on input from a peer', () => {
 
   it('handles random snapshots from members', () => {
     const random = new Random('any snapshot');
-    for (let life = 0; life < often(400); life++) {
+    for (let life = 0; life < scaleIterations(400); life++) {
       const host = new Host(random);
       for (let i = 0; i < 50; i++) {
         const term = Math.max(0, host.raft.status.term + random.int(-1, 1));

@@ -10,7 +10,7 @@ import { type Entry, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Input, Message, Output, Role } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
 import { type InitialDisk, RaftNetwork } from '../support/raft-network.ts';
-import { often } from '../support/often.ts';
+import { scaleIterations } from '../support/often.ts';
 
 const { electionMs, heartbeatMs } = RAFT_CONFIG;
 
@@ -251,7 +251,7 @@ describe('§5.2 leader election', () => {
   });
 
   it('a cluster elects a leader in bounded time, whatever the seed', () => {
-    for (let seed = 0; seed < often(200); seed++) {
+    for (let seed = 0; seed < scaleIterations(200); seed++) {
       const network = new RaftNetwork({ nodes: 5, seed });
       network.advance(10 * electionMs, () => network.settle());
       expect(network.leader, `seed ${seed}`).toBeDefined();

@@ -5,7 +5,7 @@
 import { describe, expect, it } from 'vitest';
 import { RULE_MUTANTS } from '../../src/sim/mutants/raft.ts';
 import { RULES } from '../../src/raft/rules.ts';
-import { type Catch, catchOf, differing } from '../support/breaking.ts';
+import { type Catch, runMutantScript, listDifferences } from '../support/breaking.ts';
 
 const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
   ['votes-for-everyone', { script: 'elections/one-vote-per-term', by: 'one vote per term' }],
@@ -80,14 +80,14 @@ const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch 
 
 describe('broken rules', () => {
   it('every rule has a mutant', () => {
-    const broken = new Set(RULE_MUTANTS.flatMap(({ rules }) => differing(rules, RULES)));
+    const broken = new Set(RULE_MUTANTS.flatMap(({ rules }) => listDifferences(rules, RULES)));
     expect(Object.keys(RULES).filter((name) => !broken.has(name))).toEqual([]);
   });
 
   it('every mutant has a unique name, breaks exactly one rule, and has a script', () => {
     expect(new Set(RULE_MUTANTS.map((twin) => twin.name)).size).toBe(RULE_MUTANTS.length);
     for (const { name, rules, what } of RULE_MUTANTS) {
-      expect(differing(rules, RULES), name).toHaveLength(1);
+      expect(listDifferences(rules, RULES), name).toHaveLength(1);
       expect(what, name).toMatch(/^[A-Z].*\.$/);
       expect(CAUGHT.has(name), name).toBe(true);
     }
@@ -95,7 +95,10 @@ describe('broken rules', () => {
   });
 
   it.each([...CAUGHT])('%s is caught', (name, { script, by }) => {
-    expect(catchOf(`raft/${script}`, undefined), 'the script is green with the real rules').toBeUndefined();
-    expect(catchOf(`raft/${script}`, name)).toBe(by);
+    expect(
+      runMutantScript(`raft/${script}`, undefined),
+      'the script is green with the real rules',
+    ).toBeUndefined();
+    expect(runMutantScript(`raft/${script}`, name)).toBe(by);
   });
 });

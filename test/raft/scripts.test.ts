@@ -2,11 +2,11 @@
 import { describe } from 'vitest';
 import { replay } from '../support/words.ts';
 import { testScripts } from '../support/golden-scripts.ts';
-import { raftScript } from '../support/raft-script.ts';
+import { createRaftScript } from '../support/raft-script.ts';
 
 describe('raft scripts', () => {
   testScripts(new URL('scripts', import.meta.url), (source) => {
-    const script = raftScript();
+    const script = createRaftScript();
     return replay(source, (command) => script.run(command));
   });
 });

@@ -6,7 +6,7 @@ import { Random } from '../../src/lib/random.ts';
 import { getValueAtPath } from '../../src/lib/validate.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { pick } from '../support/kv-draw.ts';
-import { freePorts } from '../support/ports.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
 import { ask } from './wire.ts';
 
@@ -17,7 +17,7 @@ const CONSTANT_BYTES = 768 * 1_048_576;
 const SEED = process.env['OXIDE_KV_SEED'] ?? String(Date.now());
 
 test('greedy clients cost bounded memory, cause no election, and do not starve other clients', async () => {
-  const basePort = await freePorts(3);
+  const basePort = await findFreePorts(3);
   await using cluster = await Cluster.start({
     nodes: 3,
     electionMs: 1000,

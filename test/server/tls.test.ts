@@ -11,7 +11,7 @@ import type { Certificates } from '../../src/net/tls.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { Context } from '../../src/server/etcd/context.ts';
 import { AUTHORITY, BROWSABLE, ELSEWHERE, EXPIRED, NODE, STRANGER } from '../support/certificates.ts';
-import { found } from '../support/requests.ts';
+import { createGetReply } from '../support/requests.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
 import { open, untilClosed } from './wire.ts';
@@ -227,7 +227,7 @@ describe('the limits of the server apply over TLS', () => {
     expect(await measureTimeUntilClose(port, line.repeat(20))).toBeGreaterThan(450);
     const body = '{"key":"aw=="}';
     const head = `POST /v3/kv/range HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n`;
-    service.intercept = () => found(new Uint8Array(1_500_000), 1);
+    service.intercept = () => createGetReply(new Uint8Array(1_500_000), 1);
     expect(await measureTimeUntilClose(port, `${head}${body}`.repeat(20))).toBeGreaterThan(450);
   });
 });

@@ -10,8 +10,8 @@ import { encodeRequestHeaders } from '../../src/net/grpc-frames.ts';
 import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';
 import { TurnScheduler } from '../../src/server/turns.ts';
 import { AUTHORITY, NODE } from '../support/certificates.ts';
-import { PREFACE, fieldsOf, frame, framesIn, head, settings } from '../support/http2-frames.ts';
-import { getOf } from '../support/requests.ts';
+import { PREFACE, decodeHeaderFields, frame, parseFrames, head, settings } from '../support/http2-frames.ts';
+import { createGetRequest } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
 import { waitForServerClock } from './server-clock.ts';
 import { ask, open, untilClosed } from './wire.ts';
@@ -148,7 +148,7 @@ test('error messages do not echo long input', async () => {
   const long = 'x'.repeat(8000);
   const received = send(connect(port, HOST), buildCall(encodeRequestHeaders(`/${long}`), Buffer.alloc(0)));
   const findMessage = (): string | undefined =>
-    fieldsOf(framesIn(received())).find(({ name }) => name === 'grpc-message')?.value;
+    decodeHeaderFields(parseFrames(received())).find(({ name }) => name === 'grpc-message')?.value;
   await expect.poll(findMessage).toMatch(/^unknown method \/x{1,200}$/);
   for (const line of [
     `"${long}"`,
@@ -173,8 +173,8 @@ test('open streams take memory from the budget until they close, and leave room 
   for (let round = 0; round < 3; round++) {
     const socket = connect(server.port, HOST);
     const received = send(socket, buildHttp2([...streams, frame(Frame.ping, 0, 0, Buffer.alloc(8))]));
-    await expect.poll(() => framesIn(received()).some(({ type }) => type === Frame.ping)).toBe(true);
-    const refusedCount = framesIn(received()).filter(({ type }) => type === Frame.resetStream).length;
+    await expect.poll(() => parseFrames(received()).some(({ type }) => type === Frame.ping)).toBe(true);
+    const refusedCount = parseFrames(received()).filter(({ type }) => type === Frame.resetStream).length;
     // One connection gets a quarter of the budget.
     expect(refusedCount).toBeGreaterThan(700);
     expect(refusedCount).toBeLessThan(850);
@@ -215,7 +215,7 @@ describe('a request is not late while its rest waits for its turn', () => {
   const padding = ' '.repeat(6000);
   const post = 'POST /v3/kv/range HTTP/1.1\r\nContent-Length:';
   const body = '{"key":"aw=="}';
-  const request = { kind: 'request', id: 0, request: getOf(padding) } as const;
+  const request = { kind: 'request', id: 0, request: createGetRequest(padding) } as const;
   const call = buildCall(encodeCallHeaders(undefined), Buffer.concat([...encodeClientItems([request])]));
 
   test.each<[string, string | Buffer]>([

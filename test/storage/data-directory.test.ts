@@ -12,7 +12,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
-import { stride } from '../support/often.ts';
+import { getStride } from '../support/often.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
 const PATH = '/var/data/node-1';
@@ -189,7 +189,7 @@ describe('DataDirectory', () => {
     const path = `${PATH}/node.json`;
     const whole = fs.peek(path);
     expect(whole.length).toBeGreaterThan(80);
-    for (let bit = 0; bit < 8 * whole.length; bit += stride()) {
+    for (let bit = 0; bit < 8 * whole.length; bit += getStride()) {
       const bytes = whole.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       fs.poke(path, bytes);

@@ -6,7 +6,7 @@ import { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { IncomingSnapshot, UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
-import { identityOf, slicesOf, snapshotBytes } from '../support/snapshots.ts';
+import { computeIdentity, splitIntoSlices, buildSnapshotBytes } from '../support/snapshots.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
 const POSITION = { index: 9, term: 2 };
@@ -22,11 +22,11 @@ function newDisk(): CrashFileSystem {
 /** Returns a snapshot of about `length` bytes. */
 function createSnapshotBytes(length: number): Uint8Array {
   const lines = Array.from({ length: Math.ceil(length / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
-  return snapshotBytes(POSITION, lines);
+  return buildSnapshotBytes(POSITION, lines);
 }
 
 function open(fs: CrashFileSystem, bytes: Uint8Array): IncomingSnapshot {
-  return new IncomingSnapshot(fs, DIRECTORY, identityOf(POSITION, bytes));
+  return new IncomingSnapshot(fs, DIRECTORY, computeIdentity(POSITION, bytes));
 }
 
 function verifyAll(incoming: IncomingSnapshot): string {
@@ -71,7 +71,7 @@ describe('IncomingSnapshot', () => {
   test('resumes after a restart or a power cut, and keeps only bytes that were sent', () => {
     // The snapshot is a little larger than the tail that is discarded after a crash, so that some bytes can be kept.
     const bytes = createSnapshotBytes(1.3 * UNSYNCED_BYTES_MAX);
-    const slices = slicesOf(bytes);
+    const slices = splitIntoSlices(bytes);
     const random = new Random('arrival');
     let resumed = 0;
     for (let run = 0; run < 4; run++) {
@@ -105,7 +105,7 @@ describe('IncomingSnapshot', () => {
       { index: 8, term: 2 },
       { index: 9, term: 1 },
     ]) {
-      const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, identityOf(position, bytes));
+      const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, computeIdentity(position, bytes));
       incoming.write(0, bytes);
       expect(verifyAll(incoming)).toBe('damaged');
     }
@@ -113,14 +113,14 @@ describe('IncomingSnapshot', () => {
 
   test('rejects a valid snapshot whose checksum differs from the announced one', () => {
     const bytes = createSnapshotBytes(50);
-    const identity = { ...identityOf(POSITION, bytes), crc32: 7 };
+    const identity = { ...computeIdentity(POSITION, bytes), crc32: 7 };
     const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, identity);
     incoming.write(0, bytes);
     expect(verifyAll(incoming)).toBe('damaged');
   });
 
   test('reports a newer format as such', () => {
-    const bytes = snapshotBytes({ ...POSITION, format: 3 }, []);
+    const bytes = buildSnapshotBytes({ ...POSITION, format: 3 }, []);
     const incoming = open(newDisk(), bytes);
     incoming.write(0, bytes);
     expect(incoming.verify()).toEqual({

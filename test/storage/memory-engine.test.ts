@@ -14,14 +14,14 @@ import {
   ModelEngine,
   NOW,
   VersionWriter,
-  answersOf,
-  shown,
-  workOut,
+  collectResults,
+  formatVersion,
+  finishWork,
 } from '../support/version-model.ts';
 
 function newEngine(): EngineSubject {
   const engine = new MemoryEngine();
-  return { engine, disturb: () => {}, close: () => engine.clear() };
+  return { engine, doBackgroundWork: () => {}, close: () => engine.clear() };
 }
 
 /** Creates a subject that occasionally reloads the engine from its own content, which must not change any read result. */
@@ -50,7 +50,7 @@ function createReloadingSubject(random: Random): EngineSubject {
         return engine.stats;
       },
     },
-    disturb: () => {
+    doBackgroundWork: () => {
       if (openCount > 0 || random.chance(0.5)) return;
       engine.replace([...engine.freeze()].flat());
       engine.compact(horizon);
@@ -84,7 +84,7 @@ function createFilledEngine(seed: string, count: number): { engine: MemoryEngine
 function listRetained(model: ModelEngine, horizon: number): readonly string[] {
   return listRetainedWithTombstones(model, horizon)
     .filter(({ revision, version }) => revision > horizon || version > 0)
-    .map(shown);
+    .map(formatVersion);
 }
 
 /** Works like `listRetained`, but includes the tombstones that stay until their successor is below the horizon too. */
@@ -122,9 +122,9 @@ describe('MemoryEngine', () => {
       const { engine, model } = createFilledEngine('drop', 2000);
       engine.compact(horizon);
       engine.compact(0);
-      workOut(engine);
+      finishWork(engine);
       const kept = listRetainedWithTombstones(model, horizon);
-      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), shown)).toEqual(kept.map(shown));
+      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), formatVersion)).toEqual(kept.map(formatVersion));
       const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
         0,
@@ -145,7 +145,7 @@ describe('MemoryEngine', () => {
     const before = engine.versions;
     expect(engine.work()).toBe(true);
     expect(before - engine.versions).toBeLessThan(2000);
-    expect(workOut(engine)).toBeGreaterThan(15);
+    expect(finishWork(engine)).toBeGreaterThan(15);
     expect(engine.versions).toBeLessThan(1100);
     expect(engine.work()).toBe(false);
   });
@@ -155,7 +155,7 @@ describe('MemoryEngine', () => {
     const scan = engine.scan(ALL_KEYS, 400);
     scan.next();
     engine.compact(900);
-    workOut(engine);
+    finishWork(engine);
     expect(engine.versions).toBe(listRetainedWithTombstones(model, 400).length);
     scan.return?.();
     expect(engine.work()).toBe(false);
@@ -170,12 +170,12 @@ describe('MemoryEngine', () => {
       writer.delete(String(key));
     }
     engine.compact(NOW);
-    workOut(engine);
+    finishWork(engine);
     expect(engine.stats).toEqual({ kind: 'memory', versions: 0, bytes: 0 });
     expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
     writer.next();
     writer.put('5', utf8('new'));
-    expect([...engine.scan(ALL_KEYS, NOW)].map(shown)).toEqual([shown(model.get('5', NOW))]);
+    expect([...engine.scan(ALL_KEYS, NOW)].map(formatVersion)).toEqual([formatVersion(model.get('5', NOW))]);
   });
 
   test('frozen() yields what a compaction would keep, despite puts and drops while it is read', () => {
@@ -186,7 +186,7 @@ describe('MemoryEngine', () => {
       const writer = new VersionWriter([engine], 10_000);
       const found: string[] = [];
       for (const versions of engine.freeze()) {
-        found.push(...versions.map(shown));
+        found.push(...versions.map(formatVersion));
         writer.next();
         writer.put(String(writer.revision % 150), utf8('later'));
         engine.compact(writer.revision);
@@ -204,7 +204,7 @@ describe('MemoryEngine', () => {
     const frozen = engine.freeze();
     writer.put('a', utf8('2'));
     writer.put('c', utf8('3'));
-    expect([...frozen].flat().map(shown)).toEqual([shown(engine.get('b', 1))]);
+    expect([...frozen].flat().map(formatVersion)).toEqual([formatVersion(engine.get('b', 1))]);
   });
 
   test('frozen() yields empty pieces while it skips many versions', () => {
@@ -225,13 +225,13 @@ describe('MemoryEngine', () => {
     const open = copy.scan(ALL_KEYS, NOW);
     copy.replace(engine.changes(ALL_KEYS, 0, NOW));
     expect(open.next().done).toBe(true);
-    expect(answersOf(copy)).toEqual(answersOf(model));
+    expect(collectResults(copy)).toEqual(collectResults(model));
     expect(copy.stats).toEqual(engine.stats);
     expect(() => copy.put(model.all.at(-1) ?? expect.fail())).toThrow('order of their revisions');
     copy.compact(600);
-    workOut(copy);
-    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), shown)).toEqual(
-      listRetainedWithTombstones(model, 600).map(shown),
+    finishWork(copy);
+    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), formatVersion)).toEqual(
+      listRetainedWithTombstones(model, 600).map(formatVersion),
     );
     expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow(
       'newest comes first',
@@ -256,7 +256,7 @@ describe('MemoryEngine', () => {
     // Only the decrease is measured, because the garbage of other tests may be collected at any time.
     const fullMb = usedMb();
     engine.compact(100);
-    workOut(engine);
+    finishWork(engine);
     expect(fullMb - usedMb()).toBeGreaterThan(90);
     expect(engine.versions).toBe(1);
   });
@@ -271,7 +271,7 @@ describe('MemoryEngine', () => {
     expect(engine.findCompactionRevision(2_000_000)).toBe(0);
     const revision = engine.findCompactionRevision(450_000);
     engine.compact(revision);
-    workOut(engine);
+    finishWork(engine);
     // The current version and the four before it remain.
     expect([revision, engine.versions]).toEqual([2996, 5]);
     expect(engine.findCompactionRevision(450_000)).toBe(0);

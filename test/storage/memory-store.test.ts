@@ -6,10 +6,10 @@ import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointWriter } from '../../src/storage/checkpoint.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { DIRECTORY, contentsOf, newDisk, save, scribble } from '../support/checkpoints.ts';
-import { snapshotBytes } from '../support/snapshots.ts';
+import { DIRECTORY, readContents, newDisk, save, writeRandomVersions } from '../support/checkpoints.ts';
+import { buildSnapshotBytes } from '../support/snapshots.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
-import { NOW, VersionWriter, workOut } from '../support/version-model.ts';
+import { NOW, VersionWriter, finishWork } from '../support/version-model.ts';
 
 function open(fs: CrashFileSystem): MemoryStore {
   return new MemoryStore({ fs, directory: DIRECTORY });
@@ -22,7 +22,7 @@ function getSnapshotPath(index: number): string {
 /** Creates a disk with one checkpoint that consists of these lines. */
 function createDisk(index: number, lines: readonly string[], header: object = {}): CrashFileSystem {
   const fs = newDisk();
-  fs.poke(getSnapshotPath(index), snapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines));
+  fs.poke(getSnapshotPath(index), buildSnapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines));
   return fs;
 }
 
@@ -61,9 +61,9 @@ describe('MemoryStore', () => {
     const files = [false, true].map((isWorkedOut) => {
       const fs = newDisk();
       const store = open(fs);
-      scribble(new VersionWriter([store.engine]), new Random('same'), 300);
+      writeRandomVersions(new VersionWriter([store.engine]), new Random('same'), 300);
       store.engine.compact(200);
-      if (isWorkedOut) workOut(store.engine);
+      if (isWorkedOut) finishWork(store.engine);
       save(store, { index: 3, term: 1 });
       return Buffer.from(fs.peek(getSnapshotPath(3))).toString();
     });
@@ -95,18 +95,18 @@ describe('MemoryStore', () => {
     let count = 1;
     while (!steps.advance()) count += 1;
     expect(count).toBeGreaterThan(15);
-    expect(contentsOf(open(fs)).answers).toEqual([]);
+    expect(readContents(open(fs)).answers).toEqual([]);
   });
 
   test('a checkpoint that cannot begin on a full disk does not block compaction', () => {
     const fs = newDisk();
     const store = open(fs);
-    scribble(new VersionWriter([store.engine]), new Random('full'), 100);
+    writeRandomVersions(new VersionWriter([store.engine]), new Random('full'), 100);
     fs.intercept = () => ({ kind: 'error', errno: 'ENOSPC' });
     expect(() => store.begin({ index: 1, term: 1 }, [])).toThrow('ENOSPC');
     fs.intercept = undefined;
     store.engine.compact(100);
-    workOut(store.engine);
+    finishWork(store.engine);
     expect(store.engine.versions).toBeLessThan(62);
     save(store, { index: 1, term: 1 });
   });
@@ -127,13 +127,13 @@ describe('MemoryStore', () => {
       },
     ];
     for (const end of ends) {
-      scribble(writer, new Random('held'), 100);
+      writeRandomVersions(writer, new Random('held'), 100);
       const steps = store.begin({ index: 1, term: 1 }, []);
       store.engine.compact(writer.revision);
-      workOut(store.engine);
+      finishWork(store.engine);
       const held = store.engine.versions;
       end(steps);
-      workOut(store.engine);
+      finishWork(store.engine);
       expect(store.engine.versions).toBeLessThan(held);
       expect(fs.openFiles).toBe(0);
     }

@@ -8,7 +8,7 @@ import { formatIncomingName } from '../../src/storage/incoming-snapshot.ts';
 import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../src/storage/snapshot-store.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
-import { bring, snapshotBytes } from '../support/snapshots.ts';
+import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
 const DIRECTORY = 'snapshots';
@@ -232,11 +232,11 @@ describe('SnapshotStore', () => {
   });
 
   test('install() durably installs a snapshot from another store, and preserves unknown header fields', () => {
-    const bytes = snapshotBytes({ index: 9, term: 2, config: [1, 2, 3] }, ['a', 'b']);
+    const bytes = buildSnapshotBytes({ index: 9, term: 2, config: [1, 2, 3] }, ['a', 'b']);
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
-    const file = store.install(bring(store, { index: 9, term: 2 }, bytes));
+    const file = store.install(deliverSnapshot(store, { index: 9, term: 2 }, bytes));
     expect([...file.lines()]).toEqual(['a', 'b']);
     file.close();
     const after = readNewest(openStore(crashWorstCase(fs)));
@@ -245,16 +245,16 @@ describe('SnapshotStore', () => {
   });
 
   test('install() rejects a snapshot that is not completely verified', () => {
-    const bytes = snapshotBytes({ index: 9, term: 2 }, ['a', 'b']).slice();
+    const bytes = buildSnapshotBytes({ index: 9, term: 2 }, ['a', 'b']).slice();
     bytes[20] = (bytes[20] ?? 0) ^ 1;
     const store = openStore(newDisk());
-    const incoming = bring(store, { index: 9, term: 2 }, bytes);
+    const incoming = deliverSnapshot(store, { index: 9, term: 2 }, bytes);
     expect(() => store.install(incoming)).toThrow('Only a whole snapshot is installed');
     expect(readNewest(store)).toBeUndefined();
   });
 
   test('install() leaves the old snapshot or the new one after a power cut or an error at any call', () => {
-    const bytes = snapshotBytes({ index: 9, term: 2 }, ['n'.repeat(100_000), 'e', 'w']);
+    const bytes = buildSnapshotBytes({ index: 9, term: 2 }, ['n'.repeat(100_000), 'e', 'w']);
     for (const fault of [{ kind: 'powerCut' }, { kind: 'error', errno: 'EIO' }] as const) {
       let failures = 0;
       for (let n = 1, isDone = false; !isDone; n++) {
@@ -263,7 +263,7 @@ describe('SnapshotStore', () => {
         save(store, { index: 5, term: 1 }, ['old']);
         fs.intercept = nthCall(fs.calls + n, fault);
         try {
-          store.install(bring(store, { index: 9, term: 2 }, bytes)).close();
+          store.install(deliverSnapshot(store, { index: 9, term: 2 }, bytes)).close();
           isDone = true;
         } catch (error) {
           expect(error).toBeInstanceOf(fault.kind === 'error' ? StorageError : PowerCut);
@@ -281,7 +281,11 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
-    const incoming = bring(store, { index: 9, term: 2 }, snapshotBytes({ index: 9, term: 2 }, ['new']));
+    const incoming = deliverSnapshot(
+      store,
+      { index: 9, term: 2 },
+      buildSnapshotBytes({ index: 9, term: 2 }, ['new']),
+    );
     fs.intercept = ({ kind }) => (kind === 'rename' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     expect(() => store.install(incoming)).toThrow('ENOSPC');
     fs.intercept = undefined;
@@ -305,7 +309,7 @@ describe('SnapshotStore', () => {
   test('rejects a snapshot with a newer format with a clear error', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    fs.poke(getSnapshotPath(9), snapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']));
+    fs.poke(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']));
     expect(() => readNewest(store)).toThrow(StorageError);
     expect(() => readNewest(store)).toThrow(
       /^Cannot open snapshot ".*9.jsonl": its format is 3, this program reads up to 2; start a later version of it$/,

@@ -5,7 +5,7 @@ import type { Random } from '../../src/lib/random.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 
-type Draw = (random: Random, depth: number) => unknown;
+type Generate = (random: Random, depth: number) => unknown;
 
 /** Below this depth, lists are empty and optional fields are absent. Otherwise transactions would nest without end. */
 const DEPTH_MAX = 6;
@@ -28,23 +28,23 @@ const BIG = [0n, 1n, 2n ** 53n, 2n ** 62n + 5n, 2n ** 63n - 1n];
 
 const isNone = (random: Random, depth: number): boolean => depth > DEPTH_MAX || random.ratio() < 0.5;
 
-function bytesOf(random: Random): Uint8Array {
+function generateBytes(random: Random): Uint8Array {
   return Uint8Array.from({ length: random.pick([0, 1, 3, 127, 128, 300]) }, () => random.int(0, 255));
 }
 /** Structured values that random generation would never produce. */
-const HARD: readonly unknown[] = [
+const STRUCTURED_VALUES: readonly unknown[] = [
   '0123456789abcdef',
   bootstrapConfig([1, 2, 3]),
   [1, 2, 3].map((index) => makeEntry({ index, term: 1, kind: 'command', payload: Uint8Array.of(index) })),
 ];
 
-/** Returns the first random value that fits, or a fitting value from `HARD` if none does. */
-function fitting(draw: () => unknown, fits: (value: unknown) => boolean, random: Random): unknown {
+/** Returns the first random value that fits, or a fitting value from `STRUCTURED_VALUES` if none does. */
+function generateFitting(draw: () => unknown, fits: (value: unknown) => boolean, random: Random): unknown {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const value = draw();
     if (fits(value)) return value;
   }
-  return random.pick(HARD.filter((value) => isTrue(() => fits(value))));
+  return random.pick(STRUCTURED_VALUES.filter((value) => isTrue(() => fits(value))));
 }
 
 /** Returns false if the test throws, as it does for a value of another type. */
@@ -56,10 +56,10 @@ function isTrue(test: () => boolean): boolean {
   }
 }
 
-const latin1: Draw = (random) => Buffer.from(bytesOf(random)).toString('latin1');
-const flag: Draw = (random) => random.ratio() < 0.5;
+const latin1: Generate = (random) => Buffer.from(generateBytes(random)).toString('latin1');
+const flag: Generate = (random) => random.ratio() < 0.5;
 
-const drawOf: (layout: Declaration) => Draw = createCompiler({
+const compileGenerator: (layout: Declaration) => Generate = createCompiler({
   natural:
     ({ min, max }) =>
     (random) =>
@@ -73,7 +73,7 @@ const drawOf: (layout: Declaration) => Draw = createCompiler({
     ({ min }) =>
     (random) =>
       Math.max(min, random.pick([...NUMBERS, 0.5, Infinity])),
-  bytes: () => bytesOf,
+  bytes: () => generateBytes,
   text:
     ({ charsMax }) =>
     (random) =>
@@ -89,54 +89,54 @@ const drawOf: (layout: Declaration) => Draw = createCompiler({
   possible:
     ({ value }) =>
     (random, depth) =>
-      isNone(random, depth) ? undefined : drawOf(value)(random, depth),
+      isNone(random, depth) ? undefined : compileGenerator(value)(random, depth),
   listOf:
     ({ item }) =>
     (random, depth) =>
       isNone(random, depth)
         ? []
-        : Array.from({ length: random.int(1, 3) }, () => drawOf(item)(random, depth + 1)),
+        : Array.from({ length: random.int(1, 3) }, () => compileGenerator(item)(random, depth + 1)),
   objectOf:
     ({ fields, variant }) =>
     (random, depth) => ({
       ...(variant === undefined ? {} : { kind: variant }),
-      ...objectOf(fields, random, depth),
+      ...generateObject(fields, random, depth),
     }),
   variants:
     ({ of }) =>
     (random, depth) =>
-      drawOf(random.pick(Object.values(of)).value)(random, depth),
+      compileGenerator(random.pick(Object.values(of)).value)(random, depth),
   checked: (layout) => (random, depth) =>
-    fitting(
-      () => drawOf(layout.of)(random, depth),
+    generateFitting(
+      () => compileGenerator(layout.of)(random, depth),
       (value) => layout.problem(value) === undefined,
       random,
     ),
   via: (layout) => (random, depth) =>
-    fitting(
-      () => layout.back(drawOf(layout.of)(random, depth)),
+    generateFitting(
+      () => layout.back(compileGenerator(layout.of)(random, depth)),
       (value) => value !== undefined && layout.back(layout.to(value)) !== undefined,
       random,
     ),
   nested:
     ({ of }) =>
     (random, depth) =>
-      drawOf(of())(random, depth + 1),
-  prefixed: ({ of }) => drawOf(of),
-  custom: ({ of }) => drawOf(of),
+      compileGenerator(of())(random, depth + 1),
+  prefixed: ({ of }) => compileGenerator(of),
+  custom: ({ of }) => compileGenerator(of),
 });
 
-function objectOf(fields: Fields, random: Random, depth: number): object {
+function generateObject(fields: Fields, random: Random, depth: number): object {
   const drawn = Object.entries(fields).flatMap(([name, field]) => {
-    if (field.kind !== 'optional') return [[name, drawOf(field)(random, depth)]];
-    if (!isNone(random, depth)) return [[name, drawOf(field.value)(random, depth + 1)]];
+    if (field.kind !== 'optional') return [[name, compileGenerator(field)(random, depth)]];
+    if (!isNone(random, depth)) return [[name, compileGenerator(field.value)(random, depth + 1)]];
     return field.missing === 'absent' ? [] : [[name, undefined]];
   });
   return Object.fromEntries(drawn);
 }
 
 /** Generates a random value that the schema can encode. */
-export function anyValueOf<T>(layout: Schema<T>, random: Random): T;
-export function anyValueOf(layout: Declaration, random: Random): unknown {
-  return drawOf(layout)(random, 0);
+export function generateValue<T>(layout: Schema<T>, random: Random): T;
+export function generateValue(layout: Declaration, random: Random): unknown {
+  return compileGenerator(layout)(random, 0);
 }

@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { mutantRegistry } from '../../src/sim/mutants/index.ts';
-import { nodeScript } from './node-script.ts';
+import { createNodeScript } from './node-script.ts';
 import { type InvariantName, InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { ExpectationFailure } from '../../src/sim/engine/selectors.ts';
-import { commandsOf } from './words.ts';
-import { raftScript } from './raft-script.ts';
+import { listCommands } from './words.ts';
+import { createRaftScript } from './raft-script.ts';
 
 /** `expectation` means that no invariant was violated, but something in the script ended differently or not at all. */
 export type Catch = InvariantName | 'expectation';
@@ -17,13 +17,13 @@ export type Catch = InvariantName | 'expectation';
  * @param broken the name of the rule or safety hook to break, or undefined for the correct system
  * @returns what caught the mutant, or undefined if nothing did. Any other error is thrown.
  */
-export function catchOf(script: string, broken: string | undefined): Catch | undefined {
-  const twin = mutantRegistry(broken);
+export function runMutantScript(script: string, broken: string | undefined): Catch | undefined {
+  const mutant = mutantRegistry(broken);
   const [language = '', ...path] = script.split('/');
   const file = fileURLToPath(new URL(`../${language}/scripts/${path.join('/')}`, import.meta.url));
-  const runner = language === 'raft' ? raftScript(twin.rules) : nodeScript(twin);
+  const runner = language === 'raft' ? createRaftScript(mutant.rules) : createNodeScript(mutant);
   try {
-    for (const command of commandsOf(readFileSync(file, 'utf8'))) runner.run(command);
+    for (const command of listCommands(readFileSync(file, 'utf8'))) runner.run(command);
   } catch (error) {
     if (error instanceof InvariantViolation) return error.invariant;
     if (error instanceof ExpectationFailure) return 'expectation';
@@ -33,7 +33,7 @@ export function catchOf(script: string, broken: string | undefined): Catch | und
 }
 
 /** Lists the members in which a mutant differs from the correct implementation. */
-export function differing(twin: object, sound: object): readonly string[] {
-  const kept = new Map<string, unknown>(Object.entries(sound));
-  return Object.entries(twin).flatMap(([name, value]) => (kept.get(name) === value ? [] : [name]));
+export function listDifferences(mutant: object, correct: object): readonly string[] {
+  const kept = new Map<string, unknown>(Object.entries(correct));
+  return Object.entries(mutant).flatMap(([name, value]) => (kept.get(name) === value ? [] : [name]));
 }

@@ -4,7 +4,7 @@
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { nodeOf } from './npm-packages.ts';
+import { installNode } from './npm-packages.ts';
 
 const VERSIONS: readonly string[] = ['22', '24'];
 const VITEST = join('node_modules', 'vitest', 'vitest.mjs');
@@ -15,7 +15,7 @@ function main(words: readonly string[]): void {
   const rest = words.filter((word) => !version.test(word));
   const results: string[] = [];
   for (const wanted of given.length > 0 ? given : VERSIONS) {
-    const binary = nodeOf(wanted);
+    const binary = installNode(wanted);
     const exact = execFileSync(binary, ['--version'], { encoding: 'utf8' }).trim();
     process.stdout.write(`\nNode.js ${exact}\n`);
     const { status, signal } = spawnSync(binary, [VITEST, 'run', ...rest], { stdio: 'inherit' });

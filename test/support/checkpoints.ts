@@ -13,7 +13,7 @@ import type {
 } from '../../src/storage/checkpoint.ts';
 import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
 import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
-import { type VersionWriter, answersOf } from './version-model.ts';
+import { type VersionWriter, collectResults } from './version-model.ts';
 
 export const DIRECTORY = 'data/checkpoints';
 
@@ -38,11 +38,11 @@ export function finishCheckpoint(writer: CheckpointWriter): void {
   while (!writer.advance());
 }
 
-export function filesOf(fs: CrashFileSystem, directory: string = DIRECTORY): readonly string[] {
+export function listFiles(fs: CrashFileSystem, directory: string = DIRECTORY): readonly string[] {
   return fs.list(directory).flatMap((name) => {
     const path = `${directory}/${name}`;
     try {
-      return filesOf(fs, path);
+      return listFiles(fs, path);
     } catch {
       return [path];
     }
@@ -50,9 +50,9 @@ export function filesOf(fs: CrashFileSystem, directory: string = DIRECTORY): rea
 }
 
 /** Creates another disk with the same files. */
-export function copyOf(fs: CrashFileSystem): CrashFileSystem {
+export function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   const copy = newDisk();
-  for (const path of filesOf(fs)) {
+  for (const path of listFiles(fs)) {
     copy.makeDirectory(path.slice(0, path.lastIndexOf('/')));
     copy.poke(path, fs.peek(path));
   }
@@ -60,8 +60,8 @@ export function copyOf(fs: CrashFileSystem): CrashFileSystem {
 }
 
 /** `horizon` is the oldest revision to include. */
-export function contentsOf(store: CheckpointStore, horizon = 0): Contents {
-  return { newest: store.newest, answers: answersOf(store.engine, horizon) };
+export function readContents(store: CheckpointStore, horizon = 0): Contents {
+  return { newest: store.newest, answers: collectResults(store.engine, horizon) };
 }
 
 /** Writes a whole checkpoint, and returns the number of steps. */
@@ -81,7 +81,7 @@ export function save(
 }
 
 /** Writes random puts and deletes over a few dozen keys. */
-export function scribble(writer: VersionWriter, random: Random, count: number): void {
+export function writeRandomVersions(writer: VersionWriter, random: Random, count: number): void {
   for (let i = 0; i < count; i++) {
     writer.next();
     const key = `k${random.int(0, 60)}\0\xff`;
@@ -97,13 +97,13 @@ export function openSource(store: CheckpointStore): SnapshotSource {
   return source;
 }
 
-export function identityOf(store: CheckpointStore, source: SnapshotSource): SnapshotIdentity {
+export function getSourceIdentity(store: CheckpointStore, source: SnapshotSource): SnapshotIdentity {
   const { index, term } = store.newest?.meta ?? expect.fail('There is nothing to send');
   return { index, term, totalBytes: source.totalBytes, crc32: source.crc32 };
 }
 
 /** Reads all parts of a source with their offsets, in order. */
-export function partsOf(source: SnapshotSource): readonly (readonly [number, Uint8Array])[] {
+export function readParts(source: SnapshotSource): readonly (readonly [number, Uint8Array])[] {
   const parts: (readonly [number, Uint8Array])[] = [];
   for (let offset = 0; offset < source.totalBytes;) {
     const bytes = source.read(offset);
@@ -135,7 +135,7 @@ export function deliver(
 }
 
 /** Verifies a completely received checkpoint, and returns the result. */
-export function verdictOf(incoming: IncomingCheckpoint): string {
+export function verifyIncoming(incoming: IncomingCheckpoint): string {
   for (let steps = 0; steps < 100_000; steps++) {
     const verdict = incoming.verify();
     if (verdict.kind !== 'more') return verdict.kind;
@@ -146,9 +146,9 @@ export function verdictOf(incoming: IncomingCheckpoint): string {
 /** Sends the newest checkpoint of one store to another, where it is verified but not yet installed. */
 export function transfer(from: CheckpointStore, to: CheckpointStore, random: Random): IncomingCheckpoint {
   const source = openSource(from);
-  const incoming = to.receive(identityOf(from, source));
-  deliver(incoming, partsOf(source), random);
+  const incoming = to.receive(getSourceIdentity(from, source));
+  deliver(incoming, readParts(source), random);
   source.close();
-  expect(verdictOf(incoming)).toBe('whole');
+  expect(verifyIncoming(incoming)).toBe('whole');
   return incoming;
 }

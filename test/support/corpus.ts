@@ -18,7 +18,7 @@ export interface CorpusEntry {
 }
 
 /** Replays an entry, and returns its failure, if it has one. */
-export function failureOf({ profile, seed, omit, broken }: CorpusEntry): string | undefined {
+export function replayEntry({ profile, seed, omit, broken }: CorpusEntry): string | undefined {
   const { failure } = simulate(profile, {
     seed,
     ...(omit === undefined ? {} : { omit: new Set(omit) }),
@@ -38,7 +38,7 @@ export function parseCorpus(text: string): readonly CorpusEntry[] {
 }
 
 /** Formats an entry as a line, without the newline. */
-export function corpusLine(entry: CorpusEntry): string {
+export function formatCorpusEntry(entry: CorpusEntry): string {
   return JSON.stringify(entry);
 }
 

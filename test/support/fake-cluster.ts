@@ -128,7 +128,7 @@ export class FakeCluster implements ClusterHandle {
   }
 
   /** Sets up the golden frames. One node is down with a diverged log, one is behind, and with five nodes one is frozen. */
-  stage(): void {
+  setUpGoldenScene(): void {
     const n = (id: number): FakeNode => at(this.#nodes, id - 1);
     n(1).keys = [
       { key: 'y', value: '2' },

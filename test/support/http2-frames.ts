@@ -55,7 +55,7 @@ export interface ReceivedFrame {
 }
 
 /** Splits what was written into frames. */
-export function framesIn(bytes: Buffer): readonly ReceivedFrame[] {
+export function parseFrames(bytes: Buffer): readonly ReceivedFrame[] {
   const frames: ReceivedFrame[] = [];
   for (let offset = 0; offset < bytes.length;) {
     const end = offset + 9 + bytes.readUIntBE(offset, 3);
@@ -81,14 +81,14 @@ export class Conversation {
   readonly #written: Buffer[] = [];
   readonly #release: (() => void)[] = [];
 
-  /** @param readsAnswers whether the client reads what the server writes. Otherwise the data stay in the socket. */
-  constructor(options: Partial<Http2Options> = {}, readsAnswers = true) {
+  /** @param readsResponses whether the client reads what the server writes. Otherwise the data stay in the socket. */
+  constructor(options: Partial<Http2Options> = {}, readsResponses = true) {
     this.socket = new Duplex({
       read: () => undefined,
       write: (chunk: Buffer, _encoding, done) => {
         this.writeCount += 1;
         this.#written.push(chunk);
-        if (readsAnswers) done();
+        if (readsResponses) done();
         else this.#release.push(done);
       },
     });
@@ -113,14 +113,14 @@ export class Conversation {
   }
 
   /** Sends bytes to the server, and returns the frames that it has written since the last call. */
-  say(...parts: readonly Buffer[]): readonly ReceivedFrame[] {
+  send(...parts: readonly Buffer[]): readonly ReceivedFrame[] {
     this.socket.emit('data', Buffer.concat(parts));
     return this.read();
   }
 
   read(): readonly ReceivedFrame[] {
     this.connection.flush();
-    return framesIn(Buffer.concat(this.#written.splice(0)));
+    return parseFrames(Buffer.concat(this.#written.splice(0)));
   }
 
   /** Lets the client read everything that the server has written. */
@@ -130,19 +130,19 @@ export class Conversation {
 }
 
 /** Opens a connection that has completed its handshake. */
-export function greeted(options: Partial<Http2Options> = {}, readsAnswers = true): Conversation {
-  const conversation = new Conversation(options, readsAnswers);
-  conversation.say(PREFACE, settings());
+export function openConversation(options: Partial<Http2Options> = {}, readsResponses = true): Conversation {
+  const conversation = new Conversation(options, readsResponses);
+  conversation.send(PREFACE, settings());
   return conversation;
 }
 
 /** Returns the error code with which the connection was ended, or undefined if it is still open. */
-export function endCode(frames: readonly ReceivedFrame[]): number | undefined {
+export function findEndCode(frames: readonly ReceivedFrame[]): number | undefined {
   return frames.find(({ type }) => type === Frame.goAway)?.payload.readUInt32BE(4);
 }
 
 /** Decodes the fields of the only HEADERS frame. */
-export function fieldsOf(frames: readonly ReceivedFrame[]): readonly HeaderField[] {
+export function decodeHeaderFields(frames: readonly ReceivedFrame[]): readonly HeaderField[] {
   return frames
     .filter(({ type }) => type === Frame.headers)
     .flatMap(({ payload }) => new FieldReader().read(payload));

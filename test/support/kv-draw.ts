@@ -24,7 +24,7 @@ export function pick<T>(random: Random, list: readonly T[]): T {
   return at(list, random.int(0, list.length - 1));
 }
 
-export function drawRange(random: Random): KeyRange {
+export function generateRange(random: Random): KeyRange {
   const start = pick(random, KEYS);
   const kind = random.int(0, 9);
   if (kind < 5) return createSingleKeyRange(start);
@@ -32,11 +32,11 @@ export function drawRange(random: Random): KeyRange {
   return { start, end: kind === 6 ? undefined : pick(random, KEYS) };
 }
 
-export function drawRangeQuery(random: Random, revision: number): RangeQuery {
+export function generateRangeQuery(random: Random, revision: number): RangeQuery {
   const bound = (): number => (random.chance(0.8) ? 0 : random.int(0, revision + 1));
   return {
     kind: 'range',
-    range: drawRange(random),
+    range: generateRange(random),
     revision: random.chance(0.5) ? 0 : random.int(Math.max(-1, revision - 20), revision + 1),
     limit: random.chance(0.5) ? 0 : random.int(-1, 4),
     sortTarget: random.chance(0.5) ? 'key' : pick(random, TARGETS),
@@ -50,7 +50,7 @@ export function drawRangeQuery(random: Random, revision: number): RangeQuery {
   };
 }
 
-export function drawPut(random: Random): Put {
+export function generatePut(random: Random): Put {
   const ignoreValue = random.chance(0.1);
   const ignoreLease = random.chance(0.1);
   const isBad = random.chance(0.05);
@@ -58,57 +58,57 @@ export function drawPut(random: Random): Put {
     kind: 'put',
     key: random.chance(0.02) ? '' : pick(random, KEYS),
     value: ignoreValue && !isBad ? '' : pick(random, ['', '0', '1', '10', '2']),
-    lease: ignoreLease && !isBad ? 0n : drawLease(random),
+    lease: ignoreLease && !isBad ? 0n : generateLease(random),
     prevKv: random.chance(0.5),
     ignoreValue,
     ignoreLease,
-    ...(random.chance(0.2) ? { onlyIf: { value: drawExpected(random) } } : {}),
+    ...(random.chance(0.2) ? { onlyIf: { value: generateExpected(random) } } : {}),
   };
 }
 
 /** Generates a value that a key may have, or undefined for an absent key. */
-function drawExpected(random: Random): string | undefined {
+function generateExpected(random: Random): string | undefined {
   return random.chance(0.3) ? undefined : pick(random, ['', '1', '10']);
 }
 
-function drawLease(random: Random): bigint {
+function generateLease(random: Random): bigint {
   if (random.chance(0.1)) return encodeKeyLeaseTtl(random.int(1, 5000));
   return random.chance(0.6) ? 0n : BigInt(random.int(1, 4) - 6);
 }
 
-function drawCompare(random: Random, revision: number): Compare {
-  const range = drawRange(random);
+function generateCompare(random: Random, revision: number): Compare {
+  const range = generateRange(random);
   const result = pick(random, RESULTS);
   const kind = pick(random, ['version', 'createRevision', 'modRevision', 'value', 'lease'] as const);
   if (kind === 'value') return { kind, range, result, operand: pick(random, ['', '1', '10']) };
-  if (kind === 'lease') return { kind, range, result, operand: drawLease(random) };
+  if (kind === 'lease') return { kind, range, result, operand: generateLease(random) };
   return { kind, range, result, operand: random.chance(0.5) ? random.int(0, 2) : random.int(-1, revision) };
 }
 
-export function drawTxn(random: Random, revision: number, depth = 0): Txn {
+export function generateTxn(random: Random, revision: number, depth = 0): Txn {
   const draw = <T>(max: number, one: () => T): T[] => Array.from({ length: random.int(0, max) }, one);
   const step = (): TxnStep => {
     const kind = random.int(0, 9);
-    if (kind < 3) return drawRangeQuery(random, revision);
-    if (kind < 6) return drawPut(random);
-    if (kind < 8 || depth > 2) return { kind: 'deleteRange', range: drawRange(random), prevKv: true };
-    return drawTxn(random, revision, depth + 1);
+    if (kind < 3) return generateRangeQuery(random, revision);
+    if (kind < 6) return generatePut(random);
+    if (kind < 8 || depth > 2) return { kind: 'deleteRange', range: generateRange(random), prevKv: true };
+    return generateTxn(random, revision, depth + 1);
   };
   return {
     kind: 'txn',
-    compares: draw(2, () => drawCompare(random, revision)),
+    compares: draw(2, () => generateCompare(random, revision)),
     success: draw(3, step),
     failure: draw(3, step),
   };
 }
 
 /** `revision` is the approximate revision of the store. */
-export function drawOperation(random: Random, revision: number): Operation {
+export function generateOperation(random: Random, revision: number): Operation {
   const kind = random.int(0, 99);
   const id = BigInt(random.int(1, 4) - 6);
-  if (kind < 45) return drawPut(random);
-  if (kind < 55) return { kind: 'deleteRange', range: drawRange(random), prevKv: random.chance(0.5) };
-  if (kind < 80) return drawTxn(random, revision);
+  if (kind < 45) return generatePut(random);
+  if (kind < 55) return { kind: 'deleteRange', range: generateRange(random), prevKv: random.chance(0.5) };
+  if (kind < 80) return generateTxn(random, revision);
   if (kind < 82) return { kind: 'compact', revision: random.int(revision - 20, revision + 1) };
   if (kind < 90) return { kind: 'leaseGrant', id, ttlSeconds: random.int(-1, 100) };
   const applied = random.int(0, 2 * revision);

@@ -19,7 +19,7 @@ import { at, unreachable } from '../../src/lib/assert.ts';
 import { latin1, fromLatin1 } from '../../src/lib/bytes.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
 
-type Rows = ReadonlyMap<string, KeyValue>;
+type KeyValueMap = ReadonlyMap<string, KeyValue>;
 
 /** The change to one key at one revision. `row` is undefined if the key was deleted. */
 export interface LedgerEvent {
@@ -35,7 +35,7 @@ interface ModelLease {
   begunAt: number;
 }
 
-class Refused extends Error {
+class Rejected extends Error {
   readonly reason: RejectionReason;
 
   constructor(reason: RejectionReason) {
@@ -46,7 +46,7 @@ class Refused extends Error {
 
 export class KvModel {
   /** The key-values at each revision, starting at 1. */
-  readonly #states: Rows[] = [new Map(), new Map()];
+  readonly #states: KeyValueMap[] = [new Map(), new Map()];
   readonly leases = new Map<bigint, ModelLease>();
   readonly ledger: LedgerEvent[] = [];
   compactedRevision = 0;
@@ -61,7 +61,7 @@ export class KvModel {
     return this.#states.length - 1;
   }
 
-  get rows(): Rows {
+  get rows(): KeyValueMap {
     return this.#rows;
   }
 
@@ -72,7 +72,7 @@ export class KvModel {
       this.#commit();
       return result;
     } catch (error) {
-      if (!(error instanceof Refused)) throw error;
+      if (!(error instanceof Rejected)) throw error;
       // The model undoes its changes, because the real state machine must not have written anything.
       this.#rows = new Map(at(this.#states, this.revision));
       this.#events = [];
@@ -83,10 +83,10 @@ export class KvModel {
 
   range(query: RangeQuery): TxnStepResult {
     const current = this.#events.length > 0 ? this.revision + 1 : this.revision;
-    if (query.revision > 0 && query.revision < this.compactedRevision) throw new Refused('compacted');
+    if (query.revision > 0 && query.revision < this.compactedRevision) throw new Rejected('compacted');
     const rows =
       query.revision > 0 && query.revision <= this.revision ? at(this.#states, query.revision) : this.#rows;
-    const all = within(rows, query.range);
+    const all = selectRange(rows, query.range);
     let kept = query.countOnly ? [] : all.filter((row) => isWanted(row, query));
     const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = query;
     const filters = [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision];
@@ -114,24 +114,24 @@ export class KvModel {
       case 'txn': {
         checkPuts(operation.success);
         checkPuts(operation.failure);
-        writtenBy(operation.success);
-        writtenBy(operation.failure);
+        collectWrites(operation.success);
+        collectWrites(operation.failure);
         const steps = this.#plan(operation);
         this.#checkAll(steps);
         return this.#run(steps);
       }
       case 'compactAtZero':
-        if (this.#isCompactedAtZero || this.compactedRevision > 0) throw new Refused('compacted');
+        if (this.#isCompactedAtZero || this.compactedRevision > 0) throw new Rejected('compacted');
         this.#isCompactedAtZero = true;
         break;
       case 'compact':
-        if (operation.revision > this.revision) throw new Refused('futureRevision');
+        if (operation.revision > this.revision) throw new Rejected('futureRevision');
         if (operation.revision === 0 && this.compactedRevision === 0) break;
-        if (operation.revision <= this.compactedRevision) throw new Refused('compacted');
+        if (operation.revision <= this.compactedRevision) throw new Rejected('compacted');
         this.compactedRevision = operation.revision;
         break;
       case 'leaseGrant': {
-        if (this.leases.has(operation.id)) throw new Refused('leaseExists');
+        if (this.leases.has(operation.id)) throw new Rejected('leaseExists');
         const ttlSeconds = Math.max(1, operation.ttlSeconds);
         this.leases.set(operation.id, { ttlSeconds, begunAt: this.#index });
         return { ...operation, revision: this.revision, ttlSeconds };
@@ -144,10 +144,10 @@ export class KvModel {
       case 'leaseRevoke': {
         const { kind, id, applied = Infinity } = operation;
         const lease = this.leases.get(id);
-        if (lease === undefined) throw new Refused('leaseNotFound');
+        if (lease === undefined) throw new Rejected('leaseNotFound');
         if (lease.begunAt > applied) return { kind, id, revision: this.revision };
         this.leases.delete(id);
-        const all = within(this.#rows, { start: '', end: undefined });
+        const all = selectRange(this.#rows, { start: '', end: undefined });
         for (const row of all) if (row.lease === operation.id) this.#remove(row);
         return { kind, id, revision: this.#writing() };
       }
@@ -177,7 +177,7 @@ export class KvModel {
       createRevision: before?.createRevision ?? this.revision + 1,
       modRevision: this.revision + 1,
       version: (before?.version ?? 0) + 1,
-      lease: put.ignoreLease ? (before?.lease ?? 0n) : this.#leaseOf(put),
+      lease: put.ignoreLease ? (before?.lease ?? 0n) : this.#resolveLease(put),
       value: put.ignoreValue ? (before?.value ?? new Uint8Array(0)) : fromLatin1(put.value),
     };
     this.#rows.set(put.key, row);
@@ -186,7 +186,7 @@ export class KvModel {
   }
 
   /** Returns the lease of the put, or a new lease for this key alone. */
-  #leaseOf({ lease }: Put): bigint {
+  #resolveLease({ lease }: Put): bigint {
     const ttlMs = decodeKeyLeaseTtl(lease);
     if (ttlMs === undefined) return lease;
     const id = -(2n ** 62n) - 1n - BigInt(this.revision) * 4096n - BigInt(this.#events.length);
@@ -195,7 +195,7 @@ export class KvModel {
   }
 
   #delete(range: KeyRange, prevKv: boolean): TxnStepResult & { readonly kind: 'deleteRange' } {
-    const doomed = within(this.#rows, range);
+    const doomed = selectRange(this.#rows, range);
     for (const row of doomed) this.#remove(row);
     return {
       kind: 'deleteRange',
@@ -218,7 +218,7 @@ export class KvModel {
   }
 
   #holds(compare: Compare): boolean {
-    const rows = within(this.#rows, compare.range);
+    const rows = selectRange(this.#rows, compare.range);
     const missing = { createRevision: 0, modRevision: 0, version: 0, lease: 0n, value: undefined };
     return (rows.length === 0 ? [missing] : rows).every((row) => {
       if (compare.kind === 'value' && row.value === undefined) return false;
@@ -236,18 +236,18 @@ export class KvModel {
     for (const step of plan.steps) {
       if (!('kind' in step)) this.#checkAll(step);
       else if (step.kind === 'put') this.#checkStore(step);
-      else if (step.kind === 'range' && step.revision > this.revision) throw new Refused('futureRevision');
+      else if (step.kind === 'range' && step.revision > this.revision) throw new Rejected('futureRevision');
       else if (step.kind === 'range' && step.revision > 0 && step.revision < this.compactedRevision)
-        throw new Refused('compacted');
+        throw new Rejected('compacted');
     }
   }
 
   #checkStore(put: Put): void {
     if (!isMet(put, at(this.#states, this.revision).get(put.key))) return;
     const isOwn = decodeKeyLeaseTtl(put.lease) !== undefined;
-    if (put.lease !== 0n && !isOwn && !this.leases.has(put.lease)) throw new Refused('leaseNotFound');
+    if (put.lease !== 0n && !isOwn && !this.leases.has(put.lease)) throw new Rejected('leaseNotFound');
     const keeps = put.ignoreValue || put.ignoreLease;
-    if (keeps && !at(this.#states, this.revision).has(put.key)) throw new Refused('keyNotFound');
+    if (keeps && !at(this.#states, this.revision).has(put.key)) throw new Rejected('keyNotFound');
   }
 
   #run(plan: Plan): TxnStepResult & { readonly kind: 'txn' } {
@@ -280,12 +280,12 @@ interface Plan {
 }
 
 /** Collects the keys that a branch may put and delete. Rejects a branch that could change a key twice. */
-function writtenBy(branch: readonly TxnStep[]): { puts: string[]; deletes: KeyRange[] } {
+function collectWrites(branch: readonly TxnStep[]): { puts: string[]; deletes: KeyRange[] } {
   const written = branch.map((step) => {
     if (step.kind === 'put') return { puts: [step.key], deletes: [] };
     if (step.kind === 'deleteRange') return { puts: [], deletes: [step.range] };
     if (step.kind === 'range') return { puts: [], deletes: [] };
-    const both = [writtenBy(step.success), writtenBy(step.failure)];
+    const both = [collectWrites(step.success), collectWrites(step.failure)];
     return { puts: both.flatMap(({ puts }) => puts), deletes: both.flatMap(({ deletes }) => deletes) };
   });
   for (const [i, one] of written.entries()) {
@@ -293,7 +293,7 @@ function writtenBy(branch: readonly TxnStep[]): { puts: string[]; deletes: KeyRa
       if (i === j) continue;
       for (const key of one.puts) {
         if (other.puts.includes(key) || other.deletes.some((range) => isWithin(range, key)))
-          throw new Refused('duplicateKey');
+          throw new Rejected('duplicateKey');
       }
     }
   }
@@ -310,15 +310,15 @@ function checkPuts(branch: readonly TxnStep[]): void {
 }
 
 function checkPut(put: Put): void {
-  if (put.ignoreValue && put.value.length > 0) throw new Refused('valueProvided');
-  if (put.ignoreLease && put.lease !== 0n) throw new Refused('leaseProvided');
+  if (put.ignoreValue && put.value.length > 0) throw new Rejected('valueProvided');
+  if (put.ignoreLease && put.lease !== 0n) throw new Rejected('leaseProvided');
 }
 
 function isWithin(range: KeyRange, key: string): boolean {
   return range.start <= key && (range.end === undefined || key < range.end);
 }
 
-function within(rows: Rows, range: KeyRange): KeyValue[] {
+function selectRange(rows: KeyValueMap, range: KeyRange): KeyValue[] {
   return [...rows.values()]
     .filter(({ key }) => isWithin(range, key))
     .toSorted((a, b) => (a.key < b.key ? -1 : 1));

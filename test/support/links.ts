@@ -7,35 +7,35 @@ import { join } from 'node:path';
 import { afterAll, test } from 'vitest';
 import { type Cluster, type ClusterClient, connect } from '../../src/index.ts';
 import { Cli } from '../cli/processes.ts';
-import { freePorts } from './ports.ts';
+import { findFreePorts } from './ports.ts';
 import { requirePrograms } from './requirements.ts';
 
 /** The name of a transport, and a function that opens a client over it. */
-export type NamedLink = [string, () => Promise<ClusterClient>];
+export type NamedTransport = [string, () => Promise<ClusterClient>];
 
 const needsEtcd = requirePrograms('etcd');
 
-/** Lists the transports to a cluster, and to a real etcd if one is on PATH. `clusterOf` is called when a client is opened. */
-export function linksTo(clusterOf: () => Cluster): readonly NamedLink[] {
+/** Lists the transports to a cluster, and to a real etcd if one is on PATH. `getCluster` is called when a client is opened. */
+export function listTransports(getCluster: () => Cluster): readonly NamedTransport[] {
   const hasEtcd = needsEtcd.skip !== true;
   // oxlint-disable-next-line vitest/no-conditional-tests -- this skipped placeholder reports that a link is missing
   if (!hasEtcd) test('over a real etcd', needsEtcd);
-  const first = (): string => clusterOf().node(1).client;
+  const first = (): string => getCluster().node(1).client;
   return [
-    ['a port', async () => clusterOf().client()],
+    ['a port', async () => getCluster().client()],
     ['TCP', () => connect([first()])],
     ['the API of etcd', () => connect(`etcd://${first()}`)],
-    ...(hasEtcd ? [realEtcd()] : []),
+    ...(hasEtcd ? [createEtcdTransport()] : []),
   ];
 }
 
 /** Provides a single-member etcd, which starts when a test needs it and stops with the test file. */
-function realEtcd(): NamedLink {
+function createEtcdTransport(): NamedTransport {
   let endpoint: Promise<string> | undefined;
   const directory = join(tmpdir(), `oxide-kv-etcd-${process.pid}-${Math.random()}`);
   let running: Cli | undefined;
   const start = async (): Promise<string> => {
-    const port = await freePorts(2);
+    const port = await findFreePorts(2);
     const [client, peer] = [`http://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
     const options = {
       'data-dir': directory,

@@ -32,7 +32,7 @@ export class ModelEngine implements VersionEngine {
   scan(range: KeyRange, revision: number): IterableIterator<Version> {
     const newest = new Map<string, Version>();
     for (const version of this.#versions) {
-      if (version.revision <= revision && isIn(range, version.key)) newest.set(version.key, version);
+      if (version.revision <= revision && isInRange(range, version.key)) newest.set(version.key, version);
     }
     return [...newest.values()]
       .filter((version) => version.version > 0)
@@ -42,7 +42,7 @@ export class ModelEngine implements VersionEngine {
 
   changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version> {
     return this.#versions
-      .filter(({ key, revision }) => revision > after && revision <= upTo && isIn(range, key))
+      .filter(({ key, revision }) => revision > after && revision <= upTo && isInRange(range, key))
       .toSorted((a, b) => (a.key === b.key ? b.revision - a.revision : a.key < b.key ? -1 : 1))
       .values();
   }
@@ -73,6 +73,6 @@ export class ModelEngine implements VersionEngine {
   }
 }
 
-function isIn(range: KeyRange, key: string): boolean {
+function isInRange(range: KeyRange, key: string): boolean {
   return key >= range.start && (range.end === undefined || key < range.end);
 }

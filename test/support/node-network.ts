@@ -165,7 +165,7 @@ export class NodeNetwork {
   }
 
   /** The time on the clock of a node. */
-  clockOf(id: NodeId): number {
+  readClock(id: NodeId): number {
     return this.#scheduler.node(id).clock.read(this.nowMs);
   }
 
@@ -193,7 +193,7 @@ export class NodeNetwork {
   }
 
   /** Runs until a node leads. */
-  elected(): TestNode {
+  runUntilElected(): TestNode {
     assert(
       this.runUntil(() => this.leader !== undefined, 20_000),
       'Nobody is elected',
@@ -263,12 +263,12 @@ export class NodeNetwork {
 
   /** Ends the process of a node and deletes its data directory. */
   wipe(id: NodeId): void {
-    this.stopJudging();
+    this.stopChecking();
     this.#scheduler.wipe(id, false);
   }
 
   /** Stops checking invariants, because a disk loses durable data. The script must check the rest itself. */
-  stopJudging(): void {
+  stopChecking(): void {
     this.#isJudged = false;
   }
 
@@ -283,8 +283,8 @@ export class NodeNetwork {
   }
 
   /** Replaces the disk of a stopped node by the copy. */
-  putBack(id: NodeId): void {
-    this.stopJudging();
+  restoreBackup(id: NodeId): void {
+    this.stopChecking();
     this.#scheduler.tamper(id, { kind: 'swap' });
   }
 

@@ -23,7 +23,7 @@
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
  *   · `w ok|value|none|unknown|lost|pending|<code>` · `told 2 some words`: that many events contained these words
  */
-import { getOf } from './requests.ts';
+import { createGetRequest } from './requests.ts';
 import { createPut, createDelete } from '../../src/kv/operation.ts';
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
@@ -35,20 +35,29 @@ import type { Fault } from '../../src/sim/engine/disk.ts';
 import { type TestNode, NodeNetwork, type NodeNetworkOptions, type Submission } from './node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { ExpectationFailure, getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
-import { change, crashMode, faultOf, id, isCallKind, milliseconds, option, raftConfigOf } from './words.ts';
 import {
-  dataText,
-  differs,
-  envelopeText,
-  fileAt,
-  filesOf,
-  isEqual,
-  mismatch,
-  replyText,
-  replyWord,
-  statusText,
+  change,
+  parseCrashMode,
+  parseFault,
+  id,
+  isCallKind,
+  parseMilliseconds,
+  option,
+  parseRaftConfig,
+} from './words.ts';
+import {
+  formatData,
+  findDifference,
+  formatEnvelope,
+  findFile,
+  listFiles,
+  hasConverged,
+  findNodeMismatch,
+  formatReply,
+  classifyReply,
+  formatStatus,
 } from './node-trace.ts';
-import { type Cast, type Commands, RUN_MS_MAX, Script, type Words } from './script.ts';
+import { type ScriptCluster, type Commands, RUN_MS_MAX, Script, type Words } from './script.ts';
 import { scanSegment, parseSegmentNumber } from '../../src/storage/wal/segment.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
@@ -59,11 +68,11 @@ const HIDDEN: readonly string[] = ['commit', 'quiesce', 'drop', 'reject'];
 type Broken = { readonly rules?: Rules; readonly safetyHooks?: SafetyHooks };
 
 /** Creates a script runner for whole nodes. Without `broken`, the nodes are correct. */
-export function nodeScript(broken: Broken = {}): Script<InFlightMessage> {
+export function createNodeScript(broken: Broken = {}): Script<InFlightMessage> {
   return new Script((script) => new Nodes(script, broken));
 }
 
-class Nodes implements Cast<InFlightMessage> {
+class Nodes implements ScriptCluster<InFlightMessage> {
   readonly commands: Commands = {
     cluster: (args) => this.#begin(args),
     join: () => this.#tellNow(`n${this.#nodes.join()} waits to be added`),
@@ -85,49 +94,50 @@ class Nodes implements Cast<InFlightMessage> {
         keys: Number(option(args, 'keys') ?? Infinity),
       }),
     data: (args) => {
-      for (const node of this.#script.nodes(args)) this.#tellNow(`n${node}: ${dataText(this.#host(node))}`);
+      for (const node of this.#script.nodes(args)) this.#tellNow(`n${node}: ${formatData(this.#host(node))}`);
     },
-    files: ([node, directory = '']) => this.#tellNow(...filesOf(this.#host(node), directory)),
-    'power-cut': ([node, mode = 'worst']) => this.#nodes.cutPower(id(node), crashMode(mode)),
+    files: ([node, directory = '']) => this.#tellNow(...listFiles(this.#host(node), directory)),
+    'power-cut': ([node, mode = 'worst']) => this.#nodes.cutPower(id(node), parseCrashMode(mode)),
     wipe: ([node]) => this.#nodes.wipe(id(node)),
     'back-up': ([node]) => this.#nodes.backUp(id(node)),
-    'put-back': ([node]) => this.#nodes.putBack(id(node)),
+    'put-back': ([node]) => this.#nodes.restoreBackup(id(node)),
     restart: ([node]) => this.#restart(id(node)),
     freeze: ([node, time, how]) =>
-      this.#nodes.freeze(id(node), this.#nodes.nowMs + milliseconds(time), how === 'in-turn'),
+      this.#nodes.freeze(id(node), this.#nodes.nowMs + parseMilliseconds(time), how === 'in-turn'),
     stall: ([node, time]) =>
       this.#intercept(id(node), 'sync', '', () => {
-        this.#nodes.stall(id(node), this.#nodes.nowMs + milliseconds(time));
+        this.#nodes.stall(id(node), this.#nodes.nowMs + parseMilliseconds(time));
         return undefined;
       }),
     fail: (args) => this.#fail(args),
     corrupt: ([node, directory = '', text = '']) => {
       const { fs } = this.#host(node);
-      const { path, bytes, offset } = fileAt(fs, directory, text);
+      const { path, bytes, offset } = findFile(fs, directory, text);
       const harmed = bytes.map((byte, i) => (i === offset ? byte ^ 1 : byte));
       fs.poke(path, harmed);
     },
     tear: ([node, directory = '', count]) => {
       const { fs } = this.#host(node);
-      const { path, bytes } = fileAt(fs, directory, '');
+      const { path, bytes } = findFile(fs, directory, '');
       // A log file is longer than its records.
       const { end } = scanSegment(bytes, parseSegmentNumber(path.replace(/.*\//, '')) ?? 0);
       fs.poke(path, bytes.subarray(0, end - Number(count)));
-      this.#nodes.stopJudging();
+      this.#nodes.stopChecking();
     },
     slow: ([link = '', time]) => {
       const [from, to] = link.split('>').map(id);
-      this.#nodes.link(id(String(from)), id(String(to)), { jitterMs: milliseconds(time) });
+      this.#nodes.link(id(String(from)), id(String(to)), { jitterMs: parseMilliseconds(time) });
     },
-    copy: (args) => this.#nodes.messages.copy(this.#script.choiceOf(args)),
-    held: () => this.#tellNow(...this.#nodes.messages.held.map(envelopeText)),
+    copy: (args) => this.#nodes.messages.copy(this.#script.parseChoice(args)),
+    held: () => this.#tellNow(...this.#nodes.messages.held.map(formatEnvelope)),
     release: ([order]) => this.#nodes.messages.release(order === 'reversed'),
   };
-  readonly kindOf: Cast<InFlightMessage>['kindOf'] = ({ envelope }) => getEnvelopeKindName(envelope);
+  readonly getKind: ScriptCluster<InFlightMessage>['getKind'] = ({ envelope }) =>
+    getEnvelopeKindName(envelope);
   network: NodeNetwork | undefined;
   readonly #script: Script<InFlightMessage>;
   readonly #broken: Broken;
-  #told: string[] = [];
+  #printed: string[] = [];
   #requests: Map<string, Submission> = new Map();
   /** The requests whose responses have not been printed yet, each with its label. */
   #open: Map<Submission, string> = new Map();
@@ -150,12 +160,12 @@ class Nodes implements Cast<InFlightMessage> {
     return defined(this.network, 'cluster: a script begins with one');
   }
 
-  statusOf(node: NodeId): Words {
-    return [statusText(this.#host(node))];
+  getStatus(node: NodeId): Words {
+    return [formatStatus(this.#host(node))];
   }
 
   elect(node: NodeId): void {
-    const isReady = (): boolean => this.#nodes.leader !== undefined && isEqual(this.#nodes.up);
+    const isReady = (): boolean => this.#nodes.leader !== undefined && hasConverged(this.#nodes.up);
     if (!this.#nodes.runUntil(isReady, RUN_MS_MAX) || this.#nodes.leader?.id === node) return;
     const asked = this.#nodes.submit(node, { kind: 'transferLeader', to: node });
     this.#nodes.runUntil(() => asked.outcome !== undefined, RUN_MS_MAX);
@@ -167,20 +177,20 @@ class Nodes implements Cast<InFlightMessage> {
     this.#tellLate();
   }
 
-  mismatch([first = '', second, ...more]: Words): string | undefined {
+  findMismatch([first = '', second, ...more]: Words): string | undefined {
     switch (first) {
       case 'equal':
-        return isEqual(this.#nodes.up) ? undefined : this.#nodes.up.map(statusText).join('; ');
+        return hasConverged(this.#nodes.up) ? undefined : this.#nodes.up.map(formatStatus).join('; ');
       case 'data':
-        return differs(dataText(this.#host(second)), more.join(' '));
+        return findDifference(formatData(this.#host(second)), more.join(' '));
       case 'told':
-        return differs(
-          String(this.#told.filter((line) => line.includes(more.join(' '))).length),
+        return findDifference(
+          String(this.#printed.filter((line) => line.includes(more.join(' '))).length),
           second ?? '',
         );
       default:
-        if (/^\d+$/.test(first)) return mismatch(this.#host(first), [second ?? '', ...more]);
-        return differs(replyWord(this.#submission(first).outcome), second ?? '');
+        if (/^\d+$/.test(first)) return findNodeMismatch(this.#host(first), [second ?? '', ...more]);
+        return findDifference(classifyReply(this.#submission(first).outcome), second ?? '');
     }
   }
 
@@ -193,7 +203,7 @@ class Nodes implements Cast<InFlightMessage> {
     const options: { -readonly [K in keyof NodeNetworkOptions]: NodeNetworkOptions[K] } = {
       nodes: number('nodes') ?? 3,
       seed: option(args, 'seed') ?? 1,
-      raft: raftConfigOf(args),
+      raft: parseRaftConfig(args),
       ...this.#broken,
     };
     if (voters !== undefined) options.voters = voters.split(',').map(Number);
@@ -214,13 +224,13 @@ class Nodes implements Cast<InFlightMessage> {
     this.#open = new Map();
     this.#sessions = new Map();
     this.#later = [];
-    this.#told = [];
+    this.#printed = [];
   }
 
   #turned(host: TestNode): void {
     this.#tellLate();
     for (const { kind, text } of host.takeEvents()) {
-      this.#told.push(`n${host.id} ${text}`);
+      this.#printed.push(`n${host.id} ${text}`);
       if (!this.#script.hidden.has(kind)) this.#tell(host, `n${host.id} ${text}`);
     }
     this.#tellAnswers();
@@ -240,8 +250,8 @@ class Nodes implements Cast<InFlightMessage> {
 
   #fail(args: Words): void {
     const node = id(args[0]);
-    const fault = faultOf(args.slice(2));
-    this.#nodes.crashMode = crashMode(args.find((arg) => arg === 'best' || arg === 'any') ?? 'worst');
+    const fault = parseFault(args.slice(2));
+    this.#nodes.crashMode = parseCrashMode(args.find((arg) => arg === 'best' || arg === 'any') ?? 'worst');
     if (args[1] === 'all') {
       this.#host(node).fs.intercept = () => fault;
       return;
@@ -293,7 +303,7 @@ class Nodes implements Cast<InFlightMessage> {
       case 'put':
         return createWriteRequest(createPut(key, value), session);
       case 'get':
-        return getOf(key);
+        return createGetRequest(key);
       case 'delete':
         return createWriteRequest(createDelete(key), session);
       case 'session':
@@ -328,7 +338,7 @@ class Nodes implements Cast<InFlightMessage> {
       const { outcome } = submission;
       if (outcome === undefined) continue;
       this.#open.delete(submission);
-      if (name !== '') this.#tell(this.#nodes.host(submission.node), `${name}: ${replyText(outcome)}`);
+      if (name !== '') this.#tell(this.#nodes.host(submission.node), `${name}: ${formatReply(outcome)}`);
       if (outcome === 'lost' || outcome.kind !== 'session') continue;
       for (const [session, number] of this.#sessions) if (number < 0) this.#sessions.set(session, outcome.id);
     }

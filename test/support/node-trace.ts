@@ -1,5 +1,5 @@
 /** Formats the responses, status, data and files that node scripts print, and compares them with expectations. */
-import { valueIn } from './requests.ts';
+import { extractValue } from './requests.ts';
 import { unreachable } from '../../src/lib/assert.ts';
 import { fromLatin1, latin1, decodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Reply } from '../../src/net/protocol.ts';
@@ -7,9 +7,9 @@ import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { TestNode } from './node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
-import { fieldsOf, mismatchOf } from './words.ts';
+import { getConditionFields, findFieldMismatch } from './words.ts';
 
-export function replyText(outcome: Reply | 'lost'): string {
+export function formatReply(outcome: Reply | 'lost'): string {
   if (outcome === 'lost') return 'lost with the node';
   switch (outcome.kind) {
     case 'ok':
@@ -36,7 +36,7 @@ export function replyText(outcome: Reply | 'lost'): string {
   }
 }
 
-export function envelopeText({ from, to, envelope }: InFlightMessage): string {
+export function formatEnvelope({ from, to, envelope }: InFlightMessage): string {
   const link = `n${from} → n${to} ${getEnvelopeKindName(envelope)}`;
   if (envelope.kind !== 'snapshotPart') return link;
   const { position, offset, bytes, totalBytes } = envelope;
@@ -45,18 +45,18 @@ export function envelopeText({ from, to, envelope }: InFlightMessage): string {
 }
 
 /** Returns the single word by which expectations refer to a response. */
-export function replyWord(outcome: Reply | 'lost' | undefined): string {
+export function classifyReply(outcome: Reply | 'lost' | undefined): string {
   if (outcome === undefined) return 'pending';
   if (outcome === 'lost') return 'lost';
   if (outcome.kind === 'done') return 'ok';
-  if (outcome.kind === 'read') return valueIn(outcome) === 'absent' ? 'none' : 'value';
+  if (outcome.kind === 'read') return extractValue(outcome) === 'absent' ? 'none' : 'value';
   return outcome.kind === 'error' ? outcome.code : outcome.kind;
 }
 
 /** Returns the fields of a running node that conditions can test. */
-function fieldsOfNode(host: TestNode): ReadonlyMap<string, string> {
+function getNodeFields(host: TestNode): ReadonlyMap<string, string> {
   const { raft, snapshotIndex, storage, members, revision } = host.running.status();
-  return fieldsOf(raft, {
+  return getConditionFields(raft, {
     snapshot: snapshotIndex,
     revision,
     disk: storage,
@@ -66,26 +66,26 @@ function fieldsOfNode(host: TestNode): ReadonlyMap<string, string> {
   });
 }
 
-export function statusText(host: TestNode): string {
+export function formatStatus(host: TestNode): string {
   if (!host.isUp) return `n${host.id} is down: it ${host.reason}`;
-  const found = fieldsOfNode(host);
+  const found = getNodeFields(host);
   const words = ['term', 'vote', 'first', 'last', 'commit', 'applied', 'snapshot', 'disk'];
   return `n${host.id} ${found.get('role')} ${words.map((word) => `${word}=${found.get(word)}`).join(' ')}`;
 }
 
 /** Formats all key-values in the store of a running node. */
-export function dataText(host: TestNode): string {
+export function formatData(host: TestNode): string {
   return host.isUp ? host.rows : 'is down';
 }
 
 /** Lists the files in one directory of a node, with their sizes. */
-export function filesOf(host: TestNode, directory: string): readonly string[] {
+export function listFiles(host: TestNode, directory: string): readonly string[] {
   const path = `data/${directory}`;
   return host.fs.list(path).map((name) => `${name} ${host.fs.peek(`${path}/${name}`).length}`);
 }
 
 /** Finds the first file below `data/<directory>` that contains `text`, and the offset. An empty `text` selects the last file. */
-export function fileAt(
+export function findFile(
   fs: CrashFileSystem,
   directory: string,
   text: string,
@@ -101,12 +101,12 @@ export function fileAt(
 }
 
 /** Returns what was found if it differs from what was wanted, and otherwise undefined. */
-export function differs(found: string, wanted: string): string | undefined {
+export function findDifference(found: string, wanted: string): string | undefined {
   return found === wanted ? undefined : found;
 }
 
 /** Whether there is a leader, no membership change is in progress, and all running nodes with a good disk have caught up. */
-export function isEqual(hosts: readonly TestNode[]): boolean {
+export function hasConverged(hosts: readonly TestNode[]): boolean {
   const members = hosts
     .map(({ running }) => ({ running, ...running.observe() }))
     .filter(({ raft, storage }) => raft.config.voters.length > 0 && storage === 'ok');
@@ -118,21 +118,21 @@ export function isEqual(hosts: readonly TestNode[]): boolean {
     members.every(
       ({ raft }) =>
         raft.last.index === last.index && raft.last.term === last.term && raft.applied === last.index,
-    ) && members.every(({ running }) => rowsOf(running) === rowsOf(leader.running))
+    ) && members.every(({ running }) => getDataHash(running) === getDataHash(leader.running))
   );
 }
 
 /**
  * Returns the hash of the data without the session count, since a script may show what happens after a node has lost sessions.
  */
-function rowsOf(node: TestNode['running']): string {
+function getDataHash(node: TestNode['running']): string {
   return node.stateHash.split('/')[0] ?? '';
 }
 
 /** Compares a node with `field=value` pairs, or `down`. Returns what was found if it differs. */
-export function mismatch(host: TestNode, wanted: readonly string[]): string | undefined {
+export function findNodeMismatch(host: TestNode, wanted: readonly string[]): string | undefined {
   const isDownWanted = wanted[0] === 'down';
   if (!host.isUp) return isDownWanted ? undefined : 'a node that is down';
   if (isDownWanted) return 'a node that runs';
-  return mismatchOf(fieldsOfNode(host), wanted);
+  return findFieldMismatch(getNodeFields(host), wanted);
 }

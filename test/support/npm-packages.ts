@@ -9,7 +9,7 @@ import { join, resolve } from 'node:path';
 const INSTALL_TIMEOUT_MS = 300_000;
 
 /** Returns the folder of a package, after installing it if necessary. */
-export function packageOf(name: string, version: string): string {
+export function installPackage(name: string, version: string): string {
   const prefix = resolve('node_modules', '.cache', `${name}@${version}`);
   const folder = join(prefix, 'node_modules', name);
   if (existsSync(folder)) return folder;
@@ -24,8 +24,8 @@ export function packageOf(name: string, version: string): string {
 }
 
 /** Returns the Node.js binary for this platform, after installing it if necessary. `version` is like `24` or `24.1.0`. */
-export function nodeOf(version: string): string {
+export function installNode(version: string): string {
   const system = process.platform === 'win32' ? 'win' : process.platform;
   const binary = system === 'win' ? 'node.exe' : 'node';
-  return join(packageOf(`node-${system}-${process.arch}`, version), 'bin', binary);
+  return join(installPackage(`node-${system}-${process.arch}`, version), 'bin', binary);
 }

@@ -9,17 +9,17 @@ const STRIDE = 23;
 let current = STRIDE;
 
 /** Returns the distance between two positions that a test tries. */
-export function stride(): number {
+export function getStride(): number {
   return current;
 }
 
 /** Returns how many of `most` iterations to run. */
-export function often(most: number): number {
+export function scaleIterations(most: number): number {
   return Math.ceil(most / current);
 }
 
 /** Makes all tests of the calling file run more iterations. */
-export function tryMore(): void {
+export function useMoreIterations(): void {
   beforeAll(() => {
     current = process.env['EVERYTHING'] === '1' ? 1 : 7;
   });

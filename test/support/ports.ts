@@ -13,7 +13,7 @@ const worker = Number(process.env['VITEST_POOL_ID'] ?? 0) % WORKERS;
 let block = Math.floor(Math.random() * BLOCKS);
 
 /** Returns the first of `count` consecutive free ports, below the range of ephemeral ports. */
-export async function freePorts(count: number): Promise<number> {
+export async function findFreePorts(count: number): Promise<number> {
   for (let attempt = 0; attempt < 100; attempt++) {
     block = (block + 1) % BLOCKS;
     const first = 12_000 + (block * WORKERS + worker) * BLOCK_PORTS;

@@ -11,7 +11,7 @@ const SHELL = `env -u npm_command PS1='${PROMPT} ' NODE_ENV=production bash --no
 const SIZE = { columns: 120, rows: 40 };
 const WAIT_MS = 15_000;
 /** Each poll of tmux spawns a process, which takes longer the more memory this process uses. */
-const LOOK_EVERY_MS = 200;
+const POLL_MS = 200;
 
 /** The modes of the terminal itself, independent of what it shows. */
 export interface TerminalFlags {
@@ -41,14 +41,18 @@ export function openPty(): Pty {
   throw new Error('Cannot open a terminal: neither tmux nor script is installed');
 }
 
-/** Polls the screen until `isSo` holds. Rejects with the last screen after a timeout. */
-export async function untilScreen(pty: Pty, what: string, isSo: (screen: string) => boolean): Promise<void> {
+/** Polls the screen until `matches` holds. Rejects with the last screen after a timeout. */
+export async function pollScreen(
+  pty: Pty,
+  what: string,
+  matches: (screen: string) => boolean,
+): Promise<void> {
   const deadline = Date.now() + WAIT_MS;
   for (;;) {
     const screen = pty.screen();
-    if (isSo(screen)) return;
+    if (matches(screen)) return;
     if (Date.now() > deadline) throw new Error(`Not within ${WAIT_MS} ms: ${what}\n${screen}`);
-    await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS));
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
 

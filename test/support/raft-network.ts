@@ -18,12 +18,12 @@ import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import type { CorePlan } from '../../src/sim/fuzz/core/plan.ts';
 import type { TrackedRequest } from '../../src/sim/fuzz/core/requests.ts';
 import { formatOutcome } from '../../src/sim/fuzz/core/trace.ts';
-import { type Packet, packetLine, text, writeText } from './raft-trace.ts';
+import { type Packet, formatPacket, text, formatWrite } from './raft-trace.ts';
 import type { ScriptHooks } from '../../src/sim/fuzz/core/observers.ts';
 import { CoreCluster } from '../../src/sim/fuzz/core/core-cluster.ts';
 
 /** Receives a line of text for each event, with the packet or event itself. */
-export type Teller = (
+export type TraceListener = (
   line: string,
   about: { readonly packet?: Packet; readonly node?: NodeId; readonly event?: Event },
 ) => void;
@@ -48,7 +48,7 @@ export interface NetworkOptions {
   /** The number of initial voters. By default all nodes are voters. */
   readonly voters?: number;
   readonly disks?: ReadonlyMap<NodeId, InitialDisk>;
-  readonly tell?: Teller;
+  readonly tell?: TraceListener;
 }
 
 const STEPS_PER_SETTLE_MAX = 100_000;
@@ -60,7 +60,7 @@ export class RaftNetwork {
     deliver: (packets) => this.#deliver(packets),
   });
   readonly #cluster: CoreCluster;
-  readonly #tell: Teller | undefined;
+  readonly #tell: TraceListener | undefined;
   /** Applied entries by index. */
   readonly #history: Entry[] = [];
   /** These map the number of each request to its name, and the name to its number. */
@@ -70,7 +70,7 @@ export class RaftNetwork {
   constructor(options: NetworkOptions) {
     this.#tell = options.tell;
     this.#cluster = new CoreCluster(
-      planOf(options),
+      createPlan(options),
       { rules: options.rules ?? RULES, safetyHooks: SAFETY_HOOKS },
       undefined,
       this.#hooks(options),
@@ -131,8 +131,8 @@ export class RaftNetwork {
 
   /** Cuts every link between different groups, in addition to earlier cuts. */
   partition(groups: Groups): void {
-    const groupOf = (node: NodeId): number => groups.findIndex((group) => group.includes(node));
-    this.messages.lose(({ from, to }) => groupOf(from) !== groupOf(to));
+    const findGroup = (node: NodeId): number => groups.findIndex((group) => group.includes(node));
+    this.messages.lose(({ from, to }) => findGroup(from) !== findGroup(to));
   }
 
   /** Ends every cut. */
@@ -288,7 +288,7 @@ export class RaftNetwork {
         );
       },
       onStuckWrite: ({ id }, write) =>
-        this.#tell?.(`n${id} begins write ${write.seq}: ${writeText(write)}`, {}),
+        this.#tell?.(`n${id} begins write ${write.seq}: ${formatWrite(write)}`, {}),
     };
   }
 
@@ -331,7 +331,7 @@ export class RaftNetwork {
 
   #send(packet: Packet): void {
     const lost = this.messages.isLost(packet);
-    this.#tell?.(packetLine(packet, lost ? '⇥' : '→'), { packet });
+    this.#tell?.(formatPacket(packet, lost ? '⇥' : '→'), { packet });
     if (!lost) this.messages.take(packet);
     else if (packet.kind === 'snapshot') this.#report(packet, false);
   }
@@ -349,7 +349,7 @@ function prepare({ id, clock, disk }: Replica, { disks, rates }: NetworkOptions)
 }
 
 /** Builds a plan without randomness. */
-function planOf({ nodes, seed, config, timeoutOffsets, voters = nodes }: NetworkOptions): CorePlan {
+function createPlan({ nodes, seed, config, timeoutOffsets, voters = nodes }: NetworkOptions): CorePlan {
   const own = (id: NodeId): number => timeoutOffsets?.get(id) ?? config?.timeoutOffset ?? 0;
   return {
     seed: 0,

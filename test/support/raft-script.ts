@@ -32,17 +32,32 @@ import type { Rules } from '../../src/raft/rules.ts';
 import { type InitialDisk, RaftNetwork } from './raft-network.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import { isDefiniteRejection } from '../../src/sim/fuzz/core/requests.ts';
-import { change, fieldsOf, id, milliseconds, mismatchOf, option, raftConfigOf } from './words.ts';
+import {
+  change,
+  getConditionFields,
+  id,
+  parseMilliseconds,
+  findFieldMismatch,
+  option,
+  parseRaftConfig,
+} from './words.ts';
 import { formatPosition as position, formatOutcome } from '../../src/sim/fuzz/core/trace.ts';
-import { type Packet, logText, packetLine, packetWord, statusLines, text } from './raft-trace.ts';
-import { type Cast, type Commands, Script, type Words } from './script.ts';
+import {
+  type Packet,
+  formatLog,
+  formatPacket,
+  classifyPacket,
+  formatStatusLines,
+  text,
+} from './raft-trace.ts';
+import { type ScriptCluster, type Commands, Script, type Words } from './script.ts';
 
 /** Creates a script runner for Raft cores. Every cluster of the script uses `rules`, which default to those of Raft. */
-export function raftScript(rules?: Rules): Script<Packet> {
+export function createRaftScript(rules?: Rules): Script<Packet> {
   return new Script((script) => new Cores(script, rules));
 }
 
-class Cores implements Cast<Packet> {
+class Cores implements ScriptCluster<Packet> {
   readonly commands: Commands = {
     cluster: (args) => this.#begin(args),
     campaign: (args) => this.#step(args, { kind: 'campaign' }),
@@ -67,14 +82,14 @@ class Cores implements Cast<Packet> {
     },
     persist: ([node, count]) => this.#cores.persist(id(node), count === undefined ? Infinity : Number(count)),
     fail: ([node]) => this.#cores.failDisk(id(node)),
-    tick: ([time]) => this.#cores.advance(this.#cores.nowMs + milliseconds(time)),
-    wait: ([time]) => this.#cores.wait(milliseconds(time)),
+    tick: ([time]) => this.#cores.advance(this.#cores.nowMs + parseMilliseconds(time)),
+    wait: ([time]) => this.#cores.wait(parseMilliseconds(time)),
     deliver: (args) =>
       this.#cores.messages.deliver(this.#script.pick(args, (packet) => !this.#isHeld(packet))),
-    settle: (args) => this.#cores.settle(this.#script.choiceOf(args)),
+    settle: (args) => this.#cores.settle(this.#script.parseChoice(args)),
     drop: (args) => {
       const picked = this.#script.pick(args);
-      this.#script.lines.push(...picked.map((packet) => packetLine(packet, '⇥')));
+      this.#script.lines.push(...picked.map((packet) => formatPacket(packet, '⇥')));
       this.#cores.drop(picked);
     },
     release: () => this.#cores.messages.stopHolding(),
@@ -86,14 +101,14 @@ class Cores implements Cast<Packet> {
     },
     packets: () => {
       for (const packet of this.#cores.messages.held)
-        this.#script.lines.push(`${packetLine(packet, '→')}${this.#isHeld(packet) ? ' (held)' : ''}`);
+        this.#script.lines.push(`${formatPacket(packet, '→')}${this.#isHeld(packet) ? ' (held)' : ''}`);
     },
     log: (args) => {
       for (const node of this.#script.nodes(args))
-        this.#script.lines.push(`n${node}: ${logText(this.#cores.node(node))}`);
+        this.#script.lines.push(`n${node}: ${formatLog(this.#cores.node(node))}`);
     },
   };
-  readonly kindOf: Cast<Packet>['kindOf'] = packetWord;
+  readonly getKind: ScriptCluster<Packet>['getKind'] = classifyPacket;
   network: RaftNetwork | undefined;
   readonly #script: Script<Packet>;
   readonly #rules: Rules | undefined;
@@ -113,8 +128,8 @@ class Cores implements Cast<Packet> {
     return defined(this.network, 'cluster: a script begins with one');
   }
 
-  statusOf(node: NodeId): Words {
-    return statusLines(this.#cores.node(node));
+  getStatus(node: NodeId): Words {
+    return formatStatusLines(this.#cores.node(node));
   }
 
   elect(node: NodeId): void {
@@ -122,9 +137,10 @@ class Cores implements Cast<Packet> {
     this.#cores.settle();
   }
 
-  mismatch([first = '', second, ...more]: Words): string | undefined {
+  findMismatch([first = '', second, ...more]: Words): string | undefined {
     const cores = this.#cores;
-    if (first === 'equal') return isEqual(cores.running) ? undefined : cores.nodes.map(logText).join(' and ');
+    if (first === 'equal')
+      return hasConverged(cores.running) ? undefined : cores.nodes.map(formatLog).join(' and ');
     if (first === 'committed') return cores.committed >= Number(second) ? undefined : String(cores.committed);
     if (first === 'applied') {
       const entries = cores.appliedBy(cores.node(id(second))).filter((entry) => entry.kind === 'command');
@@ -162,7 +178,7 @@ class Cores implements Cast<Packet> {
     this.network = new RaftNetwork({
       nodes,
       seed: option(args, 'seed') ?? 1,
-      config: raftConfigOf(args),
+      config: parseRaftConfig(args),
       rates: ofEach('clock'),
       timeoutOffsets: ofEach('offset'),
       disks,
@@ -170,7 +186,7 @@ class Cores implements Cast<Packet> {
       ...(voters === undefined ? {} : { voters: voters.split(',').length }),
       tell: (line, { packet }) => {
         const { hidden, lines } = this.#script;
-        if (packet === undefined || !hidden.has(packetWord(packet))) lines.push(line);
+        if (packet === undefined || !hidden.has(classifyPacket(packet))) lines.push(line);
       },
     });
     for (const node of this.#cores.nodes) this.#firstLogs.set(node.id, [...node.disk.log.entries]);
@@ -197,7 +213,7 @@ class Cores implements Cast<Packet> {
   }
 }
 
-function isEqual(nodes: readonly Replica[]): boolean {
+function hasConverged(nodes: readonly Replica[]): boolean {
   const [first] = nodes;
   if (first === undefined) return true;
   const { last } = first.memory;
@@ -212,8 +228,8 @@ function isEqual(nodes: readonly Replica[]): boolean {
 function mismatch(node: Replica, wanted: readonly string[]): string | undefined {
   const { status } = node;
   if (status === undefined) return wanted[0] === 'down' ? undefined : 'a node that is down';
-  return mismatchOf(
-    fieldsOf(status, {
+  return findFieldMismatch(
+    getConditionFields(status, {
       transfer: status.transferTo,
       asleep: status.isQuiesced,
       log: node.memory.entries.map(position),

@@ -21,7 +21,7 @@ export type Packet = {
 );
 
 /** Formats a packet with an arrow, which is `→` for sent and `⇥` for lost. */
-export function packetLine(packet: Packet, arrow: string): string {
+export function formatPacket(packet: Packet, arrow: string): string {
   const { from, to } = packet;
   switch (packet.kind) {
     case 'message':
@@ -36,24 +36,24 @@ export function packetLine(packet: Packet, arrow: string): string {
 }
 
 /** Returns the word by which selectors refer to the kind of a packet. */
-export function packetWord(packet: Packet): string {
+export function classifyPacket(packet: Packet): string {
   return packet.kind === 'message' ? getMessageKindName(packet.message) : packet.kind;
 }
 
 /** Formats a node's log, as in `(..3@1) 4@1=x 5@2=no-op ¦ 6@2=y`. The entries before `¦` are committed. */
-export function logText(node: Replica): string {
+export function formatLog(node: Replica): string {
   const { log } = node.disk;
   const { baseIndex, baseTerm, entries } = node.raft === undefined ? log : node.memory;
   const commit = node.status?.commit ?? node.disk.hard.commit;
-  const done = entries.filter((entry) => entry.index <= commit).map(entryText);
-  const open = entries.filter((entry) => entry.index > commit).map(entryText);
+  const done = entries.filter((entry) => entry.index <= commit).map(formatEntry);
+  const open = entries.filter((entry) => entry.index > commit).map(formatEntry);
   const start = baseIndex > 0 ? [`(..${baseIndex}@${baseTerm})`] : [];
   const parts = [...start, ...done, ...(open.length > 0 ? ['¦', ...open] : [])];
   return parts.length === 0 ? 'empty' : parts.join(' ');
 }
 
 /** Formats a node's state as one line, followed by a line for each follower if the node leads. */
-export function statusLines(node: Replica): readonly string[] {
+export function formatStatusLines(node: Replica): readonly string[] {
   const { status } = node;
   if (status === undefined) return [`n${node.id} down`];
   const { role, term, vote, leader, commit, applied, last, durable } = status;
@@ -64,11 +64,11 @@ export function statusLines(node: Replica): readonly string[] {
   return [own, ...peers];
 }
 
-function entryText(entry: Entry): string {
+function formatEntry(entry: Entry): string {
   return `${formatPosition(entry)}=${text(entry)}`;
 }
 
-export function writeText(write: Write): string {
+export function formatWrite(write: Write): string {
   const parts: string[] = [];
   if (write.snapshot !== undefined)
     parts.push(

@@ -24,24 +24,24 @@ const FOLDERS = [
   'sim/script',
 ];
 
-export function pageAt(path: string): string {
+export function readPage(path: string): string {
   return readFileSync(join(ROOT, path), 'utf8');
 }
 
-export const README: string = pageAt('README.md');
+export const README: string = readPage('README.md');
 export const PAGES: readonly string[] = [
   README,
-  ...FOLDERS.map((folder) => pageAt(`src/${folder}/README.md`)),
+  ...FOLDERS.map((folder) => readPage(`src/${folder}/README.md`)),
 ];
 
 /** Returns the code blocks whose opening line ends in `mark`, from one page or from all. */
-export function blocks(mark: string, page = PAGES.join('\n')): readonly string[] {
+export function findBlocks(mark: string, page = PAGES.join('\n')): readonly string[] {
   const pattern = new RegExp(`^\`\`\`\\w+ ${mark}\\n(.*?)^\`\`\`$`, 'gms');
   return Array.from(page.matchAll(pattern), (match) => match[1] ?? '');
 }
 
 /** Compiles an example into a function of its imports and the given globals. If two functions share a name, the last one wins. */
-export function programOf(code: string): (given: Readonly<Record<string, unknown>>) => unknown {
+export function compileExample(code: string): (given: Readonly<Record<string, unknown>>) => unknown {
   return (given) => {
     const body = `return (async () => {\n${code.replaceAll(/^import .*\n/gm, '')}\n})();`;
     const program: unknown = Reflect.construct(Function, [...Object.keys(given), body]);
@@ -101,11 +101,11 @@ export function serve(code: string, cwd: string, endpoint: string): readonly str
 }
 
 /** Raises the time limit of a simulation, which by default stops after 4.5 s, so that it also completes on a busy machine. */
-export function patient(program: string): string {
+export function raiseTimeLimit(program: string): string {
   return program.replaceAll('simulate({}', 'simulate({ timeoutMs: 60_000 }');
 }
 
 /** Masks the numbers in a line, because the index of a write and the leader differ from run to run. */
-export function anyNumbers(line: string): string {
+export function maskNumbers(line: string): string {
   return line.replaceAll(/\d+/g, 'N');
 }

@@ -28,7 +28,7 @@ import {
   parseSelector,
   matchesSelector,
 } from '../../src/sim/engine/selectors.ts';
-import { id, milliseconds, option } from './words.ts';
+import { id, parseMilliseconds, option } from './words.ts';
 
 /** The simulated time after which a `run until` without `within`, or any wait for a response, gives up. */
 export const RUN_MS_MAX = 20_000;
@@ -51,17 +51,17 @@ interface Network<M> {
 }
 
 /** The cluster of a script, with the commands and conditions that are specific to its kind. */
-export interface Cast<M> {
+export interface ScriptCluster<M> {
   /** The network is undefined until the first `cluster` command. */
   readonly network: Network<M> | undefined;
   readonly nodeIds: readonly NodeId[];
   /** Maps the first word of each command to its handler. These extend or override the common commands. */
   readonly commands: Commands;
-  readonly kindOf: (message: M) => string;
-  readonly statusOf: (node: NodeId) => readonly string[];
+  readonly getKind: (message: M) => string;
+  readonly getStatus: (node: NodeId) => readonly string[];
   readonly elect: (node: NodeId) => void;
   /** Tests a condition that is specific to this kind of cluster. Returns what was found instead, or undefined if it holds. */
-  readonly mismatch: (condition: Words) => string | undefined;
+  readonly findMismatch: (condition: Words) => string | undefined;
   /** Called after each command, to print its side effects. */
   readonly end?: () => void;
 }
@@ -72,10 +72,10 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   readonly lines: string[] = [];
   /** The kinds of events that the trace omits. */
   readonly hidden: Set<string> = new Set();
-  readonly #cast: Cast<M>;
+  readonly #cast: ScriptCluster<M>;
   readonly #commands: Commands;
 
-  constructor(newCast: (script: Script<M>) => Cast<M>) {
+  constructor(newCast: (script: Script<M>) => ScriptCluster<M>) {
     this.#cast = newCast(this);
     this.#commands = { ...this.#common(this.#cast), ...this.#cast.commands };
   }
@@ -90,14 +90,14 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   }
 
   /** Parses a selector into a predicate for messages. */
-  choiceOf(args: Words): MessageFilter<M> {
+  parseChoice(args: Words): MessageFilter<M> {
     const wanted = selector(args);
-    return (message) => matchesSelector(wanted, message.from, message.to, this.#cast.kindOf(message));
+    return (message) => matchesSelector(wanted, message.from, message.to, this.#cast.getKind(message));
   }
 
   /** Selects messages in flight. A selector that matches none is a mistake in the script. */
   pick(args: Words, isFree: MessageFilter<M> = () => true): readonly M[] {
-    const matches = this.choiceOf(args);
+    const matches = this.parseChoice(args);
     const found = this.#messages.pick((message) => matches(message) && isFree(message), selector(args).which);
     if (found.length === 0) throw new ExpectationFailure(`Nothing on its way matches "${args.join(' ')}"`);
     return found;
@@ -116,9 +116,9 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     return this.#network.messages;
   }
 
-  #common(cast: Cast<M>): Commands {
+  #common(cast: ScriptCluster<M>): Commands {
     const { lines, hidden } = this;
-    const lose = (args: Words): void => this.#messages.lose(this.choiceOf(args));
+    const lose = (args: Words): void => this.#messages.lose(this.parseChoice(args));
     return {
       crash: (args) => this.#network.crash(id(args[0]), Number(option(args, 'kept') ?? 0)),
       elect: (args) => this.#elect(id(args[0])),
@@ -126,17 +126,17 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
       cut: lose,
       lose,
       heal: () => this.#network.heal(),
-      hold: (args) => this.#messages.hold(this.choiceOf(args)),
+      hold: (args) => this.#messages.hold(this.parseChoice(args)),
       deliver: (args) => this.#messages.deliver(this.pick(args)),
       drop: (args) => this.#messages.drop(this.pick(args)),
       duplicate: (args) => this.#messages.duplicate(this.pick(args)),
       reverse: (args) => this.#messages.reverse(this.pick(args)),
       run: (args) => {
         if (args[0] === 'until') this.#runUntil(args.slice(1));
-        else this.#network.run(this.#network.nowMs + milliseconds(args[0]));
+        else this.#network.run(this.#network.nowMs + parseMilliseconds(args[0]));
       },
       expect: (args) => {
-        const found = this.#mismatch(args);
+        const found = this.#findMismatch(args);
         if (found !== undefined) throw new ExpectationFailure(`Expected ${args.join(' ')}, found ${found}`);
       },
       hide: (args) => {
@@ -145,14 +145,14 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
       show: (args) => {
         for (const kind of args.length === 0 ? [...hidden] : args) hidden.delete(kind);
       },
-      status: (args) => void lines.push(...this.nodes(args).flatMap((node) => cast.statusOf(node))),
+      status: (args) => void lines.push(...this.nodes(args).flatMap((node) => cast.getStatus(node))),
     };
   }
 
   /** Returns what was found instead, or undefined if the condition holds. */
-  #mismatch(condition: Words): string | undefined {
+  #findMismatch(condition: Words): string | undefined {
     const [first, second] = condition;
-    if (first !== 'leader' && first !== 'no') return this.#cast.mismatch(condition);
+    if (first !== 'leader' && first !== 'no') return this.#cast.findMismatch(condition);
     const leader = this.#network.leader?.id ?? 0;
     const isSo =
       first === 'no' ? leader === 0 : leader > 0 && (second === undefined || id(second) === leader);
@@ -169,8 +169,8 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   #runUntil(args: Words): void {
     const within = args.indexOf('within');
     const condition = within < 0 ? args : args.slice(0, within);
-    const limitMs = within < 0 ? RUN_MS_MAX : milliseconds(args[within + 1]);
-    if (!this.#network.runUntil(() => this.#mismatch(condition) === undefined, limitMs))
+    const limitMs = within < 0 ? RUN_MS_MAX : parseMilliseconds(args[within + 1]);
+    if (!this.#network.runUntil(() => this.#findMismatch(condition) === undefined, limitMs))
       throw new ExpectationFailure(`Not within the time: ${condition.join(' ')}`);
   }
 }

@@ -10,16 +10,16 @@ import {
 } from '../../src/storage/snapshot-file.ts';
 
 /** Encodes a snapshot file without versions. */
-export function snapshotBytes(meta: SnapshotFields, state: readonly string[]): Uint8Array {
+export function buildSnapshotBytes(meta: SnapshotFields, state: readonly string[]): Uint8Array {
   return Buffer.concat([...encodeSnapshot(meta, state)]);
 }
 
-export function identityOf({ index, term }: LogPosition, bytes: Uint8Array): SnapshotIdentity {
+export function computeIdentity({ index, term }: LogPosition, bytes: Uint8Array): SnapshotIdentity {
   return { index, term, totalBytes: bytes.length, crc32: crc32(bytes) };
 }
 
 /** Splits `bytes` into slices, each with its offset. */
-export function slicesOf(bytes: Uint8Array): readonly (readonly [number, Uint8Array])[] {
+export function splitIntoSlices(bytes: Uint8Array): readonly (readonly [number, Uint8Array])[] {
   const slices: (readonly [number, Uint8Array])[] = [];
   for (let offset = 0; offset < bytes.length; offset += SNAPSHOT_SLICE_BYTES)
     slices.push([offset, bytes.subarray(offset, offset + SNAPSHOT_SLICE_BYTES)]);
@@ -31,13 +31,13 @@ interface Receiver<I> {
 }
 
 /** Delivers a whole snapshot to a store, where it is verified but not yet installed. */
-export function bring<I extends IncomingCheckpoint>(
+export function deliverSnapshot<I extends IncomingCheckpoint>(
   store: Receiver<I>,
   position: LogPosition,
   bytes: Uint8Array,
 ): I {
-  const incoming = store.receive(identityOf(position, bytes));
-  for (const [offset, slice] of slicesOf(bytes)) incoming.write(offset, slice);
+  const incoming = store.receive(computeIdentity(position, bytes));
+  for (const [offset, slice] of splitIntoSlices(bytes)) incoming.write(offset, slice);
   while (incoming.verify().kind === 'more');
   return incoming;
 }

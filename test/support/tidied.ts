@@ -2,7 +2,7 @@
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 
 /** Removes leftover files, as a node does once its log matches the store. Closes the store if that fails. */
-export function tidied<Store extends CheckpointStore>(store: Store): Store {
+export function tidyStore<Store extends CheckpointStore>(store: Store): Store {
   try {
     store.removeOrphans();
   } catch (error) {

@@ -16,7 +16,7 @@ export const NOW: number = Number.MAX_SAFE_INTEGER;
 export interface EngineSubject {
   readonly engine: VersionEngine;
   /** Does background work that must not affect any result, such as a flush, a slice of a checkpoint, or the end of a job. */
-  readonly disturb: () => void;
+  readonly doBackgroundWork: () => void;
   readonly close: () => void;
 }
 
@@ -37,7 +37,7 @@ export class ModelEngine implements VersionEngine {
   scan(range: KeyRange, revision: number): IterableIterator<Version> {
     const found = new Map<string, Version>();
     for (const version of this.all)
-      if (isIn(range, version.key) && version.revision <= revision) found.set(version.key, version);
+      if (isInRange(range, version.key) && version.revision <= revision) found.set(version.key, version);
     return [...found.values()]
       .filter((version) => version.version > 0)
       .toSorted(byKey)
@@ -45,7 +45,7 @@ export class ModelEngine implements VersionEngine {
   }
   changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version> {
     return this.all
-      .filter(({ key, revision }) => isIn(range, key) && revision > after && revision <= upTo)
+      .filter(({ key, revision }) => isInRange(range, key) && revision > after && revision <= upTo)
       .toSorted((a, b) => byKey(a, b) || b.revision - a.revision)
       .values();
   }
@@ -65,7 +65,7 @@ export class ModelEngine implements VersionEngine {
   }
 }
 
-function isIn(range: KeyRange, key: string): boolean {
+function isInRange(range: KeyRange, key: string): boolean {
   return key >= range.start && (range.end === undefined || key < range.end);
 }
 
@@ -75,7 +75,7 @@ function byKey(a: Version, b: Version): number {
 }
 
 /** Formats a version as one line, which is equal for equal versions. */
-export function shown(version: Version | undefined): string {
+export function formatVersion(version: Version | undefined): string {
   if (version === undefined) return 'nothing';
   const { key, revision, sub, created, value, lease } = version;
   const name = Buffer.from(key, 'latin1').toString('hex');
@@ -83,30 +83,30 @@ export function shown(version: Version | undefined): string {
 }
 
 /** Collects everything that can be read from an engine, from `horizon` on. */
-export function answersOf(engine: VersionEngine, horizon = 0): readonly string[] {
+export function collectResults(engine: VersionEngine, horizon = 0): readonly string[] {
   return [
-    ...Array.from(engine.scan(ALL_KEYS, horizon), (version) => `at ${horizon}: ${shown(version)}`),
-    ...Array.from(engine.changes(ALL_KEYS, horizon, NOW), shown),
-    ...Array.from(engine.scan(ALL_KEYS, NOW), (version) => `now: ${shown(version)}`),
-    ...historyOf(engine, horizon),
+    ...Array.from(engine.scan(ALL_KEYS, horizon), (version) => `at ${horizon}: ${formatVersion(version)}`),
+    ...Array.from(engine.changes(ALL_KEYS, horizon, NOW), formatVersion),
+    ...Array.from(engine.scan(ALL_KEYS, NOW), (version) => `now: ${formatVersion(version)}`),
+    ...readHistory(engine, horizon),
   ];
 }
 
 /** Reads the whole history, twice. */
-export function historyOf(engine: VersionEngine, horizon: number): readonly string[] {
+export function readHistory(engine: VersionEngine, horizon: number): readonly string[] {
   const steps = engine.history(horizon);
   for (;;) {
     const { done, value: history } = steps.next();
     if (done !== true) continue;
-    const versions = Array.from(history.versions(), shown);
-    expect(Array.from(history.versions(), shown)).toEqual(versions);
+    const versions = Array.from(history.versions(), formatVersion);
+    expect(Array.from(history.versions(), formatVersion)).toEqual(versions);
     history.close();
     return versions.map((version) => `of ${history.keys} keys: ${version}`);
   }
 }
 
 /** Calls {@link VersionEngine.work} until nothing is left to do, and returns the number of slices. */
-export function workOut(engine: VersionEngine): number {
+export function finishWork(engine: VersionEngine): number {
   for (let slices = 1; slices < 1_000_000; slices++) if (!engine.work()) return slices;
   return expect.fail('work() never ends');
 }
@@ -160,7 +160,7 @@ interface HeldPair {
   readonly b: IterableIterator<Version>;
 }
 
-export class Story {
+export class RandomScenario {
   readonly #a: EngineSubject;
   readonly #b: EngineSubject;
   readonly #random: Random;
@@ -202,10 +202,10 @@ export class Story {
       else answers += this.#act();
     }
     for (const pair of this.#held) answers += this.#advance(pair, Infinity);
-    workOut(this.#a.engine);
-    workOut(this.#b.engine);
-    const whole = answersOf(this.#a.engine, this.#horizon);
-    expect(whole).toEqual(answersOf(this.#b.engine, this.#horizon));
+    finishWork(this.#a.engine);
+    finishWork(this.#b.engine);
+    const whole = collectResults(this.#a.engine, this.#horizon);
+    expect(whole).toEqual(collectResults(this.#b.engine, this.#horizon));
     for (const key of this.#keys) this.#get(key);
     return answers + whole.length;
   }
@@ -255,8 +255,8 @@ export class Story {
         }
         return 0;
       default:
-        this.#a.disturb();
-        this.#b.disturb();
+        this.#a.doBackgroundWork();
+        this.#b.doBackgroundWork();
         return 0;
     }
   }
@@ -266,7 +266,7 @@ export class Story {
     const [a, b] = [this.#a, this.#b].map(({ engine }) => {
       const version = engine.get(key, revision);
       const mayBeGone = version?.version === 0 && version.revision <= this.#horizon;
-      return shown(mayBeGone ? undefined : version);
+      return formatVersion(mayBeGone ? undefined : version);
     });
     if (a !== b) expect.fail(`get(${JSON.stringify(key)}, ${revision}) is ${a}, expected ${b}`);
     return 1;
@@ -307,7 +307,7 @@ export class Story {
     for (let i = 0; i < limit; i++) {
       const x = a.next();
       const y = b.next();
-      const [left, right] = [x, y].map((it) => (it.done === true ? 'the end' : shown(it.value)));
+      const [left, right] = [x, y].map((it) => (it.done === true ? 'the end' : formatVersion(it.value)));
       if (left !== right) expect.fail(`${what} gives ${left}, expected ${right}`);
       if (x.done === true) return i + 1;
     }

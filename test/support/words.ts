@@ -14,7 +14,7 @@ interface Block {
   readonly commands: readonly string[];
 }
 
-function blocksOf(script: string): readonly Block[] {
+function parseBlocks(script: string): readonly Block[] {
   return script
     .trimEnd()
     .split(/\n\n+/)
@@ -26,7 +26,7 @@ function blocksOf(script: string): readonly Block[] {
 }
 
 /** Formats a block together with the output of its commands. */
-function told({ input, commands }: Block, shown: readonly string[]): string {
+function formatBlock({ input, commands }: Block, shown: readonly string[]): string {
   if (commands.length === 0) return input;
   const output = shown.filter((text) => text !== '').join('\n');
   return `${input}\n---\n${output === '' ? 'ok' : output}`;
@@ -34,7 +34,7 @@ function told({ input, commands }: Block, shown: readonly string[]): string {
 
 /** Runs every block of a script and puts the output beneath its commands; a block of comments only stays as it is. */
 export function replay(script: string, run: (command: string) => string): string {
-  const done = blocksOf(script).map((block) => told(block, block.commands.map(run)));
+  const done = parseBlocks(script).map((block) => formatBlock(block, block.commands.map(run)));
   return `${done.join('\n\n')}\n`;
 }
 
@@ -45,16 +45,16 @@ export async function play(
   begin: () => Promise<void> = () => Promise.resolve(),
 ): Promise<string> {
   const done: string[] = [];
-  for (const block of blocksOf(script)) {
+  for (const block of parseBlocks(script)) {
     const shown: string[] = [];
     if (block.commands.length > 0) await begin();
     for (const command of block.commands) shown.push(await run(command));
-    done.push(told(block, shown));
+    done.push(formatBlock(block, shown));
   }
   return `${done.join('\n\n')}\n`;
 }
 
-export function commandsOf(script: string): readonly string[] {
+export function listCommands(script: string): readonly string[] {
   const commands: string[] = [];
   replay(script, (command) => {
     commands.push(command);
@@ -64,7 +64,7 @@ export function commandsOf(script: string): readonly string[] {
 }
 
 /** Parses the fault that a disk call suffers. */
-export function faultOf(args: readonly string[]): Fault {
+export function parseFault(args: readonly string[]): Fault {
   const [name = 'EIO'] = args.filter((arg) => !arg.includes('='));
   if (name === 'powerCut') return { kind: 'powerCut' };
   if (name === 'dropPages') return { kind: 'dropPages', errno: 'EIO' };
@@ -88,7 +88,7 @@ export function isCallKind(kind: string): kind is CallKind {
 }
 
 /** Parses the mode that decides what a power cut keeps. */
-export function crashMode(mode: string): CrashMode {
+export function parseCrashMode(mode: string): CrashMode {
   assert(mode === 'worst' || mode === 'best' || mode === 'any', `Not a way to lose power: ${mode}`);
   return mode;
 }
@@ -119,12 +119,12 @@ export function change(arg: string): MemberChange {
   }
 }
 
-export function milliseconds(arg: string | undefined): number {
+export function parseMilliseconds(arg: string | undefined): number {
   return defined(parseDuration(arg ?? ''), `time called "${arg}"`);
 }
 
 /** Parses fields of the core's configuration, such as `electionMs=300` or `leaseReads=on`. */
-export function raftConfigOf(args: readonly string[]): Partial<RaftConfig> {
+export function parseRaftConfig(args: readonly string[]): Partial<RaftConfig> {
   const config: { -readonly [K in keyof RaftConfig]?: RaftConfig[K] } = {};
   const names = Object.keys(RAFT_CONFIG).filter((name): name is keyof RaftConfig => name in RAFT_CONFIG);
   for (const name of names) {
@@ -146,7 +146,7 @@ export function raftConfigOf(args: readonly string[]): Partial<RaftConfig> {
 type Fields = Readonly<Record<string, string | number | boolean | readonly (string | number)[]>>;
 
 /** Returns the fields that conditions can test, from the status of a core and from `more`. */
-export function fieldsOf(raft: RaftStatus, more: Fields): ReadonlyMap<string, string> {
+export function getConditionFields(raft: RaftStatus, more: Fields): ReadonlyMap<string, string> {
   const { role, term, vote, leader, first, commit, applied, durable, config } = raft;
   const { voters, outgoing, learners } = config;
   const last = `${raft.last.index}@${raft.last.term}`;
@@ -156,7 +156,7 @@ export function fieldsOf(raft: RaftStatus, more: Fields): ReadonlyMap<string, st
 }
 
 /** Compares fields with `field=value` pairs. Returns what was found if they differ. */
-export function mismatchOf(
+export function findFieldMismatch(
   found: ReadonlyMap<string, string>,
   wanted: readonly string[],
 ): string | undefined {

@@ -8,13 +8,13 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { latin1, utf8 } from '../../../src/lib/bytes.ts';
-import { READ_ALL, rowsIn } from '../../support/all-rows.ts';
+import { READ_ALL, extractKeyValues } from '../../support/all-rows.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { openDataDirectory } from '../../../src/storage/data-directory.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
 import { Solo, createHello } from '../../node/solo.ts';
 import { openKeyValues } from '../../../src/cli/offline/rows.ts';
-import { imageOf, reportOn } from './support.ts';
+import { readAllFiles, inspectDirectory } from './support.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const FOLDER = new URL('../../fixtures/data/', import.meta.url);
@@ -28,34 +28,34 @@ interface Frozen {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-function fieldsOf(value: unknown): Fields {
+function toFields(value: unknown): Fields {
   return typeof value === 'object' && value !== null ? { ...value } : {};
 }
 
-function bytesOf(text: unknown, base64: unknown): Uint8Array {
+function decodeBytes(text: unknown, base64: unknown): Uint8Array {
   return typeof base64 === 'string' ? new Uint8Array(Buffer.from(base64, 'base64')) : utf8(String(text));
 }
 
-function thaw(name: string): Frozen {
-  const { rows, files } = fieldsOf(JSON.parse(readFileSync(new URL(name, FOLDER), 'utf8')));
-  const contents = Object.entries(fieldsOf(files)).map(([path, content]) => {
-    const { text, base64, gzip } = fieldsOf(content);
+function loadFixture(name: string): Frozen {
+  const { rows, files } = toFields(JSON.parse(readFileSync(new URL(name, FOLDER), 'utf8')));
+  const contents = Object.entries(toFields(files)).map(([path, content]) => {
+    const { text, base64, gzip } = toFields(content);
     return [
       path,
-      gzip === undefined ? bytesOf(text, base64) : new Uint8Array(gunzipSync(bytesOf('', gzip))),
+      gzip === undefined ? decodeBytes(text, base64) : new Uint8Array(gunzipSync(decodeBytes('', gzip))),
     ] as const;
   });
   const list: readonly unknown[] = Array.isArray(rows) ? rows : [];
   return {
     rows: list.map((row) => {
-      const { key, keyBase64, value, valueBase64 } = fieldsOf(row);
-      return [latin1(bytesOf(key, keyBase64)), latin1(bytesOf(value, valueBase64))];
+      const { key, keyBase64, value, valueBase64 } = toFields(row);
+      return [latin1(decodeBytes(key, keyBase64)), latin1(decodeBytes(value, valueBase64))];
     }),
     files: new Map(contents),
   };
 }
 
-function diskWith({ files }: Frozen, directory: string): CrashFileSystem {
+function createDisk({ files }: Frozen, directory: string): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory(directory);
   for (const [path, bytes] of files) {
@@ -73,24 +73,24 @@ test('there is a fixture for each engine', () => {
 });
 
 describe.each(NAMES)('the frozen directory %s', (name) => {
-  const frozen = thaw(name);
+  const frozen = loadFixture(name);
 
   test('is valid, and reading it changes nothing', () => {
-    const fs = diskWith(frozen, 'data/node-1');
-    const before = imageOf(fs);
-    const report = reportOn(fs, true);
+    const fs = createDisk(frozen, 'data/node-1');
+    const before = readAllFiles(fs);
+    const report = inspectDirectory(fs, true);
     expect(report.findings).toEqual([]);
     expect(report.identity).toMatchObject({ nodeId: 1 });
     expect(report.engine).toBe(name === 'versions-lsm.json' ? 'lsm' : 'memory');
     expect(report.initialMembers).toEqual([1]);
     expect(report.log?.lastIndex).toBeGreaterThan(10);
-    expect(imageOf(fs)).toEqual(before);
+    expect(readAllFiles(fs)).toEqual(before);
   });
 
   test('can have its keys read without a node, and without any change', () => {
-    const fs = diskWith(frozen, 'data/node-1');
-    const before = imageOf(fs);
-    const { identity, log } = reportOn(fs, false);
+    const fs = createDisk(frozen, 'data/node-1');
+    const before = readAllFiles(fs);
+    const { identity, log } = inspectDirectory(fs, false);
     const stored = openKeyValues({
       fs,
       path: 'data/node-1',
@@ -103,12 +103,12 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     expect(stored.committed).toBe(stored.index - 1);
     expect(Array.from(stored.rows, ({ key, value }) => [key, value])).toEqual(frozen.rows);
     stored.close();
-    expect(imageOf(fs)).toEqual(before);
+    expect(readAllFiles(fs)).toEqual(before);
     expect(fs.openFiles).toBe(0);
   });
 
   test('opens in a node, which has exactly the known keys before and after a restart', () => {
-    const fs = diskWith(frozen, DIRECTORY);
+    const fs = createDisk(frozen, DIRECTORY);
     const directory = openDataDirectory({
       fs,
       path: DIRECTORY,
@@ -129,7 +129,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       const replies = solo.ask(READ_ALL);
       solo.turn();
       const [reply] = replies;
-      expect(rowsIn(reply)?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
       const written = solo.ask(createWriteRequest(createPut('color', 'red')));
       solo.turn();
       expect(written).toMatchObject([{ kind: 'done' }]);
@@ -145,8 +145,8 @@ function nest(create: (i: number) => Txn): Txn {
 }
 
 test('entries without a budget are replayed without a limit, and the same request is rejected now', () => {
-  const frozen = thaw('log-without-budget.json');
-  const fs = diskWith(frozen, DIRECTORY);
+  const frozen = loadFixture('log-without-budget.json');
+  const fs = createDisk(frozen, DIRECTORY);
   const { incarnation } = openDataDirectory({
     fs,
     path: DIRECTORY,
@@ -158,7 +158,7 @@ test('entries without a budget are replayed without a limit, and the same reques
   solo.turn(10_000);
   const replies = solo.ask(READ_ALL);
   solo.turn();
-  expect(rowsIn(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
 
   const puts = nest((i) =>
     createTxn(
@@ -179,8 +179,8 @@ test('entries without a budget are replayed without a limit, and the same reques
 });
 
 test('a node recovers its vote, log and peers from the frozen directory of a member, and continues with them', () => {
-  const frozen = thaw('member-memory.json');
-  const fs = diskWith(frozen, DIRECTORY);
+  const frozen = loadFixture('member-memory.json');
+  const fs = createDisk(frozen, DIRECTORY);
   const { incarnation } = openDataDirectory({
     fs,
     path: DIRECTORY,
@@ -202,5 +202,5 @@ test('a node recovers its vote, log and peers from the frozen directory of a mem
   solo.turn();
   const replies = solo.ask({ ...READ_ALL, serializable: true });
   solo.turn();
-  expect(rowsIn(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
 });

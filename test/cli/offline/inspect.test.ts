@@ -6,8 +6,8 @@ import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { writeSealedJson } from '../../../src/storage/sealed-json.ts';
-import { stride } from '../../support/often.ts';
-import { DIRECTORY, directoryOf, filesBelow, imageOf, reportOn } from './support.ts';
+import { getStride } from '../../support/often.ts';
+import { DIRECTORY, createDataDirectory, listFiles, readAllFiles, inspectDirectory } from './support.ts';
 
 const SEGMENT_2 = `${DIRECTORY}/wal/000002.wal`;
 
@@ -37,10 +37,10 @@ function readOnly(fs: FileSystem): FileSystem {
 
 describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine %s', (kind) => {
   test('reports the owner, log and checkpoint, and changes nothing', () => {
-    const fs = directoryOf(kind);
-    const before = imageOf(fs);
+    const fs = createDataDirectory(kind);
+    const before = readAllFiles(fs);
     for (const verify of [false, true]) {
-      const report = reportOn(readOnly(fs), verify);
+      const report = inspectDirectory(readOnly(fs), verify);
       expect(report).toMatchObject({
         path: DIRECTORY,
         format: 3,
@@ -64,22 +64,22 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       expect(first).toMatchObject({ firstIndex: 1, lastIndex: 6, firstTerm: 1, lastTerm: 2 });
       expect(second).toMatchObject({ records: 2, entries: 4, firstIndex: 7, lastIndex: 10, firstTerm: 2 });
     }
-    expect(imageOf(fs)).toEqual(before);
+    expect(readAllFiles(fs)).toEqual(before);
     expect(fs.openFiles).toBe(0);
   });
 
   test('detects a changed byte at any position', () => {
-    const whole = directoryOf(kind);
-    const paths = filesBelow(whole, DIRECTORY);
+    const whole = createDataDirectory(kind);
+    const paths = listFiles(whole, DIRECTORY);
     expect(paths.length).toBeGreaterThan(4);
     for (const path of paths) {
       // A manifest ends with a marker that no later record confirms, so damage there looks like a torn write.
       const spare = path.includes('MANIFEST') ? RECORD_HEADER_BYTES : 0;
       const length = whole.peek(path).length - spare;
       const unseen: number[] = [];
-      for (let offset = 0; offset < length; offset += stride()) {
+      for (let offset = 0; offset < length; offset += getStride()) {
         flip(whole, path, offset);
-        const { findings, log } = reportOn(whole, true);
+        const { findings, log } = inspectDirectory(whole, true);
         flip(whole, path, offset);
         const isTorn = log?.segments.some(({ tornBytes }) => tornBytes > 0) === true;
         if (findings.length === 0 && !isTorn) unseen.push(offset);
@@ -89,35 +89,35 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
   });
 
   test('detects every missing or truncated file', () => {
-    const files = filesBelow(directoryOf(kind), DIRECTORY);
+    const files = listFiles(createDataDirectory(kind), DIRECTORY);
     for (const path of files) {
-      const missing = directoryOf(kind);
+      const missing = createDataDirectory(kind);
       missing.remove(path);
       // Nothing else records that the last segment existed, or which initial members peers.json listed.
       if (path === SEGMENT_2 || path.endsWith('peers.json') || path.endsWith('.jsonl')) continue;
-      const report = path.endsWith('node.json') ? undefined : reportOn(missing, false);
+      const report = path.endsWith('node.json') ? undefined : inspectDirectory(missing, false);
       if (report === undefined) expect(listNodeDirectories(DIRECTORY, missing)).toEqual([]);
       else expect(report.findings, path).not.toEqual([]);
     }
     for (const path of files) {
-      const cut = directoryOf(kind);
+      const cut = createDataDirectory(kind);
       // An edit without a marker after it may have been torn by a crash.
       if (path.includes('MANIFEST')) continue;
       cut.poke(path, cut.peek(path).slice(0, -1));
-      const { findings, log } = reportOn(cut, false);
+      const { findings, log } = inspectDirectory(cut, false);
       const isTorn = log?.segments.some(({ tornBytes }) => tornBytes > 0) === true;
       expect(isTorn || findings.length > 0, path).toBe(true);
     }
   });
 
   test('reports damage in several files at once', () => {
-    const fs = directoryOf(kind);
-    const [first = ''] = filesBelow(fs, `${DIRECTORY}/wal`);
-    const last = filesBelow(fs, DIRECTORY).find((path) => /\.(?:jsonl|sst)$/.test(path)) ?? '';
+    const fs = createDataDirectory(kind);
+    const [first = ''] = listFiles(fs, `${DIRECTORY}/wal`);
+    const last = listFiles(fs, DIRECTORY).find((path) => /\.(?:jsonl|sst)$/.test(path)) ?? '';
     flip(fs, first, 60);
     flip(fs, last, 20);
     flip(fs, `${DIRECTORY}/peers.json`, 20);
-    const { findings } = reportOn(fs, true);
+    const { findings } = inspectDirectory(fs, true);
     expect(findings.map(({ file }) => `${DIRECTORY}/${file}`)).toEqual([
       `${DIRECTORY}/peers.json`,
       first,
@@ -131,7 +131,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
 
 describe('inspect()', () => {
   test('counts levels, versions and keys of a tree', () => {
-    const { tree } = reportOn(directoryOf('lsm'), true);
+    const { tree } = inspectDirectory(createDataDirectory('lsm'), true);
     expect(tree?.levels).toMatchObject([
       {
         level: 0,
@@ -147,24 +147,24 @@ describe('inspect()', () => {
   });
 
   test('counts the versions in a snapshot', () => {
-    const { snapshots } = reportOn(directoryOf('memory'), false);
+    const { snapshots } = inspectDirectory(createDataDirectory('memory'), false);
     expect(snapshots).toMatchObject([{ index: 4, term: 1, versions: 3, format: 2, verified: false }]);
   });
 
   test('distinguishes a torn tail from damage', () => {
-    const fs = directoryOf('memory');
+    const fs = createDataDirectory('memory');
     fs.poke(SEGMENT_2, Buffer.concat([fs.peek(SEGMENT_2), Buffer.from('half a record')]));
-    const { log, findings } = reportOn(fs, true);
+    const { log, findings } = inspectDirectory(fs, true);
     expect(findings).toEqual([]);
     expect(log?.segments.map(({ tornBytes }) => tornBytes)).toEqual([0, 13]);
     expect(log?.lastIndex).toBe(10);
   });
 
   test('lists leftover files, and reports files that do not belong there', () => {
-    const fs = directoryOf('lsm');
+    const fs = createDataDirectory('lsm');
     for (const path of ['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp'])
       fs.poke(`${DIRECTORY}/${path}`, new Uint8Array(3));
-    expect(reportOn(fs, false).leftovers).toEqual([
+    expect(inspectDirectory(fs, false).leftovers).toEqual([
       'lsm/000099.sst',
       'lsm/MANIFEST-000009',
       'snapshots/x.tmp',
@@ -172,7 +172,7 @@ describe('inspect()', () => {
     for (const path of ['lsm/notes.txt', 'wal/notes.txt', 'snapshots/notes.txt'])
       fs.poke(`${DIRECTORY}/${path}`, new Uint8Array(3));
     const message = 'it does not belong there; move it away';
-    expect(reportOn(fs, false).findings).toEqual(
+    expect(inspectDirectory(fs, false).findings).toEqual(
       ['wal', 'lsm', 'snapshots'].map((folder) => ({
         file: `${folder}/notes.txt`,
         kind: 'unreadable',
@@ -182,17 +182,17 @@ describe('inspect()', () => {
   });
 
   test('a later format is unreadable, not damaged', () => {
-    const fs = directoryOf('memory');
+    const fs = createDataDirectory('memory');
     writeSealedJson(fs, DIRECTORY, 'node.json', { format: 99, nodeId: 1 });
-    expect(reportOn(fs, false).findings).toMatchObject([
+    expect(inspectDirectory(fs, false).findings).toMatchObject([
       { file: 'node.json', kind: 'unreadable', message: expect.stringContaining('format is 99') },
     ]);
   });
 
   test('a log that begins after the snapshot has a gap', () => {
-    const fs = directoryOf('memory');
+    const fs = createDataDirectory('memory');
     fs.remove(`${DIRECTORY}/wal/000001.wal`);
-    expect(reportOn(fs, true).findings).toEqual([
+    expect(inspectDirectory(fs, true).findings).toEqual([
       {
         file: 'wal',
         kind: 'damaged',
@@ -204,19 +204,19 @@ describe('inspect()', () => {
   test('random bytes in place of any file cause findings, and never an exception', () => {
     const random = new Random(20_261_123);
     for (let run = 0; run < 200; run++) {
-      const fs = directoryOf(random.chance(0.5) ? 'memory' : 'lsm');
-      const paths = filesBelow(fs, DIRECTORY);
+      const fs = createDataDirectory(random.chance(0.5) ? 'memory' : 'lsm');
+      const paths = listFiles(fs, DIRECTORY);
       const path = paths[random.int(0, paths.length - 1)] ?? '';
       fs.poke(
         path,
         Uint8Array.from({ length: random.int(0, 400) }, () => random.int(0, 255)),
       );
-      expect(() => reportOn(fs, true)).not.toThrow();
+      expect(() => inspectDirectory(fs, true)).not.toThrow();
     }
   });
 
   test('reports progress in bytes as it goes', () => {
-    const fs = directoryOf('lsm');
+    const fs = createDataDirectory('lsm');
     const steps = [...inspect({ fs, path: DIRECTORY, verify: true })];
     expect(steps.map(({ file }) => file)).toEqual([
       'wal/000001.wal',
@@ -228,7 +228,7 @@ describe('inspect()', () => {
   });
 
   test('listNodeDirectories() finds a node, the nodes of a cluster in order, or nothing', () => {
-    const fs = directoryOf('memory');
+    const fs = createDataDirectory('memory');
     expect(listNodeDirectories(DIRECTORY, fs)).toEqual([DIRECTORY]);
     expect(listNodeDirectories('data', fs)).toEqual([]);
     for (const id of [10, 2]) fs.makeDirectory(`data/node-${id}`);

@@ -47,7 +47,7 @@ const ROWS = [
 ];
 
 /** Builds a file like that of `snapshot save`, with earlier versions and a deleted key. */
-function etcdBackupOf(rows: readonly KeyValue[]): Uint8Array {
+function buildEtcdBackup(rows: readonly KeyValue[]): Uint8Array {
   const old = { sub: 0, lease: 0n, value: 'old' };
   const versions: Version[] = [
     { ...old, key: 'apple', revision: 3, created: 3, version: 1 },
@@ -64,21 +64,21 @@ function etcdBackupOf(rows: readonly KeyValue[]): Uint8Array {
     })),
   ];
   const lease = { id: -7n, ttlSeconds: 60, remainingSeconds: 42 };
-  return sealed([
+  return encodeWithChecksum([
     { name: 'auth', keyValues: () => [{ key: utf8('authEnabled'), value: Uint8Array.of(1) }] },
     { name: 'key', keyValues: () => versions.toSorted(compareRevisions).map(encodeVersionRow) },
     { name: 'lease', keyValues: () => [encodeLeaseRow(lease)] },
   ]);
 }
 
-function sealed(buckets: readonly BoltBucket[]): Uint8Array {
+function encodeWithChecksum(buckets: readonly BoltBucket[]): Uint8Array {
   const pages = concatBytes(
     Array.from(encodeBoltFile(buckets), (part) => part?.bytes.slice() ?? new Uint8Array()),
   );
   return concatBytes([pages, createHash('sha256').update(pages).digest()]);
 }
 
-function diskWith(bytes: Uint8Array): CrashFileSystem {
+function createDisk(bytes: Uint8Array): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.poke(FILE, bytes);
   return fs;
@@ -152,7 +152,7 @@ function watch(solo: Solo, after: number): WatchEvent | undefined {
 
 describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (engine) => {
   test('has all keys with their revisions and leases, and continues from there', () => {
-    const fs = diskWith(etcdBackupOf(ROWS));
+    const fs = createDisk(buildEtcdBackup(ROWS));
     restore(fs, engine);
     expect(fs.openFiles).toBe(0);
     expect(readIdentity(fs, 'data')).toMatchObject({ cluster: 'new', nodeId: 1, engine });
@@ -175,7 +175,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
   });
 
   test('accepts keys with a time to live, which expire after their node restarts', () => {
-    const fs = diskWith(etcdBackupOf(ROWS));
+    const fs = createDisk(buildEtcdBackup(ROWS));
     restore(fs, engine);
     const solo = start(fs, engine);
     const replies = ['soon', 'sooner'].flatMap((key) => {
@@ -198,7 +198,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
   });
 
   test('may be empty', () => {
-    const fs = diskWith(sealed([{ name: 'key', keyValues: () => [] }]));
+    const fs = createDisk(encodeWithChecksum([{ name: 'key', keyValues: () => [] }]));
     restore(fs, engine);
     expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ revision: RESTORED, rows: [] });
   });
@@ -206,7 +206,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
 
 test('two restores of a snapshot share no revision, and each store rejects a watch from the other', () => {
   const [first, second] = [NOON_MS, NOON_MS + 2].map((epochMs) => {
-    const fs = diskWith(etcdBackupOf(ROWS));
+    const fs = createDisk(buildEtcdBackup(ROWS));
     restore(fs, 'memory', epochMs);
     return start(fs, 'memory');
   });
@@ -227,17 +227,17 @@ test('revisions do not go back when the clock does', () => {
 });
 
 test('a backup is rejected if any byte was changed, or if it was truncated anywhere', () => {
-  const bytes = etcdBackupOf(ROWS);
-  expect(verify(diskWith(bytes))).toEqual({ revision: 9, keys: 4, leases: 1, hadUsers: true });
+  const bytes = buildEtcdBackup(ROWS);
+  expect(verify(createDisk(bytes))).toEqual({ revision: 9, keys: 4, leases: 1, hadUsers: true });
   for (let i = 0; i < bytes.length; i += 97) {
     const flipped = new Uint8Array(bytes);
     flipped[i] = (flipped[i] ?? 0) ^ 1;
-    expect(() => verify(diskWith(flipped)), `flipped at ${i}`).toThrow(
+    expect(() => verify(createDisk(flipped)), `flipped at ${i}`).toThrow(
       /^Cannot re(?:ad|store) "backup.snapshot"/,
     );
-    expect(() => verify(diskWith(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot re(?:ad|store)/);
+    expect(() => verify(createDisk(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot re(?:ad|store)/);
   }
-  expect(() => verify(diskWith(bytes.subarray(0, -1)))).toThrow(/truncated or extended$/);
+  expect(() => verify(createDisk(bytes.subarray(0, -1)))).toThrow(/truncated or extended$/);
 });
 
 test('revisions keep growing and keep 14 digits, however often and from whichever backup a store is restored', () => {
@@ -263,13 +263,13 @@ test('a backup that is ahead of the clock gives higher revisions at each restore
 });
 
 describe('the database file of an etcd', () => {
-  const database = etcdBackupOf(ROWS.filter(({ lease }) => lease !== 99n)).subarray(0, -32);
+  const database = buildEtcdBackup(ROWS.filter(({ lease }) => lease !== 99n)).subarray(0, -32);
   const withRow = (changes: Partial<KeyValue>): Uint8Array =>
-    etcdBackupOf([row('k', '', 5, changes)]).subarray(0, -32);
+    buildEtcdBackup([row('k', '', 5, changes)]).subarray(0, -32);
 
   test('is accepted without a checksum, also with unused pages at its end', () => {
     for (const bytes of [database, concatBytes([database, new Uint8Array(8192)])])
-      expect(verify(diskWith(bytes))).toMatchObject({ revision: 9, keys: 3, lacksChecksum: true });
+      expect(verify(createDisk(bytes))).toMatchObject({ revision: 9, keys: 3, lacksChecksum: true });
   });
 
   test.each([
@@ -282,12 +282,12 @@ describe('the database file of an etcd', () => {
     [/out of order/, withRow({ modRevision: 3, createRevision: 3 })],
     [/its lease is missing/, withRow({ lease: 99n })],
   ])('is rejected with the reason %s', (reason, bytes) => {
-    expect(() => verify(diskWith(bytes))).toThrow(reason);
+    expect(() => verify(createDisk(bytes))).toThrow(reason);
   });
 
   test.each(['memory', 'lsm'] as const)('may have longer keys than this store accepts: %s', (engine) => {
     const key = 'k'.repeat(1_000_000);
-    const fs = diskWith(withRow({ key }));
+    const fs = createDisk(withRow({ key }));
     restore(fs, engine);
     expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ rows: [{ key: 'apple' }, { key }] });
   });
@@ -300,7 +300,7 @@ describe('the database file of an etcd', () => {
       const bytes = new Uint8Array(database);
       for (let n = random.int(1, 3); n > 0; n--)
         bytes[random.pick(used)] = random.pick([0, 1, 0xff, random.int(0, 255)]);
-      const fs = diskWith(bytes);
+      const fs = createDisk(bytes);
       try {
         verify(fs);
       } catch (error) {

@@ -20,13 +20,13 @@ export const DIRECTORY = 'data/node-1';
 const CONFIG = bootstrapConfig([1, 2, 3]);
 
 /** Creates a directory of node 1 with a log of ten entries in two segments, and a checkpoint of three keys at index 4. */
-export function directoryOf(kind: 'memory' | 'lsm'): CrashFileSystem {
+export function createDataDirectory(kind: 'memory' | 'lsm'): CrashFileSystem {
   const fs = new CrashFileSystem();
   fillDirectory(fs, DIRECTORY, kind);
   return fs;
 }
 
-/** Writes the contents of {@link directoryOf} to any file system. */
+/** Writes the contents of {@link createDataDirectory} to any file system. */
 export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'lsm'): void {
   openDataDirectory({
     fs,
@@ -93,21 +93,21 @@ function writeCheckpoint(store: CheckpointStore): void {
 }
 
 /** Lists the paths of all files below a directory. */
-export function filesBelow(fs: FileSystem, directory: string): readonly string[] {
+export function listFiles(fs: FileSystem, directory: string): readonly string[] {
   return fs.list(directory).flatMap((name) => {
     const path = `${directory}/${name}`;
-    return ['wal', 'snapshots', 'lsm'].includes(name) ? filesBelow(fs, path) : [path];
+    return ['wal', 'snapshots', 'lsm'].includes(name) ? listFiles(fs, path) : [path];
   });
 }
 
 /** Reads the contents of all files, so that a test can see whether anything changed. */
-export function imageOf(fs: CrashFileSystem): ReadonlyMap<string, string> {
+export function readAllFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(
-    filesBelow(fs, DIRECTORY).map((path) => [path, Buffer.from(fs.peek(path)).toString('latin1')]),
+    listFiles(fs, DIRECTORY).map((path) => [path, Buffer.from(fs.peek(path)).toString('latin1')]),
   );
 }
 
-export function reportOn(fs: FileSystem, verify: boolean): NodeReport {
+export function inspectDirectory(fs: FileSystem, verify: boolean): NodeReport {
   const work = inspect({ fs, path: DIRECTORY, verify });
   for (;;) {
     const step = work.next();

@@ -9,7 +9,7 @@ import { translateFailure } from '../../../src/client/etcd/failures.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { EtcdError, REJECTIONS } from '../../../src/net/etcd-errors.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
-import { runHere } from '../../cli/fake-context.ts';
+import { runInProcess } from '../../cli/fake-context.ts';
 import { closeAll, closeLater } from '../servers.ts';
 import { FakeEtcd } from './fake-etcd.ts';
 
@@ -117,11 +117,11 @@ test('commands accept an etcd address and a user', async () => {
   );
   const get = ['get', 'a', '-e', `${etcd.endpoint},127.0.0.1:1`];
   const env = { OXIDE_KV_USER: 'ann:sec:ret' };
-  expect(await runHere(get, { env })).toMatchObject({ code: 0, out: 'first' });
+  expect(await runInProcess(get, { env })).toMatchObject({ code: 0, out: 'first' });
   expect(etcd.calls[0]?.request).toEqual({ name: 'ann', password: 'sec:ret' });
-  const { err } = await runHere([...get, '--user', 'ann'], { env: {} });
+  const { err } = await runInProcess([...get, '--user', 'ann'], { env: {} });
   expect(err).toContain('Option --user is not of the form NAME:PASSWORD');
-  const status = await runHere(['status', '-e', etcd.endpoint, '--json'], { env: {} });
+  const status = await runInProcess(['status', '-e', etcd.endpoint, '--json'], { env: {} });
   expect(JSON.parse(status.out)).toMatchObject({
     leader: 1,
     nodes: [{ endpoint: etcd.endpoint, version: 'etcd 3.5.0' }],

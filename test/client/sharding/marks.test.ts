@@ -6,7 +6,7 @@ import { discoverShards } from '../../../src/client/sharding/shard-ids.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 import { Bench } from './bench.ts';
 
 /** The lists of shards that clients use, as indexes into three clusters. */
@@ -100,7 +100,7 @@ test('while one cluster is unreachable, either the others know its shard number 
 });
 
 test('concurrent clients agree on the shards, and wrong lists leave no cluster unusable', async () => {
-  for (let seed = 1; seed <= often(450); seed++) {
+  for (let seed = 1; seed <= scaleIterations(450); seed++) {
     state = seed;
     const bench = new Bench(4, () => 1 + below(20));
     const used: string[] = [];

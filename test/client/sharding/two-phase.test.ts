@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 import { SMALL_SCENARIOS, explainFailure, searchRandomly, searchDeaths } from './search.ts';
 
 describe('two-phase commit is strictly serializable', () => {
@@ -17,7 +17,7 @@ describe('two-phase commit is strictly serializable', () => {
     'in random runs with lost responses, dead clients, late requests, expiring keys and sweeps',
     { timeout: 120_000 },
     async () => {
-      expect(explainFailure(await searchRandomly({ count: often(4000) }))).toBe('');
+      expect(explainFailure(await searchRandomly({ count: scaleIterations(4000) }))).toBe('');
     },
   );
 });

@@ -1,8 +1,8 @@
 /** Every hotkey of the built demo, on a real cluster in a real terminal. */
 import { expect, onTestFinished, test } from 'vitest';
 import { BIN } from '../../cli/processes.ts';
-import { freePorts } from '../../support/ports.ts';
-import { openPty, untilScreen } from '../../support/pty.ts';
+import { findFreePorts } from '../../support/ports.ts';
+import { openPty, pollScreen } from '../../support/pty.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
 test('every hotkey acts on the real cluster', { ...requirePrograms('tmux'), timeout: 180_000 }, async () => {
@@ -10,9 +10,9 @@ test('every hotkey acts on the real cluster', { ...requirePrograms('tmux'), time
   onTestFinished(() => pty.close());
   const press = async (keys: string, effect: RegExp): Promise<void> => {
     pty.keys(keys);
-    await untilScreen(pty, `${effect} after ${keys}`, (screen) => effect.test(screen));
+    await pollScreen(pty, `${effect} after ${keys}`, (screen) => effect.test(screen));
   };
-  const port = await freePorts(5);
+  const port = await findFreePorts(5);
   pty.keys(`node ${BIN} demo --client-port ${port}`);
   await press('Enter', /HEALTHY.*real cluster.*\n *[1-9]\d* writes acknowledged.*client port 127/);
 

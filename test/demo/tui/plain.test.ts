@@ -29,7 +29,7 @@ describe('runPlain()', () => {
     const cluster = new FakeCluster(5);
     const out = new Lines();
     const stop = runPlain(cluster, { json: false, out });
-    cluster.stage();
+    cluster.setUpGoldenScene();
     stop();
     cluster.emit(1, 1, 'role', 'too late');
     expect(out.text).toBe(

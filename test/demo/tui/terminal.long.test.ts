@@ -12,8 +12,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { BIN } from '../../cli/processes.ts';
-import { freePorts } from '../../support/ports.ts';
-import { openPty, type Pty, untilScreen } from '../../support/pty.ts';
+import { findFreePorts } from '../../support/ports.ts';
+import { openPty, type Pty, pollScreen } from '../../support/pty.ts';
 
 const WAIT = { timeout: 20_000, interval: 100 };
 
@@ -45,11 +45,11 @@ afterEach(() => {
 });
 
 async function waitForScreen(pattern: RegExp): Promise<void> {
-  await untilScreen(pty, String(pattern), (screen) => pattern.test(screen));
+  await pollScreen(pty, String(pattern), (screen) => pattern.test(screen));
 }
 
 async function typeDemo(options = '', prefix = ''): Promise<void> {
-  const port = await freePorts(1);
+  const port = await findFreePorts(1);
   pty.keys(`${prefix} node -r ./probe.cjs ${BIN} demo -n 1 --client-port ${port} ${options}`, 'Enter');
 }
 

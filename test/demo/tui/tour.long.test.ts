@@ -1,8 +1,8 @@
 /** The whole tour on the built demo, in a terminal of 80×24. The test presses the keys that the screen names. */
 import { expect, onTestFinished, test } from 'vitest';
 import { BIN } from '../../cli/processes.ts';
-import { freePorts } from '../../support/ports.ts';
-import { openPty, PROMPT, untilScreen } from '../../support/pty.ts';
+import { findFreePorts } from '../../support/ports.ts';
+import { openPty, PROMPT, pollScreen } from '../../support/pty.ts';
 
 const PAGES_MAX = 60;
 
@@ -26,12 +26,12 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
   const pty = openPty();
   onTestFinished(() => pty.close());
   pty.resize(80, 24);
-  pty.keys(`${process.execPath} ${BIN} demo --client-port ${await freePorts(5)}`, 'Enter');
-  await untilScreen(pty, 'a leader', (screen) => screen.includes('LEADER'));
+  pty.keys(`${process.execPath} ${BIN} demo --client-port ${await findFreePorts(5)}`, 'Enter');
+  await pollScreen(pty, 'a leader', (screen) => screen.includes('LEADER'));
   pty.keys('t');
-  await untilScreen(pty, 'the tour', (screen) => screen.includes('Tour 1/8'));
+  await pollScreen(pty, 'the tour', (screen) => screen.includes('Tour 1/8'));
   pty.keys('Escape');
-  await untilScreen(pty, 'no tour', (screen) => !screen.includes('Tour 1/8'));
+  await pollScreen(pty, 'no tour', (screen) => !screen.includes('Tour 1/8'));
   pty.keys('t');
 
   let screen = '';
@@ -39,7 +39,7 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
   const pages: string[] = [];
   while (!page.edge.includes('t finish')) {
     const { text } = page;
-    await untilScreen(pty, `the page after "${text}"`, (shown) => {
+    await pollScreen(pty, `the page after "${text}"`, (shown) => {
       screen = shown;
       const next = readPage(shown);
       // The next key has to wait until the command prompt has closed.
@@ -54,11 +54,7 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
   expect(pages.join('\n')).toMatch(
     /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*Running nodes: 2 of 5.*unavailable.*Leader Completeness/s,
   );
-  await untilScreen(pty, 'the end of the tour', (shown) => !shown.includes('Tour 8/8'));
+  await pollScreen(pty, 'the end of the tour', (shown) => !shown.includes('Tour 8/8'));
   pty.keys('q');
-  await untilScreen(
-    pty,
-    'the shell',
-    (shown) => !pty.flags().isAlternate && shown.trimEnd().endsWith(PROMPT),
-  );
+  await pollScreen(pty, 'the shell', (shown) => !pty.flags().isAlternate && shown.trimEnd().endsWith(PROMPT));
 });

@@ -32,7 +32,7 @@ import {
 } from '../../../src/lib/codec/schema.ts';
 import { createProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { anyValueOf } from '../../support/any-value.ts';
+import { generateValue } from '../../support/any-value.ts';
 
 const hex = (value: Uint8Array): string => Buffer.from(value).toString('hex');
 
@@ -190,7 +190,7 @@ describe('each of the readers', () => {
     const json = createJsonCodec(everything);
     const random = new Random('everything');
     for (let i = 0; i < 500; i++) {
-      const value = anyValueOf(everything, random);
+      const value = generateValue(everything, random);
       expect(binary.decode(binary.encode(value))).toEqual(value);
       expect(protobuf.decode(protobuf.encode(value))).toEqual(value);
       const read = json.fromJson(JSON.parse(JSON.stringify(json.toJson(value))));

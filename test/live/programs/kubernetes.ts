@@ -5,7 +5,7 @@ import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { Cli } from '../../cli/processes.ts';
-import { freePorts } from '../../support/ports.ts';
+import { findFreePorts } from '../../support/ports.ts';
 import { type Program, killLeader, until } from './program.ts';
 
 const OBJECTS = 240;
@@ -43,7 +43,7 @@ export const KUBERNETES: Program = {
       writeFileSync(join(directory, name), text);
       return join(directory, name);
     };
-    const port = await freePorts(1);
+    const port = await findFreePorts(1);
     const publicFile = file('accounts.pub', publicKey);
     const server = new Cli(
       [

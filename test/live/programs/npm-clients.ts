@@ -1,7 +1,7 @@
 /** Runs two npm clients of etcd: `etcd3`, and `@keyv/etcd`, which is built on it. */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { packageOf } from '../../support/npm-packages.ts';
+import { installPackage } from '../../support/npm-packages.ts';
 import { type Program, killLeader } from './program.ts';
 
 /** The subset of `etcd3` that is used here. */
@@ -35,7 +35,7 @@ const PUTS = 300;
 
 /** Loads a package. It is not a dependency of this project, so its types are not available. */
 function load(name: string, version: string): unknown {
-  const folder = packageOf(name, version);
+  const folder = installPackage(name, version);
   return createRequire(join(folder, 'package.json'))(folder);
 }
 

@@ -7,7 +7,7 @@ import { chmodSync, realpathSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { at } from '../../../src/lib/assert.ts';
 import { Cli } from '../../cli/processes.ts';
-import { freePorts } from '../../support/ports.ts';
+import { findFreePorts } from '../../support/ports.ts';
 import { type Program, killLeader, until } from './program.ts';
 
 const START_MS_MAX = 90_000;
@@ -28,7 +28,7 @@ export const PATRONI: Program = {
     // The user that runs PostgreSQL needs access.
     chmodSync(dirname(directory), 0o711);
     chmodSync(directory, 0o777);
-    const first = await freePorts(4);
+    const first = await findFreePorts(4);
     const servers = [0, 1].map((i) => startServer(directory, first + 2 * i, nodes.endpoints));
     try {
       await until(

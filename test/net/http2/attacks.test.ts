@@ -5,9 +5,9 @@ import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.t
 import {
   type Conversation,
   REQUEST,
-  endCode,
+  findEndCode,
   frame,
-  greeted,
+  openConversation,
   head,
   settings,
   uint32,
@@ -32,7 +32,7 @@ function flood(
 ): readonly [count: number, code: number | undefined] {
   for (let i = 0; i < countMax; i += BATCH) {
     const batch = Array.from({ length: BATCH }, (_, k) => next(i + k));
-    const code = endCode(conversation.say(...batch));
+    const code = findEndCode(conversation.send(...batch));
     if (code !== undefined) return [i + BATCH, code];
   }
   return [countMax, undefined];
@@ -53,8 +53,8 @@ describe('a flood closes the connection:', () => {
     ],
   ])('%s', (_name, count, next) => {
     const startMs = performance.now();
-    const conversation = greeted();
-    conversation.say(head(1));
+    const conversation = openConversation();
+    conversation.send(head(1));
     const [sentCount, code] = flood(conversation, 50 * count, next);
     expect(code).toBe(calmDown);
     expect(sentCount).toBeGreaterThan(count * 0.9);
@@ -64,17 +64,17 @@ describe('a flood closes the connection:', () => {
   });
 
   test('but all calls that have a response may be cancelled at once, as watches are', () => {
-    const conversation = greeted();
+    const conversation = openConversation();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
-    conversation.say(...ids.map((id) => head(id)));
+    conversation.send(...ids.map((id) => head(id)));
     for (const stream of conversation.streams.values()) stream.sendHeaders(RESPONSE);
     const resets = ids.map((id) => frame(Frame.resetStream, 0, id, uint32(cancelled)));
-    expect(endCode(conversation.say(...resets))).toBeUndefined();
+    expect(findEndCode(conversation.send(...resets))).toBeUndefined();
     expect(conversation.events.at(-1)).toBe('19999 close');
   });
 
   test('but each response earns the budget for the frames that clients send in return', () => {
-    const conversation = greeted();
+    const conversation = openConversation();
     const [, code] = flood(conversation, 8000, (i) => {
       if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
       return Buffer.concat([head(1 + 2 * i, endStream), ping, ping, widening]);
@@ -91,56 +91,56 @@ describe('work that is started and then abandoned', () => {
     ['a priority that is too short', frame(Frame.priority, 0, 1, Buffer.alloc(4))],
   ])('cannot bypass the limit of resets (CVE-2025-8671): %s', (_name, provocation) => {
     // The server closes the connection instead of resetting the stream.
-    expect(endCode(greeted().say(head(1, endStream), provocation))).toBeDefined();
+    expect(findEndCode(openConversation().send(head(1, endStream), provocation))).toBeDefined();
   });
 
   test('is also counted when a request is malformed', () => {
-    const [, code] = flood(greeted(), 50_000, (i) => head(1 + 2 * i, endStream, []));
+    const [, code] = flood(openConversation(), 50_000, (i) => head(1 + 2 * i, endStream, []));
     expect(code).toBe(calmDown);
   });
 });
 
 describe('header fields', () => {
   test('cannot be continued forever (CVE-2024-27316)', () => {
-    const conversation = greeted();
-    conversation.say(frame(Frame.headers, 0, 1, encodeFields(REQUEST)));
+    const conversation = openConversation();
+    conversation.send(frame(Frame.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
     const [count, code] = flood(conversation, 1000, () => frame(Frame.continuation, 0, 1, field));
     expect([count, code]).toEqual([2 * BATCH, calmDown]);
   });
 
   test('cannot be continued forever with empty frames', () => {
-    const conversation = greeted();
-    conversation.say(frame(Frame.headers, 0, 1));
+    const conversation = openConversation();
+    conversation.send(frame(Frame.headers, 0, 1));
     expect(flood(conversation, 1000, () => frame(Frame.continuation, 0, 1))[1]).toBe(calmDown);
   });
 
   test('cannot be amplified by short references to a large field', () => {
-    const conversation = greeted();
+    const conversation = openConversation();
     // The block adds a field of 4,000 bytes to the table, and then refers to it with one byte each time.
     const large = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
     const bomb = Buffer.concat([large, Buffer.alloc(10_000, 0x80 | 62)]);
-    expect(endCode(conversation.say(frame(Frame.headers, endHeaders, 1, bomb)))).toBe(calmDown);
+    expect(findEndCode(conversation.send(frame(Frame.headers, endHeaders, 1, bomb)))).toBe(calmDown);
   });
 });
 
 describe('a client that reads nothing', () => {
   test('holds only its responses in memory, which `unsentBytes` reports', () => {
-    const conversation = greeted();
-    conversation.say(settings([Setting.window, 0]), head(1, endStream));
+    const conversation = openConversation();
+    conversation.send(settings([Setting.window, 0]), head(1, endStream));
     const stream = conversation.streams.get(1);
     stream?.write(Buffer.alloc(1_000_000));
     stream?.write(Buffer.alloc(500_000));
     expect(conversation.read()).toEqual([]);
     expect([stream?.unsentBytes, conversation.connection.unsentBytes]).toEqual([1_500_000, 1_500_000]);
-    conversation.say(frame(Frame.resetStream, 0, 1, uint32(cancelled)));
+    conversation.send(frame(Frame.resetStream, 0, 1, uint32(cancelled)));
     expect(conversation.connection.unsentBytes).toBe(0);
   });
 
   test('gets at most one piece of a response into its socket', () => {
-    const conversation = greeted({}, false);
+    const conversation = openConversation({}, false);
     conversation.takeAll();
-    conversation.say(
+    conversation.send(
       settings([Setting.window, 2 ** 31 - 1]),
       frame(Frame.windowUpdate, 0, 0, uint32(2 ** 30)),
       head(1, endStream),
@@ -151,8 +151,8 @@ describe('a client that reads nothing', () => {
   });
 
   test('cannot make small responses pile up', () => {
-    const conversation = greeted({}, false);
-    conversation.say(settings([Setting.window, 1_000_000]));
+    const conversation = openConversation({}, false);
+    conversation.send(settings([Setting.window, 1_000_000]));
     // Each request gets response headers, which are not subject to flow control.
     const fields = encodeFields([{ name: 'a', value: 'x'.repeat(16_000) }]);
     const [, code] = flood(conversation, 2000, (i) => {
@@ -167,22 +167,24 @@ describe('a client that reads nothing', () => {
 });
 
 test('streams above the limit get REFUSED_STREAM, so that a client may retry', () => {
-  const conversation = greeted();
-  conversation.say(...Array.from({ length: 10_000 }, (_, i) => head(1 + 2 * i)));
-  expect(conversation.say(head(20_001))).toMatchObject([
+  const conversation = openConversation();
+  conversation.send(...Array.from({ length: 10_000 }, (_, i) => head(1 + 2 * i)));
+  expect(conversation.send(head(20_001))).toMatchObject([
     { type: Frame.resetStream, payload: uint32(refused) },
   ]);
   conversation.streams.get(1)?.reset(cancelled);
-  conversation.say(head(20_003));
+  conversation.send(head(20_003));
   expect(conversation.events.at(-1)).toMatch(/^20003 open/);
 });
 
 test('a stream that exceeds its flow-control window closes the connection', () => {
-  const conversation = greeted();
-  conversation.say(head(1), head(3));
+  const conversation = openConversation();
+  conversation.send(head(1), head(3));
   conversation.streams.get(1)?.pause();
   // The client sends one byte more than the window of 4 MiB.
   const parts = Array.from({ length: 256 }, () => frame(Frame.data, 0, 1, Buffer.alloc(16_384)));
-  expect(endCode(conversation.say(...parts))).toBeUndefined();
-  expect(endCode(conversation.say(frame(Frame.data, 0, 1, Buffer.alloc(1))))).toBe(Http2Code.flowControl);
+  expect(findEndCode(conversation.send(...parts))).toBeUndefined();
+  expect(findEndCode(conversation.send(frame(Frame.data, 0, 1, Buffer.alloc(1))))).toBe(
+    Http2Code.flowControl,
+  );
 });

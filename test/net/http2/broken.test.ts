@@ -6,7 +6,7 @@ import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 import { PREFACE, REQUEST, frame, head, settings, uint32 } from '../../support/http2-frames.ts';
 
 const { endStream, endHeaders, padded, ack } = Flag;
@@ -91,7 +91,7 @@ test.each(['server', 'client'] as const)(
   'a %s never throws on corrupted frames',
   async (role) => {
     const random = new Random(`broken ${role}`);
-    const rounds = often(40_000);
+    const rounds = scaleIterations(40_000);
     let endedCount = 0;
     for (let round = 0; round < rounds; round++) {
       if (feedCorruptedFrames(random, role)) endedCount += 1;

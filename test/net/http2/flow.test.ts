@@ -5,8 +5,8 @@ import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Flag, Frame, Http2Code } from '../../../src/net/http2/frames.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
-import { often } from '../../support/often.ts';
-import { REQUEST, frame, greeted, head } from '../../support/http2-frames.ts';
+import { scaleIterations } from '../../support/often.ts';
+import { REQUEST, frame, openConversation, head } from '../../support/http2-frames.ts';
 
 /** This is more than the initial flow-control window of a stream. */
 const RESPONSE_BYTES = 5_000_000;
@@ -80,7 +80,7 @@ function sendRequest(client: Http2Connection, random: Random, bytes: number): Pr
 }
 
 test('all data arrives, even while other streams are paused or cancelled', async () => {
-  for (let seed = often(22); seed > 0; seed--) {
+  for (let seed = scaleIterations(22); seed > 0; seed--) {
     const random = new Random(`flow ${seed}`);
     const [near, far] = createSocketPair(random);
     let givenUpCount = 0;
@@ -106,14 +106,14 @@ test('all data arrives, even while other streams are paused or cancelled', async
 });
 
 test('discarded data and padding do not exhaust the connection’s window', () => {
-  const conversation = greeted();
+  const conversation = openConversation();
   const padded = frame(Frame.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
-  conversation.say(head(1));
+  conversation.send(head(1));
   let [sentBytes, creditBytes] = [0, 0];
   for (let i = 0; i < 3000; i++) {
     if (i === 100) conversation.streams.get(1)?.reset(Http2Code.cancelled);
     sentBytes += 16_384;
-    for (const { type, stream, payload } of conversation.say(padded))
+    for (const { type, stream, payload } of conversation.send(padded))
       if (type === Frame.windowUpdate && stream === 0) creditBytes += payload.readUInt32BE();
   }
   expect(sentBytes - creditBytes).toBeLessThanOrEqual(8_388_608);

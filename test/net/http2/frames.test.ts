@@ -7,9 +7,9 @@ import {
   Conversation,
   PREFACE,
   REQUEST,
-  endCode,
+  findEndCode,
   frame,
-  greeted,
+  openConversation,
   head,
   settings,
   uint32,
@@ -86,8 +86,8 @@ describe('keeps the connection open after', () => {
       ['1 open', '1 data 3', '1 head a', '1 end'],
     ],
   ])('%s', (_name, parts, events) => {
-    const conversation = greeted();
-    expect(endCode(conversation.say(...parts))).toBeUndefined();
+    const conversation = openConversation();
+    expect(findEndCode(conversation.send(...parts))).toBeUndefined();
     expect(conversation.events.map((event) => event.replace(/ \/.*/, ''))).toEqual(events);
   });
 });
@@ -148,11 +148,11 @@ describe('ends the connection after', () => {
     ],
     ['7541 §6.1 the field 0', [frame(Frame.headers, endHeaders, 1, Buffer.of(0x80))], compression],
   ])('%s', (_name, parts, code) => {
-    const conversation = greeted();
-    expect(endCode(conversation.say(...parts))).toBe(code);
+    const conversation = openConversation();
+    expect(findEndCode(conversation.send(...parts))).toBe(code);
     // Later frames are ignored.
     const before = [...conversation.events];
-    expect(conversation.say(head(99))).toEqual([]);
+    expect(conversation.send(head(99))).toEqual([]);
     expect(conversation.events).toEqual(before);
     expect(conversation.socket.writableEnded).toBe(true);
     conversation.socket.destroy();
@@ -174,8 +174,8 @@ describe('rejects only the request, and keeps the connection,', () => {
     ['§8.2.2 that speaks of the connection', [...REQUEST, { name: 'connection', value: 'close' }]],
     ['§8.2.2 that wants more than trailers', [...REQUEST, { name: 'te', value: 'gzip' }]],
   ])('%s', (_name, fields) => {
-    const conversation = greeted();
-    const frames = conversation.say(head(1, endStream, fields), head(3, endStream));
+    const conversation = openConversation();
+    const frames = conversation.send(head(1, endStream, fields), head(3, endStream));
     expect(frames).toMatchObject([{ type: Frame.resetStream, stream: 1, payload: uint32(protocol) }]);
     expect(conversation.events).toEqual(['3 open /etcdserverpb.KV/Put', '3 end']);
   });
@@ -184,18 +184,18 @@ describe('rejects only the request, and keeps the connection,', () => {
 test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
   'any authority is accepted, since etcd’s clients send arbitrary ones: %j',
   (value) => {
-    const conversation = greeted();
-    expect(conversation.say(encodeUnusualRequest({ name: ':authority', value }))).toEqual([]);
+    const conversation = openConversation();
+    expect(conversation.send(encodeUnusualRequest({ name: ':authority', value }))).toEqual([]);
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   },
 );
 
 test('§5.1 frames that a client sends after its response are ignored', () => {
-  const conversation = greeted();
-  conversation.say(head(1));
+  const conversation = openConversation();
+  conversation.send(head(1));
   conversation.streams.get(1)?.end();
   expect(conversation.read().map(({ type }) => type)).toEqual([Frame.data, Frame.resetStream]);
-  expect(conversation.say(data(1, 'late'), head(1, endStream, []), head(3))).toEqual([]);
+  expect(conversation.send(data(1, 'late'), head(1, endStream, []), head(3))).toEqual([]);
   expect(conversation.events).toEqual([
     '1 open /etcdserverpb.KV/Put',
     '1 close',
@@ -207,21 +207,21 @@ describe('§3.4 the connection preface', () => {
   test('may arrive byte by byte', () => {
     const conversation = new Conversation();
     for (const byte of Buffer.concat([PREFACE, settings(), head(1, endStream)]))
-      conversation.say(Buffer.of(byte));
+      conversation.send(Buffer.of(byte));
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   });
 
   test('is validated from its first bytes on', () => {
-    expect(endCode(new Conversation().say(text('GET / HTTP/1.1')))).toBe(protocol);
+    expect(findEndCode(new Conversation().send(text('GET / HTTP/1.1')))).toBe(protocol);
   });
 
   test('must be followed by SETTINGS', () => {
-    expect(endCode(new Conversation().say(PREFACE, head(1)))).toBe(protocol);
+    expect(findEndCode(new Conversation().send(PREFACE, head(1)))).toBe(protocol);
   });
 });
 
 test('§6.5.3 settings and pings are acknowledged in order', () => {
-  const frames = greeted().say(
+  const frames = openConversation().send(
     frame(Frame.ping, 0, 0, text('12345678')),
     settings([Setting.streams, 1]),
     frame(Frame.ping, ack, 0, Buffer.alloc(8)),
@@ -234,14 +234,14 @@ test('§6.5.3 settings and pings are acknowledged in order', () => {
 });
 
 test('§6.9 data waits for the window, even one that has shrunk below zero', () => {
-  const conversation = greeted();
-  conversation.say(settings([Setting.window, 5]), head(1, endStream));
+  const conversation = openConversation();
+  conversation.send(settings([Setting.window, 5]), head(1, endStream));
   const stream = conversation.streams.get(1);
   stream?.write(text('abcdefghijkl'));
   stream?.end();
   const sent = (...parts: readonly Buffer[]): string =>
     conversation
-      .say(...parts)
+      .send(...parts)
       .filter(({ type }) => type === Frame.data)
       .map(({ payload, flags }) => payload.toString() + (flags === endStream ? '.' : ''))
       .join('|');
@@ -255,8 +255,8 @@ test('§6.9 data waits for the window, even one that has shrunk below zero', () 
 test.each(['write', 'end', 'reset'] as const)(
   'a listener is told when its data has been sent, and may then %s',
   (next) => {
-    const conversation = greeted();
-    conversation.say(settings([Setting.window, 5]), head(1, endStream));
+    const conversation = openConversation();
+    conversation.send(settings([Setting.window, 5]), head(1, endStream));
     const stream = defined(conversation.streams.get(1), 'stream');
     let count = 0;
     stream.onDrained = () => {
@@ -269,7 +269,7 @@ test.each(['write', 'end', 'reset'] as const)(
     expect(count).toBe(0);
     stream.write(text('6789'));
     if (next !== 'write') stream.end(encodeFields([{ name: 'a', value: 'b' }]));
-    const types = conversation.say(widen(1, 5)).map(({ type }) => type);
+    const types = conversation.send(widen(1, 5)).map(({ type }) => type);
     const last = { write: Frame.data, end: Frame.headers, reset: Frame.resetStream }[next];
     expect(types).toEqual([Frame.data, Frame.data, last]);
     expect(count).toBe(1);
@@ -277,16 +277,16 @@ test.each(['write', 'end', 'reset'] as const)(
 );
 
 test('7541 §4.2 a smaller table is acknowledged before the next fields', () => {
-  const conversation = greeted();
-  conversation.say(settings([Setting.table, 100]), head(1, endStream), head(3, endStream));
+  const conversation = openConversation();
+  conversation.send(settings([Setting.table, 100]), head(1, endStream), head(3, endStream));
   for (const id of [1, 3])
     conversation.streams.get(id)?.end(encodeFields([{ name: ':status', value: '200' }]));
   expect(conversation.read().map(({ payload }) => [...payload])).toEqual([[0x20, 0x88], [0x88]]);
 });
 
 test('§6.10 long header fields take several frames', () => {
-  const conversation = greeted();
-  conversation.say(head(1, endStream));
+  const conversation = openConversation();
+  conversation.send(head(1, endStream));
   const fields = encodeFields([{ name: 'a', value: 'x'.repeat(40_000) }]);
   conversation.streams.get(1)?.end(fields);
   const frames = conversation.read();
@@ -299,8 +299,8 @@ test('§6.10 long header fields take several frames', () => {
 });
 
 test('a large response is sent in pieces, interleaved with other responses', async () => {
-  const conversation = greeted();
-  conversation.say(
+  const conversation = openConversation();
+  conversation.send(
     settings([Setting.window, 2 ** 30]),
     widen(0, 2 ** 30),
     head(1, endStream),

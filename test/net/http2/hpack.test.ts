@@ -4,7 +4,7 @@ import { FieldReader, encodeFields } from '../../../src/net/http2/hpack.ts';
 import { type HeaderField, Http2Code, Http2Error } from '../../../src/net/http2/frames.ts';
 import { decodeHuffman } from '../../../src/net/http2/huffman.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 
 function formatFields(fields: readonly HeaderField[]): readonly string[] {
   return fields.map(({ name, value }) => `${name}: ${value}`);
@@ -172,7 +172,7 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
     value: random.pick(['GET', 'trailers', '/etcdserverpb.KV/Range', 'grpc-go/1.59.0']),
   });
   const huffman = Buffer.from('418cf1e3c2e5f23a6ba0ab90f4ff408825a849e95ba97d7f8925a849e95bb8e8b4bf', 'hex');
-  const rounds = often(250_000);
+  const rounds = scaleIterations(250_000);
   let refusedCount = 0;
   let reader = new FieldReader();
   for (let round = 0; round < rounds; round++) {

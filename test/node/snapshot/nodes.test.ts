@@ -3,7 +3,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { snapshotBytes } from '../../support/snapshots.ts';
+import { buildSnapshotBytes } from '../../support/snapshots.ts';
 import {
   SLICE,
   expectTransferDespiteLosses,
@@ -27,7 +27,7 @@ const MANY_SNAPSHOTS = {
 describe('a follower far behind', () => {
   test('is sent its snapshot once, over a good link, and then follows the log', () => {
     const { network, watch, totalBytes } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     network.run(network.nowMs + 3000);
@@ -56,7 +56,7 @@ describe('a follower far behind', () => {
 
   test('starts no election while parts arrive, even if they delay every heartbeat', () => {
     const { network, watch } = startWithSnapshot({ rows: 900, rowBytes: 10_000 });
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     network.messages.lose(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
     network.link(leader.id, 3, { jitterMs: 150 });
     network.link(3, leader.id, { jitterMs: 150 });
@@ -69,10 +69,10 @@ describe('a follower far behind', () => {
 
   test('rejects a snapshot with an invalid configuration, keeps running, and accepts a valid one', () => {
     const { network, watch } = startWithSnapshot({ rows: 3, rowBytes: 10 });
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     const path = `data/snapshots/snapshot-${'1000'.padStart(20, '0')}.jsonl`;
     const config = { voters: [3, 3], outgoing: [], learners: [], promoting: [], addresses: [], since: [] };
-    const senseless = snapshotBytes({ index: 1000, term: 1, config }, ['{"key":"k","value":"v"}']);
+    const senseless = buildSnapshotBytes({ index: 1000, term: 1, config }, ['{"key":"k","value":"v"}']);
     for (const id of [1, 2]) network.host(id).fs.poke(path, senseless);
     expect(network.runUntil(() => watch.ends.includes('damaged'), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
@@ -88,7 +88,7 @@ describe('a follower far behind', () => {
 
   test('has its transfer aborted while it is down, and restarted when it returns', () => {
     const { network, watch } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     runUntilParts(network, watch, 1_000_000);
     network.crash(3);
     network.run(network.nowMs + 25_000);
@@ -108,7 +108,7 @@ describe('a follower far behind', () => {
       rowBytes: 10_000,
       raft: { electionMs: 100, heartbeatMs: 20 },
     });
-    network.elected();
+    network.runUntilElected();
     degradeLinks(network, { loss: 0.4 });
     expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
     expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
@@ -117,7 +117,7 @@ describe('a follower far behind', () => {
 
   test('is sent nothing twice while it installs, however long that takes', () => {
     const { network, watch, totalBytes } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     watch.onAck = (offset) => {
       if (offset === totalBytes && network.nowMs < 5000) network.freeze(3, 8000);
     };
@@ -130,7 +130,7 @@ describe('a follower far behind', () => {
   test('resumes the transfer with the next leader, whose snapshot has the same bytes', () => {
     const { network, watch, totalBytes } = startWithSnapshot({ rows: 800, rowBytes: 10_000 });
     degradeLinks(network, { jitterMs: 20 });
-    const first = network.elected();
+    const first = network.runUntilElected();
     runUntilParts(network, watch, 6_000_000);
     network.crash(first.id);
     const before = watch.partBytes.get(3) ?? 0;
@@ -142,7 +142,7 @@ describe('a follower far behind', () => {
   test('receives its snapshot even if the leader loses and regains leadership meanwhile', () => {
     const { network, watch } = startWithSnapshot({ rows: 800, rowBytes: 10_000 });
     const random = new Random('leaders');
-    network.elected();
+    network.runUntilElected();
     runUntilParts(network, watch, 500_000);
     for (let i = 0; i < 6; i++) {
       const id = network.leader?.id ?? 1;
@@ -164,7 +164,7 @@ describe('a leader', () => {
   test('whose snapshot is damaged on disk sends none of it, reports the damage and stops, and another node takes over', () => {
     const { network, watch } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
     network.isolate(3);
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     const path = `data/snapshots/${leader.fs.list('data/snapshots')[0] ?? ''}`;
     const file = leader.fs.open(path, 'readWrite');
     file.write(utf8('y'), 2_000_000);
@@ -179,7 +179,7 @@ describe('a leader', () => {
 
   test('closes a sent snapshot when there is a newer one, to free its disk space', () => {
     const { network } = startWithSnapshot({ rows: 3, rowBytes: 10 });
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     const { openFiles } = leader.fs;
     expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
@@ -189,7 +189,7 @@ describe('a leader', () => {
 
   test('keeps the log that a follower needs after its snapshot, although many more snapshots are saved', () => {
     const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     network.link(leader.id, 3, { jitterMs: 50 });
     network.link(3, leader.id, { jitterMs: 50 });
     for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
@@ -210,7 +210,7 @@ describe('a leader', () => {
 
   test('keeps the log for a follower that has installed a snapshot, even if its confirmation is lost', () => {
     const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
-    const leader = network.elected();
+    const leader = network.runUntilElected();
     const ends: number[] = [];
     network.messages.lose(({ envelope }) => {
       if (envelope.kind === 'snapshotEnd') ends.push(network.nowMs);

@@ -14,10 +14,10 @@ import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { UNSYNCED_BYTES_MAX } from '../../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../../src/storage/snapshot-store.ts';
-import { often, tryMore } from '../../support/often.ts';
+import { scaleIterations, useMoreIterations } from '../../support/often.ts';
 import { type Delivery, GOOD, POSITION, type Part, TransferRig } from './transfer-rig.ts';
 
-tryMore();
+useMoreIterations();
 
 const SLICE = SNAPSHOT_SLICE_BYTES;
 const MIB = 1024 * 1024;
@@ -80,7 +80,7 @@ describe('a snapshot in transfer', () => {
   });
 
   test('survives losses, duplicates, delays, corruption and restarts of both sides', () => {
-    for (let seed = 0; seed < often(90); seed++) {
+    for (let seed = 0; seed < scaleIterations(90); seed++) {
       const random = new Random(`transfer ${seed}`);
       const rig = new TransferRig(random.int(1, 40) * 100_000).start();
       const loss = random.ratio() * 0.3;

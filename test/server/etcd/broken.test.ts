@@ -11,7 +11,7 @@ import type { EtcdError } from '../../../src/net/etcd-errors.ts';
 import { toClientError } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { ConnectionAdmission } from '../../../src/server/admission.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 import { StoreService } from './store-service.ts';
 
 const INTEGERS = [
@@ -104,7 +104,7 @@ test('every method answers every request', () => {
   const methods = [...METHODS];
   let client = createClient();
   const counts = { answered: 0, refused: 0, unreadable: 0 };
-  for (let i = often(15_000); i > 0; i--) {
+  for (let i = scaleIterations(15_000); i > 0; i--) {
     // Start with a new store, because a long history would only slow the test down.
     if (i % 500 === 0) client = createClient();
     const [path, method] = random.pick(methods);
@@ -128,7 +128,7 @@ test('every method answers every request', () => {
     else counts.refused += 1;
   }
   // Both outcomes must be common, or the test proves nothing.
-  expect(counts.answered).toBeGreaterThan(often(5_000));
-  expect(counts.refused).toBeGreaterThan(often(3_000));
-  expect(counts.unreadable).toBeLessThan(often(1_500));
+  expect(counts.answered).toBeGreaterThan(scaleIterations(5_000));
+  expect(counts.refused).toBeGreaterThan(scaleIterations(3_000));
+  expect(counts.unreadable).toBeLessThan(scaleIterations(1_500));
 });

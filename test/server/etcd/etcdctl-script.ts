@@ -100,7 +100,7 @@ export class EtcdctlScript {
         this.#getCommand(name).child.stdin.write(`${this.#expandPlaceholders(rest)}\n`);
         return '';
       case 'until':
-        await this.#getCommand(name).printed(new RegExp(rest), TIMEOUT_MS);
+        await this.#getCommand(name).waitForOutput(new RegExp(rest), TIMEOUT_MS);
         return '';
       case 'seen':
         return this.#formatOutput(this.#getCommand(name));

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { runHere } from '../../cli/fake-context.ts';
+import { runInProcess } from '../../cli/fake-context.ts';
 import { Cli } from '../../cli/processes.ts';
-import { freePorts } from '../../support/ports.ts';
+import { findFreePorts } from '../../support/ports.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { callMethod, base64 as b, asFields } from './marks.ts';
 import { requirePrograms } from '../../support/requirements.ts';
@@ -78,7 +78,7 @@ test.each(['memory', 'lsm'] as const)(
     });
     await etcdctl('snapshot', 'restore', file, '--data-dir', data);
 
-    const port = await freePorts(2);
+    const port = await findFreePorts(2);
     const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
     const urls = [
       `--listen-client-urls=${url}`,
@@ -87,7 +87,7 @@ test.each(['memory', 'lsm'] as const)(
     ];
     const words = ['--data-dir', data, '--logger=zap', '--log-outputs=stdout', ...urls];
     const etcd = new Cli(words, { program: 'etcd' });
-    await etcd.printed(/serving client traffic/, 10_000);
+    await etcd.waitForOutput(/serving client traffic/, 10_000);
     const restored = new GrpcClient(port);
     const expected = await readContents(client, newest);
     for (const [i, answer] of (await readContents(restored, newest)).entries())
@@ -100,7 +100,7 @@ test.each(['memory', 'lsm'] as const)(
 
 test('a store is restored from the database file of a dead etcd', needsEtcd, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
-  const port = await freePorts(2);
+  const port = await findFreePorts(2);
   const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
   const urls = [
     `--listen-client-urls=${url}`,
@@ -109,7 +109,7 @@ test('a store is restored from the database file of a dead etcd', needsEtcd, asy
   ];
   const words = ['--data-dir', join(folder, 'etcd'), '--logger=zap', '--log-outputs=stdout', ...urls];
   const etcd = new Cli(words, { program: 'etcd' });
-  await etcd.printed(/serving client traffic/, 10_000);
+  await etcd.waitForOutput(/serving client traffic/, 10_000);
   const before = new GrpcClient(port);
   await write(before);
   const { kvs } = asFields(await callMethod(before, 'Range', EVERYTHING));
@@ -117,7 +117,7 @@ test('a store is restored from the database file of a dead etcd', needsEtcd, asy
   await etcd.stop('SIGTERM');
 
   const dataDir = join(folder, 'restored');
-  const { code, err } = await runHere([
+  const { code, err } = await runInProcess([
     'snapshot',
     'restore',
     join(folder, 'etcd/member/snap/db'),

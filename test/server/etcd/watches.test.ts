@@ -25,10 +25,10 @@ import type { TypeOf } from '../../../src/lib/codec/schema.ts';
 import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/etcd-messages.ts';
 import { WatchStream } from '../../../src/server/etcd/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
-import { drawOperation } from '../../support/kv-draw.ts';
+import { generateOperation } from '../../support/kv-draw.ts';
 import { KvModel } from '../../support/kv-model.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 
 type Response = TypeOf<typeof WatchResponse>;
 type Create = Partial<TypeOf<typeof WatchCreateRequest>>;
@@ -216,7 +216,7 @@ afterEach(() => void vi.useRealTimers());
 
 test('each watch receives exactly the changes that it asked for, however slowly the client reads', async () => {
   const counts = { heard: 0, compacted: 0, waits: 0, progress: 0 };
-  for (let seed = 1; seed <= often(60); seed++) {
+  for (let seed = 1; seed <= scaleIterations(60); seed++) {
     const random = new Random(`etcd watches ${seed}`);
     const store = new Store();
     const model = new KvModel();
@@ -224,7 +224,7 @@ test('each watch receives exactly the changes that it asked for, however slowly 
     client.slowness = 5_000;
     const creates: (Create & { readonly start_revision: number })[] = [];
     for (let i = 0; i < 300; i++) {
-      const operation = drawOperation(random, model.revision);
+      const operation = generateOperation(random, model.revision);
       store.apply(operation);
       model.apply(operation);
       if (random.chance(0.1)) {
@@ -411,7 +411,7 @@ function receiveLikeGoClient(answers: readonly Response[]): ReadonlyMap<number, 
 
 test('no other response comes between the fragments of a revision', async () => {
   const counts = { fragments: 0, waits: 0, progress: 0 };
-  for (let seed = 1; seed <= often(40); seed++) {
+  for (let seed = 1; seed <= scaleIterations(40); seed++) {
     const random = new Random(`fragments ${seed}`);
     const store = new Store();
     for (let i = 10; i < 30; i++) store.put(`big/${i}`, MIB);
@@ -453,7 +453,7 @@ test('no other response comes between the fragments of a revision', async () => 
 describe('a watch', () => {
   test('fails when its node is partitioned, so that the client fails over', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
-    const leader = network.elected().id;
+    const leader = network.runUntilElected().id;
     const follower = (leader % 3) + 1;
     const client = new Client(network.host(follower).running);
     client.create(EVERYTHING);

@@ -6,7 +6,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { decodeRequest } from '../../../src/server/json-lines/codec.ts';
 import { JSON_DEPTH_MAX, JSON_VALUES_MAX, parseJson } from '../../../src/server/json-parser.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 
 /** Returns the error for `text` as "code: message", or undefined if the request is accepted. */
 function findRejection(text: string): string | undefined {
@@ -211,7 +211,7 @@ describe('decodeRequest() rejects', () => {
 describe('parseJson()', () => {
   test('agrees with JSON.parse on random texts, both intact and corrupted', () => {
     const random = new Random(20_260_101);
-    const rounds = often(10_000);
+    const rounds = scaleIterations(10_000);
     let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
       let text = JSON.stringify(randomValue(random, 0));

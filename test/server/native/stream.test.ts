@@ -18,7 +18,7 @@ import { type Request, type WatchEvent, createErrorReply } from '../../../src/ne
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { getOf } from '../../support/requests.ts';
+import { createGetRequest } from '../../support/requests.ts';
 import { StoreService } from '../etcd/store-service.ts';
 import { waitForServerClock } from '../server-clock.ts';
 
@@ -231,7 +231,7 @@ describe('a client costs a bounded amount of memory', () => {
   test('with responses that it does not read', async () => {
     const wire = await open({ writeStallMs: 100 });
     service.apply(createPut('k', 'v'.repeat(MIB)));
-    const call = wire.call('test').ask(getOf('k'), 500);
+    const call = wire.call('test').ask(createGetRequest('k'), 500);
     await until(() => service.requests.length > 0);
     wire.socket.pause();
     await until(() => server.connections === 0);
@@ -261,7 +261,7 @@ describe('a client that reads slowly', () => {
       await tick();
     }
     // Another connection is not delayed.
-    const other = more().call('test').ask(getOf('w1'));
+    const other = more().call('test').ask(createGetRequest('w1'));
     await until(() => other.heard.length === 1);
     call.stream.resume();
     const revisions = new Map<number, number[]>();

@@ -1,5 +1,5 @@
 /** Tests the parts of the scheduler in isolation: the queue, clocks, the network, disk damage and the run hash. */
-import { getOf } from '../../support/requests.ts';
+import { createGetRequest } from '../../support/requests.ts';
 import { latin1 } from '../../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
@@ -28,7 +28,9 @@ const CALM: LinkQuality = {
 const HEARTBEAT = ENVELOPES.encode([
   { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
 ]);
-const FORWARD = ENVELOPES.encode([{ kind: 'forward', id: 1, request: getOf(latin1(new Uint8Array([1]))) }]);
+const FORWARD = ENVELOPES.encode([
+  { kind: 'forward', id: 1, request: createGetRequest(latin1(new Uint8Array([1]))) },
+]);
 
 function createNetwork(quality: Partial<LinkQuality>): Network {
   return new Network({ nodes: NODES, seed: 'test', quality: { ...CALM, ...quality } });
@@ -103,7 +105,7 @@ describe('Network', () => {
     const net = createNetwork({ duplicate: 1 });
     const mixed = ENVELOPES.encode([
       { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
-      { kind: 'forward', id: 1, request: getOf(latin1(new Uint8Array([1]))) },
+      { kind: 'forward', id: 1, request: createGetRequest(latin1(new Uint8Array([1]))) },
     ]);
     const { arrivals } = net.send(1, 2, mixed, 0);
     expect(arrivals.map(({ bytes }) => bytes)).toEqual([mixed, HEARTBEAT]);

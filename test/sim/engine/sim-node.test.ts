@@ -1,5 +1,5 @@
 /** Tests a single simulated node, with the results of its calls and the effects of disk faults. */
-import { getOf, valueIn } from '../../support/requests.ts';
+import { createGetRequest, extractValue } from '../../support/requests.ts';
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
@@ -99,7 +99,7 @@ function set(key: string, value: string): Request {
 }
 
 function describeReply({ replies }: Up): string {
-  return valueIn(at(replies, 0).reply);
+  return extractValue(at(replies, 0).reply);
 }
 
 describe('SimNode', () => {
@@ -112,7 +112,7 @@ describe('SimNode', () => {
     expect(appended).toMatchObject([{ index: raft.last.index, term: raft.term }]);
     const idle = expectUp(rig.turn());
     expect(idle.seen).toMatchObject({ appended: [], cutAfter: undefined, stateHash });
-    expect(describeReply(expectUp(rig.turn([getOf('a')])))).toBe('1');
+    expect(describeReply(expectUp(rig.turn([createGetRequest('a')])))).toBe('1');
   });
 
   test('keeps acknowledged writes through a power cut that loses all unsynced data', () => {
@@ -121,7 +121,7 @@ describe('SimNode', () => {
     expectUp(rig.turn([set('a', '1')]));
     expect(rig.call({ kind: 'cutPower', mode: 'worst' })).toMatchObject({ kind: 'down', cause: 'requested' });
     rig.lead();
-    expect(describeReply(expectUp(rig.turn([getOf('a')])))).toBe('1');
+    expect(describeReply(expectUp(rig.turn([createGetRequest('a')])))).toBe('1');
   });
 
   test('reports its whole log in the first observation after a start', () => {

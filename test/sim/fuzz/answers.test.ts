@@ -1,7 +1,12 @@
 /**
  * Tests the checks of responses. Each request gets one response of the right kind, and a retried command gets the same response.
  */
-import { found, getOf, unmet, wrote } from '../../support/requests.ts';
+import {
+  createGetReply,
+  createGetRequest,
+  createUnmetReply,
+  createPutReply,
+} from '../../support/requests.ts';
 import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
@@ -19,7 +24,7 @@ function set(session?: readonly [id: number, seq: number, ackedBelow?: number]):
 
 /** Creates the response to a compare-and-set at index 5 that found this value instead of the expected one. */
 function createFailedCas(text: string): Reply {
-  return unmet(5, utf8(text));
+  return createUnmetReply(5, utf8(text));
 }
 
 /** Creates a checker that has seen these requests and responses in order, with ids counted from 1. */
@@ -34,21 +39,21 @@ function createChecker(...exchanges: readonly (readonly [Request, Reply])[]): Re
 
 describe('one response', () => {
   test('detects a second response', () => {
-    const judge = createChecker([set(), wrote(1)]);
-    expectViolation('one response', () => judge.replied(1, wrote(1)));
+    const judge = createChecker([set(), createPutReply(1)]);
+    expectViolation('one response', () => judge.replied(1, createPutReply(1)));
   });
 
   test('detects a response to a request that was lost in a crash', () => {
     const judge = createChecker();
     judge.submitted(1, set());
     judge.lost(1);
-    expectViolation('one response', () => judge.replied(1, wrote(1)));
+    expectViolation('one response', () => judge.replied(1, createPutReply(1)));
   });
 
   test('detects a response of the wrong kind, and accepts an error for any request', () => {
-    createChecker([getOf('k'), { kind: 'error', code: 'unavailable', message: '' }]);
-    expectViolation('one response', () => createChecker([getOf('k'), wrote(1)]));
-    expectViolation('one response', () => createChecker([set(), found(undefined)]));
+    createChecker([createGetRequest('k'), { kind: 'error', code: 'unavailable', message: '' }]);
+    expectViolation('one response', () => createChecker([createGetRequest('k'), createPutReply(1)]));
+    expectViolation('one response', () => createChecker([set(), createGetReply(undefined)]));
   });
 });
 
@@ -61,8 +66,10 @@ describe('classified errors', () => {
 
 describe('exactly once', () => {
   test('requires the same response to a retried command', () => {
-    createChecker([set([1, 1]), wrote(5)], [set([1, 1]), wrote(5)]);
-    expectViolation('exactly once', () => createChecker([set([1, 1]), wrote(5)], [set([1, 1]), wrote(6)]));
+    createChecker([set([1, 1]), createPutReply(5)], [set([1, 1]), createPutReply(5)]);
+    expectViolation('exactly once', () =>
+      createChecker([set([1, 1]), createPutReply(5)], [set([1, 1]), createPutReply(6)]),
+    );
   });
 
   test('compares responses byte by byte', () => {
@@ -74,13 +81,19 @@ describe('exactly once', () => {
   });
 
   test('detects two writes at one index', () => {
-    createChecker([set(), wrote(5)], [set(), wrote(6)]);
-    expectViolation('exactly once', () => createChecker([set(), wrote(5)], [set(), wrote(5)]));
-    expectViolation('exactly once', () => createChecker([set([1, 1]), wrote(5)], [set([1, 2]), wrote(5)]));
+    createChecker([set(), createPutReply(5)], [set(), createPutReply(6)]);
+    expectViolation('exactly once', () =>
+      createChecker([set(), createPutReply(5)], [set(), createPutReply(5)]),
+    );
+    expectViolation('exactly once', () =>
+      createChecker([set([1, 1]), createPutReply(5)], [set([1, 2]), createPutReply(5)]),
+    );
   });
 
   test('accepts a snapshot that ends at the index of a write', () => {
     const compact: Request = { kind: 'compact' };
-    expect(() => createChecker([set(), wrote(5)], [compact, { kind: 'ok', index: 5 }])).not.toThrow();
+    expect(() =>
+      createChecker([set(), createPutReply(5)], [compact, { kind: 'ok', index: 5 }]),
+    ).not.toThrow();
   });
 });

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { type CorpusEntry, failureOf, parseCorpus } from '../../support/corpus.ts';
+import { type CorpusEntry, replayEntry, parseCorpus } from '../../support/corpus.ts';
 
 /** When the code changes, a seed may produce a different run. One of this many following seeds must then catch the mutant. */
 const NEIGHBOURS = 12;
@@ -12,7 +12,7 @@ const TIMEOUT_MS = 60_000;
 /** Whether the seed, or one of the next few seeds, catches the mutant. */
 function isCaught(entry: CorpusEntry): boolean {
   for (let i = 0; i <= NEIGHBOURS; i++)
-    if (failureOf({ ...entry, seed: entry.seed + i }) !== undefined) return true;
+    if (replayEntry({ ...entry, seed: entry.seed + i }) !== undefined) return true;
   return false;
 }
 
@@ -21,7 +21,7 @@ const broken = corpus.filter((entry) => entry.broken !== undefined);
 
 test('the seeds without a mutant show no violation', { timeout: 2 * TIMEOUT_MS }, () => {
   for (const entry of corpus.filter((each) => each.broken === undefined))
-    expect(failureOf(entry), `${entry.profile} ${entry.seed}`).toBeUndefined();
+    expect(replayEntry(entry), `${entry.profile} ${entry.seed}`).toBeUndefined();
 });
 
 test.each(broken.map((entry) => [entry.broken, entry] as const))(

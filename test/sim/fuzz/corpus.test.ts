@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
-import { corpusLine, failureOf, parseCorpus } from '../../support/corpus.ts';
+import { formatCorpusEntry, replayEntry, parseCorpus } from '../../support/corpus.ts';
 
 const CORPUS = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
 /** A seed takes at most a second on an idle machine, but longer on a busy one. */
@@ -53,13 +53,13 @@ describe('the corpus', () => {
   test.each(named.filter(([name]) => !SLOW.has(name)))(
     'shows no violation: %s',
     (_, entry) => {
-      expect(failureOf(entry)).toBeUndefined();
+      expect(replayEntry(entry)).toBeUndefined();
     },
     TIMEOUT_MS,
   );
 
   test('parses what it formats, and rejects invalid entries', () => {
-    expect(parseCorpus(CORPUS.map(corpusLine).join('\n'))).toEqual(CORPUS);
+    expect(parseCorpus(CORPUS.map(formatCorpusEntry).join('\n'))).toEqual(CORPUS);
     expect(() => parseCorpus('{"profile":"core","seed":1.5,"showed":""}')).toThrow('line 1');
     expect(() => parseCorpus('{"profile":"none","seed":1,"showed":""}')).toThrow('line 1');
   });

@@ -1,5 +1,5 @@
 /** Tests the check of keys with a time to live, against a fake store that expires them when the test chooses. */
-import { found, wrote } from '../../support/requests.ts';
+import { createGetReply, createPutReply } from '../../support/requests.ts';
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { decodeKeyLeaseTtl } from '../../../src/kv/operation.ts';
@@ -21,7 +21,7 @@ function run(part: number): ReadonlyMap<string, number> {
     counts.set(request.kind, (counts.get(request.kind) ?? 0) + 1);
     if (request.kind === 'query' && request.query.kind === 'row') {
       const isThere = (endsMs.get(request.query.key) ?? 0) > nowMs;
-      return found(isThere ? new Uint8Array(1) : undefined);
+      return createGetReply(isThere ? new Uint8Array(1) : undefined);
     }
     const operation = decodeWriteOperation(request)?.operation;
     if (operation?.kind !== 'put') throw new Error('No put');
@@ -33,7 +33,7 @@ function run(part: number): ReadonlyMap<string, number> {
       return { kind: 'done', index: 1, result: refused };
     }
     endsMs.set(key, nowMs + (decodeKeyLeaseTtl(lease) ?? 0) * part);
-    return wrote(1, revision);
+    return createPutReply(1, revision);
   };
   const keys = new ExpiringKeys(new Random('expiring'), {
     clockSpread: 0.1,

@@ -1,7 +1,7 @@
 /** Runs new random seeds each time, and prints them in the test titles. The fixed seeds are in the corpus. */
 import { expect, test } from 'vitest';
 import { planCore } from '../../../src/sim/fuzz/core/plan.ts';
-import { failureOf } from '../../support/corpus.ts';
+import { replayEntry } from '../../support/corpus.ts';
 
 const FRESH = Math.floor(Math.random() * 2 ** 32);
 
@@ -23,7 +23,7 @@ test.each([
   { timeout: 120_000 },
   (profile, count) => {
     for (let seed = FRESH; seed < FRESH + count; seed++)
-      expect(failureOf({ profile, seed, showed: '' }), `seed ${seed}`).toBeUndefined();
+      expect(replayEntry({ profile, seed, showed: '' }), `seed ${seed}`).toBeUndefined();
   },
 );
 
@@ -31,5 +31,5 @@ test(`finds no violation where members change all the time: from ${FRESH} on`, {
   const seeds = Array.from({ length: 300 }, (_, i) => FRESH + i).filter(isTurnover);
   expect(seeds.length).toBeGreaterThan(10);
   for (const seed of seeds)
-    expect(failureOf({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();
+    expect(replayEntry({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();
 });

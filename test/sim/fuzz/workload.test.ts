@@ -3,7 +3,13 @@
  * chooses.
  */
 import { decodeCommand } from '../../../src/kv/command-codec.ts';
-import { deleted, found, rowOf, unmet, wrote } from '../../support/requests.ts';
+import {
+  createDeleteReply,
+  createGetReply,
+  createKeyValue,
+  createUnmetReply,
+  createPutReply,
+} from '../../support/requests.ts';
 import { describe, expect, test } from 'vitest';
 import { assert, unreachable } from '../../../src/lib/assert.ts';
 import { fromLatin1, latin1 } from '../../../src/lib/bytes.ts';
@@ -32,8 +38,8 @@ class Store {
   answer(request: Request): Reply {
     switch (request.kind) {
       case 'query': {
-        if (request.query.kind === 'row') return found(this.rows.get(request.query.key));
-        const rows = Array.from(this.rows, ([key, value]) => rowOf(key, value));
+        if (request.query.kind === 'row') return createGetReply(this.rows.get(request.query.key));
+        const rows = Array.from(this.rows, ([key, value]) => createKeyValue(key, value));
         const result = { kind: 'page', revision: 1, rows, more: false } as const;
         return { kind: 'read', index: this.index, result };
       }
@@ -63,13 +69,15 @@ class Store {
 
   #apply(operation: KvOperation): Reply {
     const index = (this.index += 1);
-    if (operation.kind === 'deleteRange') return deleted(index, this.rows.delete(operation.range.start));
+    if (operation.kind === 'deleteRange')
+      return createDeleteReply(index, this.rows.delete(operation.range.start));
     if (operation.kind !== 'put') throw new Error(`No client asks for ${operation.kind}`);
     const { key, value, onlyIf } = operation;
     const actual = this.rows.get(key);
-    if (onlyIf !== undefined && (actual && latin1(actual)) !== onlyIf.value) return unmet(index, actual);
+    if (onlyIf !== undefined && (actual && latin1(actual)) !== onlyIf.value)
+      return createUnmetReply(index, actual);
     this.rows.set(key, fromLatin1(value));
-    return wrote(index);
+    return createPutReply(index);
   }
 }
 
@@ -330,7 +338,7 @@ describe('a faulty store is detected', () => {
         if (getWrittenValue(request) === undefined)
           return { kind: 'error', code: 'unavailable', message: '' };
         harness.store.index += 1;
-        return wrote(harness.store.index);
+        return createPutReply(harness.store.index);
       }),
     );
   });
@@ -342,7 +350,7 @@ describe('a faulty store is detected', () => {
       createFaultyRun((harness, { request }) => {
         if (old.size === 0) for (const [key, value] of harness.store.rows) old.set(key, value);
         if (request.kind !== 'query' || request.query.kind !== 'row') return harness.store.answer(request);
-        return found(old.get(request.query.key));
+        return createGetReply(old.get(request.query.key));
       }),
     );
   });
@@ -367,7 +375,7 @@ describe('a faulty store is detected', () => {
         if (operation?.kind !== 'put' || operation.onlyIf === undefined) return harness.store.answer(request);
         harness.store.index += 1;
         const { value } = operation.onlyIf;
-        return unmet(harness.store.index, value === undefined ? undefined : fromLatin1(value));
+        return createUnmetReply(harness.store.index, value === undefined ? undefined : fromLatin1(value));
       }),
     );
   });

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 
 const LOOK_MS = 100;
 
@@ -60,9 +60,9 @@ async function sums({ spawn, client, settle }: Simulation): Promise<void> {
 }
 
 test('the signal of a lock is aborted before another process acquires the lock', async () => {
-  await simulate({ seeds: often(150) }, leaders);
+  await simulate({ seeds: scaleIterations(150) }, leaders);
 });
 
 test('a watch delivers each change once and in order, and transactions lose no update', async () => {
-  await simulate({ seeds: often(300) }, sums);
+  await simulate({ seeds: scaleIterations(300) }, sums);
 });

@@ -5,8 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
-import { often } from '../../support/often.ts';
-import { blocks, programOf } from '../../support/readme.ts';
+import { scaleIterations } from '../../support/often.ts';
+import { findBlocks, compileExample } from '../../support/readme.ts';
 
 const PAGE = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
 const MISTAKES = ['visits', 'leader', 'invoices', 'payments'];
@@ -15,9 +15,9 @@ const load = createRequire(import.meta.url);
 
 /** Runs the test in the code blocks with these marks. */
 async function play(marks: readonly string[], seeds: number): Promise<void> {
-  const code = ['common', ...marks].map((mark) => blocks(mark, PAGE)[0]).join('\n');
+  const code = ['common', ...marks].map((mark) => findBlocks(mark, PAGE)[0]).join('\n');
   const tests: (() => unknown)[] = [];
-  await programOf(code)({
+  await compileExample(code)({
     // The wrapper looks up `sleep` at each call, as an import would, and so gets the simulated version.
     sleep: (ms: number) => sleep(ms),
     OxideError,
@@ -39,11 +39,11 @@ function formatReport(error: unknown): string {
 
 test.each(MISTAKES)('%s: the bug is found, and reported as the guide shows', async (mark) => {
   const error: unknown = await play([mark], 100).catch((reason: unknown) => reason);
-  expect(`${formatReport(error)}\n`).toBe(blocks(mark, PAGE)[1]);
+  expect(`${formatReport(error)}\n`).toBe(findBlocks(mark, PAGE)[1]);
 });
 
 test.each(MISTAKES)('%s: the fix passes', async (mark) => {
-  await play([mark, `${mark}-repaired`], often(100));
+  await play([mark, `${mark}-repaired`], scaleIterations(100));
 });
 
 test('HTTP handlers can be simulated', async () => {

@@ -3,11 +3,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
-import { often } from '../../support/often.ts';
-import { blocks, programOf } from '../../support/readme.ts';
+import { scaleIterations } from '../../support/often.ts';
+import { findBlocks, compileExample } from '../../support/readme.ts';
 
 const [lead, configure, schedule] = ['lead', 'config', 'cron'].map((mark) => {
-  const program = programOf(blocks(mark).join(''));
+  const program = compileExample(findBlocks(mark).join(''));
   return (given: object): unknown => program({ connect, sleep, console, ...given });
 });
 
@@ -91,5 +91,5 @@ test.each([
   ['each run of a job happens once', jobs],
   ['what is sold is as much as there was', orders],
 ])('%s', async (_, story) => {
-  await simulate({ seeds: often(150) }, story);
+  await simulate({ seeds: scaleIterations(150) }, story);
 });

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 
 const ENDPOINTS = 'a:9001+b:9001';
 const ACCOUNTS = ['ann', 'bob', 'cleo', 'dora'];
@@ -41,5 +41,5 @@ async function balances({ spawn, settle }: Simulation): Promise<void> {
 }
 
 test('transfers between clusters preserve the total balance, whichever process dies', async () => {
-  await simulate({ seeds: often(150) }, balances);
+  await simulate({ seeds: scaleIterations(150) }, balances);
 });

@@ -8,7 +8,7 @@ import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { compile } from '../../../src/sim/linearizability/moves.ts';
 import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 import { MIXED, type HistoryParams, SMALL, generateCorrectHistory, script } from './history-script.ts';
 
 describe('checkHistory() accepts', () => {
@@ -264,7 +264,7 @@ describe('checkHistory() agrees with trying every order', () => {
     ],
     ['of seven operations at once', { ...SMALL, operations: 7, processes: 7, values: 3 }, 700],
   ])('%s', (_, shape, most) => {
-    const count = often(most);
+    const count = scaleIterations(most);
     let bad = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`${seed}`);
@@ -284,7 +284,7 @@ describe('checkHistory() agrees with trying every order', () => {
   });
 
   test('rejects the suffix of a history only if no initial state fits it', () => {
-    const count = often(1500);
+    const count = scaleIterations(1500);
     let [bad, caught] = [0, 0];
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`open ${seed}`);
@@ -316,7 +316,7 @@ describe('checkHistory() agrees with trying every order', () => {
       values: 0,
       share: { set: 0.4, delete: 0, cas: 0, txn: 0, unknown: 0.1, fail: 0 },
     };
-    const count = often(1500);
+    const count = scaleIterations(1500);
     let bad = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`register ${seed}`);
@@ -347,14 +347,14 @@ describe('checkHistory() on runs of a correct store', () => {
     ['with many unknown operations', { ...MIXED, share: { ...MIXED.share, unknown: 0.2 } }],
     ['with transactions and scans', { ...MIXED, keys: 4, share: { ...MIXED.share, txn: 0.3 } }],
   ])('accepts all %s', (_, shape) => {
-    for (let seed = 1; seed <= often(200); seed++) {
+    for (let seed = 1; seed <= scaleIterations(200); seed++) {
       const verdict = checkHistory(generateCorrectHistory(new Random(`correct ${seed}`), shape));
       expect(verdict.kind, `seed ${seed}: ${JSON.stringify(verdict, bigintText)}`).toBe('linearizable');
     }
   });
 
   test('detects a stale read', () => {
-    const count = often(60);
+    const count = scaleIterations(60);
     let tried = 0;
     for (let seed = 1; seed <= count; seed++) {
       const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED);
@@ -370,7 +370,7 @@ describe('checkHistory() on runs of a correct store', () => {
   });
 
   test('detects a lost write', () => {
-    const count = often(200);
+    const count = scaleIterations(200);
     let caught = 0;
     for (let seed = 1; seed <= count; seed++) {
       const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED);

@@ -10,7 +10,7 @@ import {
   HistoryError,
   HistoryReader,
 } from '../../../src/sim/linearizability/history.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 import { type HistoryParams, generateCorrectHistory, script } from './history-script.ts';
 import { formatHistory, parseHistory } from '../../support/history.ts';
 
@@ -199,7 +199,7 @@ test('parseHistory() throws only HistoryError for any input', () => {
     '\n',
     '9',
   ];
-  const seedCount = often(30_000);
+  const seedCount = scaleIterations(30_000);
   let refused = 0;
   for (let seed = 1; seed <= seedCount; seed++) {
     const random = new Random(seed);

@@ -11,8 +11,8 @@ import { decide, search } from '../../../src/sim/linearizability/search.ts';
 import { FailedConfigurations } from '../../../src/sim/linearizability/search-state.ts';
 import { type Suspect, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
-import { often } from '../../support/often.ts';
-import { leastWorkMs } from '../../support/work.ts';
+import { scaleIterations } from '../../support/often.ts';
+import { measureMinCpuMs } from '../../support/work.ts';
 import { MIXED, type HistoryParams, SMALL, generateCorrectHistory, script } from './history-script.ts';
 
 describe('checkHistory() within limits', () => {
@@ -85,7 +85,7 @@ describe('checkHistory() finishes in time', () => {
       ),
     ).flat();
     const judge = (): void => expect(checkHistory(history)).toEqual({ kind: 'linearizable' });
-    expect(leastWorkMs(limitMs, () => judge)).toBeLessThan(limitMs);
+    expect(measureMinCpuMs(limitMs, () => judge)).toBeLessThan(limitMs);
   });
 });
 
@@ -100,7 +100,7 @@ describe('shrinking', () => {
       one: { ...SMALL, operations: 12 },
       two: { ...SMALL, keys: 2 },
     })) {
-      for (let seed = 1; seed <= often(300); seed++) {
+      for (let seed = 1; seed <= scaleIterations(300); seed++) {
         const history = generateCorrectHistory(new Random(`${name} ${seed}`), shape);
         const suspects = history.map((original) => ({ original, weaker: original }));
         for (const { start, end } of history) {

@@ -2,7 +2,7 @@
  * Tests that responses are checked as they arrive, in bounded memory, and that writes of other programs cause no false
  * violations.
  */
-import { wrote } from '../../support/requests.ts';
+import { createPutReply } from '../../support/requests.ts';
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
@@ -13,8 +13,8 @@ import { createRequestListener } from '../../../src/sim/time-travel/visits.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { generateCorrectHistory, MIXED, script } from '../linearizability/history-script.ts';
-import { often } from '../../support/often.ts';
-import { leastWorkMs } from '../../support/work.ts';
+import { scaleIterations } from '../../support/often.ts';
+import { measureMinCpuMs } from '../../support/work.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
@@ -69,7 +69,7 @@ describe('the verdict', () => {
 
 describe('a long history', () => {
   test('has no violation for a correct store, and still reveals a late contradiction', () => {
-    for (let seed = 1; seed <= often(40); seed++) {
+    for (let seed = 1; seed <= scaleIterations(40); seed++) {
       const random = new Random(`long ${seed}`);
       const operations = generateCorrectHistory(random, {
         ...MIXED,
@@ -86,7 +86,7 @@ describe('a long history', () => {
   });
 
   test('is checked quickly after heavy load, even without a majority', () => {
-    const ms = leastWorkMs(50, () => {
+    const ms = measureMinCpuMs(50, () => {
       const history = newHistory();
       for (let i = 0; i < 20_000; i++) {
         const write = { kind: 'set', key: `k${i % 5}`, value: `${i}` } as const;
@@ -109,7 +109,7 @@ describe('requests of external clients', () => {
   test('explain the values that the user reads', () => {
     const history = newHistory();
     play(history, script('1 set k red 0-1'));
-    createRequestListener(history)(set('blue'))(wrote(2));
+    createRequestListener(history)(set('blue'))(createPutReply(2));
     play(history, script('1 get k blue 0-1'));
     expect(history.verdict).toEqual({ answerCount: 3, contradiction: undefined, unsure: [] });
   });
@@ -119,7 +119,7 @@ describe('requests of external clients', () => {
     const visit = createRequestListener(history);
     visit(set('red'))('lost');
     play(history, script('1 get k red 0-1 \n 1 set k blue 2-3'));
-    visit(set('red'))(wrote(2));
+    visit(set('red'))(createPutReply(2));
     play(history, script('1 get k blue 0-1'));
     expect(history.verdict.contradiction).toBeUndefined();
   });
@@ -129,7 +129,7 @@ describe('requests of external clients', () => {
     const visit = createRequestListener(history);
     visit(set('red'))({ kind: 'error', code: 'not_leader', message: '' });
     play(history, script('1 set k blue 2-3'));
-    visit(set('red'))(wrote(2));
+    visit(set('red'))(createPutReply(2));
     play(history, script('1 get k red 0-1'));
     expect(history.verdict.contradiction).toBeUndefined();
   });

@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cli } from '../../cli/processes.ts';
-import { freePorts } from '../../support/ports.ts';
-import { ROOT, blocks, pageAt, run } from '../../support/readme.ts';
+import { findFreePorts } from '../../support/ports.ts';
+import { ROOT, findBlocks, readPage, run } from '../../support/readme.ts';
 import { requirePrograms, skipBecause } from '../../support/requirements.ts';
 
 const SOURCE = 'test/sim/script/etcd-clients.go';
@@ -34,14 +34,14 @@ let server: Cli;
 
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-clients-'));
-  address = `127.0.0.1:${await freePorts(1)}`;
+  address = `127.0.0.1:${await findFreePorts(1)}`;
   const words = [
     join(ROOT, 'dist/bin/oxide-etcd.js'),
     `--listen-client-urls=http://${address}`,
     '--log-outputs=stdout',
   ];
   server = new Cli(words, { program: process.execPath });
-  await server.printed(/ready to serve client requests/);
+  await server.waitForOutput(/ready to serve client requests/);
 }, 60_000);
 
 afterAll(async () => {
@@ -53,7 +53,7 @@ test(
   'the shell sessions in the guide print the documented output',
   requirePrograms('etcdctl', 'curl'),
   async () => {
-    const steps = blocks('etcd').join('').split(/^\$ /m).slice(1);
+    const steps = findBlocks('etcd').join('').split(/^\$ /m).slice(1);
     expect(steps.length).toBeGreaterThan(15);
     for (const step of steps) {
       const [command = '', ...lines] = step.split('\n');
@@ -67,8 +67,9 @@ test(
 const unindent = (code: string): string => code.replaceAll(/^\t+/gm, '');
 
 test('the Go excerpts in the guide match the test programs', () => {
-  expect(blocks('excerpt')).not.toEqual([]);
-  for (const excerpt of blocks('excerpt')) expect(unindent(pageAt(SOURCE))).toContain(unindent(excerpt));
+  expect(findBlocks('excerpt')).not.toEqual([]);
+  for (const excerpt of findBlocks('excerpt'))
+    expect(unindent(readPage(SOURCE))).toContain(unindent(excerpt));
 });
 
 /** Runs the test of one version of a program with a key of its own, and returns the verdict. */

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { TestStore } from '../../../src/sim/script/test-server.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
-import { packageOf } from '../../support/npm-packages.ts';
+import { installPackage } from '../../support/npm-packages.ts';
 
 /** The part of the `etcd3` API that these tests use. */
 interface Etcd3 {
@@ -29,7 +29,7 @@ interface Watcher {
   once(event: 'put', hear: (row: { readonly value: Buffer }) => void): void;
 }
 
-const folder = packageOf('etcd3', '1.1.2');
+const folder = installPackage('etcd3', '1.1.2');
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- as declared above
 const { Etcd3: Client } = createRequire(join(folder, 'package.json'))(folder) as {
   readonly Etcd3: new (options: { readonly hosts: readonly string[] }) => Etcd3;

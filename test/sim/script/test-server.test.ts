@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { TestStore } from '../../../src/sim/script/test-server.ts';
-import { blocks } from '../../support/readme.ts';
+import { findBlocks } from '../../support/readme.ts';
 import { until } from '../../cluster/support.ts';
 import { GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
 
@@ -106,7 +106,7 @@ test('names the line that is invalid or has failed, and rejects commands from we
 });
 
 test('the commands in the README can be executed', async () => {
-  const scripts = blocks('tests')
+  const scripts = findBlocks('tests')
     .join('')
     .matchAll(/curl -d '([^']+)' localhost:2379\/do/g);
   const shown = Array.from(scripts, ([, script = '']) => script);

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { afterEach, describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../../src/cluster/cluster.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { runHere } from '../../cli/fake-context.ts';
+import { runInProcess } from '../../cli/fake-context.ts';
 import { until } from '../../cluster/support.ts';
 
 const folders: string[] = [];
@@ -31,7 +31,7 @@ async function startCluster(options: Partial<VirtualClusterOptions>): Promise<Vi
 }
 
 async function inspect(path: string): Promise<string> {
-  const { out, err } = await runHere(['inspect', path, '--verify']);
+  const { out, err } = await runInProcess(['inspect', path, '--verify']);
   return out + err;
 }
 

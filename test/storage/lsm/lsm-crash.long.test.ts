@@ -9,16 +9,16 @@ import type { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import type { LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import {
   type Contents,
-  contentsOf,
+  readContents,
   deliver,
-  identityOf,
+  getSourceIdentity,
   openSource,
-  partsOf,
+  readParts,
   save,
-  verdictOf,
+  verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { often, tryMore } from '../../support/often.ts';
-import { ModelEngine, VersionWriter, answersOf, workOut } from '../../support/version-model.ts';
+import { scaleIterations, useMoreIterations } from '../../support/often.ts';
+import { ModelEngine, VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
   ManualCompactor,
@@ -32,7 +32,7 @@ import {
 } from './lsm-support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
-tryMore();
+useMoreIterations();
 
 const OPTIONS: LsmOptions = {
   ...TINY,
@@ -59,7 +59,7 @@ const BASE: ReadonlyMap<string, string> = (() => {
   for (let round = 0; round < 3; round++) {
     writeRound([store.engine], round);
     save(store, { index: round, term: 1 }, [`state ${round}`]);
-    if (round === 1) workOut(store.engine);
+    if (round === 1) finishWork(store.engine);
   }
   store.close();
   return captureImage(fs);
@@ -89,7 +89,7 @@ const SENDER: LsmStore = (() => {
   for (let round = 0; round < 3; round++) {
     writeRound([store.engine], 10 + round);
     save(store, { index: 7 + round, term: 2 }, [`sent ${round}`]);
-    workOut(store.engine);
+    finishWork(store.engine);
   }
   return store;
 })();
@@ -105,19 +105,19 @@ const SCENARIOS: readonly Scenario[] = [
     run: (store) => {
       writeRound([store.engine], 3);
       save(store, { index: 3, term: 1 }, ['state 3']);
-      workOut(store.engine);
+      finishWork(store.engine);
     },
   },
   {
     name: 'receiving and installing',
     run: (store) => {
       const source = openSource(SENDER);
-      const incoming = store.receive(identityOf(SENDER, source));
-      for (const [offset, bytes] of partsOf(source)) incoming.write(offset, bytes);
+      const incoming = store.receive(getSourceIdentity(SENDER, source));
+      for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
       source.close();
-      expect(verdictOf(incoming)).toBe('whole');
+      expect(verifyIncoming(incoming)).toBe('whole');
       store.install(incoming);
-      workOut(store.engine);
+      finishWork(store.engine);
     },
   },
 ];
@@ -140,12 +140,12 @@ function recoverCached(fs: CrashFileSystem): Contents {
 /** Opens the store twice, and checks that no file is missing or left over. */
 function recover(fs: CrashFileSystem): Contents {
   const store = openStore(fs, OPTIONS);
-  const contents = contentsOf(store);
+  const contents = readContents(store);
   store.close();
   expectFilesMatchManifest(fs);
   const image = captureImage(fs);
   const again = openStore(fs, OPTIONS);
-  expect(JSON.stringify(contentsOf(again))).toBe(JSON.stringify(contents));
+  expect(JSON.stringify(readContents(again))).toBe(JSON.stringify(contents));
   again.close();
   expect(captureImage(fs)).toEqual(image);
   expect(fs.openFiles).toBe(0);
@@ -162,7 +162,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     const fs = createBaseDisk();
     const store = openStore(fs, OPTIONS);
     run(store);
-    const contents = contentsOf(store);
+    const contents = readContents(store);
     store.close();
     return { contents, calls: fs.calls };
   })();
@@ -171,7 +171,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
   const put = (() => {
     const store = openStore(createBaseDisk(), OPTIONS);
     writeRound([store.engine], 3);
-    return contentsOf(store);
+    return readContents(store);
   })();
 
   test('a power cut at any call leaves the old state or the new one, with no missing or leftover files', () => {
@@ -226,7 +226,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       fs.intercept = undefined;
       if (store !== undefined) {
         // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
-        const answers = answersOf(store.engine).join();
+        const answers = collectResults(store.engine).join();
         const isRight = [old, put, after.contents].some((state) => state.answers.join() === answers);
         if (!isRight || (isDone && answers !== after.contents.answers.join()))
           expect.fail(`call ${n}: wrong answers`);
@@ -263,8 +263,8 @@ function runRandomOperations(seed: string): {
   const count = { restarts: 0, installs: 0, checks: 0 };
 
   const check = (): void => {
-    const mine = answersOf(store.engine).join('\n');
-    if (mine !== answersOf(model).join('\n')) expect(mine, seed).toBe(answersOf(model).join('\n'));
+    const mine = collectResults(store.engine).join('\n');
+    if (mine !== collectResults(model).join('\n')) expect(mine, seed).toBe(collectResults(model).join('\n'));
     count.checks += 1;
   };
   const reopen = (disk: CrashFileSystem): void => {
@@ -301,10 +301,10 @@ function runRandomOperations(seed: string): {
       const disk = newDisk();
       const other = openStore(disk, randomOptions(random));
       const source = openSource(store);
-      const incoming = other.receive(identityOf(store, source));
-      deliver(incoming, partsOf(source), random);
+      const incoming = other.receive(getSourceIdentity(store, source));
+      deliver(incoming, readParts(source), random);
       source.close();
-      expect(verdictOf(incoming)).toBe('whole');
+      expect(verifyIncoming(incoming)).toBe('whole');
       other.install(incoming);
       other.close();
       count.installs += 1;
@@ -323,7 +323,7 @@ test('a tree that is closed before it commits a background compaction leaves no 
 test('a tree answers reads like the model throughout random operations', () => {
   const fresh = Date.now() % 1_000_000;
   const total = { restarts: 0, installs: 0, checks: 0 };
-  const lives = often(80);
+  const lives = scaleIterations(80);
   for (let i = 0; i < lives; i++) {
     const seed = i < 60 ? `life/${i}` : `fresh/${fresh + i}`;
     try {

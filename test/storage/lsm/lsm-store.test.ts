@@ -7,9 +7,16 @@ import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../../src/storage/lsm/file-names.ts';
 import { findManifest } from '../../../src/storage/lsm/manifest.ts';
-import { contentsOf, save } from '../../support/checkpoints.ts';
-import { stride } from '../../support/often.ts';
-import { ModelEngine, NOW, VersionWriter, answersOf, shown, workOut } from '../../support/version-model.ts';
+import { readContents, save } from '../../support/checkpoints.ts';
+import { getStride } from '../../support/often.ts';
+import {
+  ModelEngine,
+  NOW,
+  VersionWriter,
+  collectResults,
+  formatVersion,
+  finishWork,
+} from '../../support/version-model.ts';
 import {
   DIRECTORY,
   ManualCompactor,
@@ -37,23 +44,25 @@ describe('LsmStore', () => {
     expect(sizes[2]?.bytes).toBeLessThanOrEqual(TINY.level1Bytes * TINY.levelFactor);
     expect(compactionsDone).toBeGreaterThan(10);
     expect([flushesDone, compacting]).toEqual([20, undefined]);
-    expect(answersOf(store.engine)).toEqual(answersOf(model));
+    expect(collectResults(store.engine)).toEqual(collectResults(model));
     for (let key = 0; key < 1000; key += 7) {
       const name = `key${String(key).padStart(5, '0')}`;
       for (const revision of [300, 600, 1000, NOW])
-        expect(shown(store.engine.get(name, revision))).toBe(shown(model.get(name, revision)));
+        expect(formatVersion(store.engine.get(name, revision))).toBe(
+          formatVersion(model.get(name, revision)),
+        );
     }
   });
 
   test('the directory matches the manifest, and reopening changes nothing', () => {
     const { fs, store } = createFilledStore();
-    const before = contentsOf(store);
+    const before = readContents(store);
     store.close();
     expectFilesMatchManifest(fs);
     const image = captureImage(fs);
     for (let i = 0; i < 3; i++) {
       const again = openStore(fs);
-      expect(contentsOf(again)).toEqual(before);
+      expect(readContents(again)).toEqual(before);
       again.close();
       expect(captureImage(fs)).toEqual(image);
     }
@@ -150,7 +159,7 @@ describe('LsmStore', () => {
     store.close();
     const name = fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
     const bytes = fs.peek(`${DIRECTORY}/${name}`);
-    for (let bit = 0; bit < bytes.length * 8; bit += stride()) {
+    for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
       const flipped = bytes.slice();
       flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       fs.poke(`${DIRECTORY}/${name}`, flipped);
@@ -190,7 +199,7 @@ function createCompactedStore(shouldSave: boolean) {
   store.engine.compact(writer.revision);
   if (shouldSave) save(store, { index: index + 2, term: 1 });
   const before = versions();
-  workOut(store.engine);
+  finishWork(store.engine);
   return { fs, store, writer, model, before, versions };
 }
 
@@ -203,10 +212,10 @@ describe('history', () => {
       writer.put(`zz${i}`, utf8('x'));
       save(store, { index: 100 + i, term: 1 });
     }
-    workOut(store.engine);
+    finishWork(store.engine);
     const alive = [...model.scan(ALL_KEYS, NOW)];
     expect(versions()).toBe(alive.length);
-    expect(answersOf(store.engine, writer.revision)).toEqual(answersOf(model, writer.revision));
+    expect(collectResults(store.engine, writer.revision)).toEqual(collectResults(model, writer.revision));
     store.close();
     expectFilesMatchManifest(fs);
   });
@@ -214,9 +223,9 @@ describe('history', () => {
   test('is kept until a checkpoint with the new horizon is durable, because a restart may read it again', () => {
     const { store, fs, before, versions } = createCompactedStore(false);
     expect(versions()).toBe(before);
-    const answers = answersOf(store.engine);
+    const answers = collectResults(store.engine);
     store.close();
-    expect(answersOf(openStore(fs).engine)).toEqual(answers);
+    expect(collectResults(openStore(fs).engine)).toEqual(answers);
   });
 
   test('is dropped from a memtable during its flush if it is below the horizon', () => {
@@ -266,7 +275,7 @@ describe('back-pressure', () => {
     const [full, ...slower] = seen;
     expect([full, store.engine.pressurePercent]).toEqual([100, 100]);
     expect(slower, 'with one table of level 0, with two, …').toEqual([0, 0, 0, 0, 25]);
-    workOut(store.engine);
+    finishWork(store.engine);
     expect(store.engine.pressurePercent).toBe(0);
   });
 
@@ -276,7 +285,7 @@ describe('back-pressure', () => {
     const model = new ModelEngine();
     const writer = new VersionWriter([store.engine, model]);
     writeRandomVersions(writer, new Random('a'), { count: 100 });
-    const atBegin = answersOf(store.engine);
+    const atBegin = collectResults(store.engine);
     const checkpoint = store.begin({ index: 1, term: 1 }, ['x']);
     expect(getLsmStats(store).flushingBytes).toBeGreaterThan(0);
     expect(store.newest).toBeUndefined();
@@ -284,8 +293,8 @@ describe('back-pressure', () => {
     expect(getLsmStats(store).memtableBytes).toBeGreaterThanOrEqual(2 * TINY.memtableBytesMax);
     expect(store.newest?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
-    expect(answersOf(store.engine)).toEqual(answersOf(model));
-    expect(answersOf(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(atBegin);
+    expect(collectResults(store.engine)).toEqual(collectResults(model));
+    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(atBegin);
   });
 
   test('when a flush that a put forced fails, the put succeeds and the checkpoint writer throws the error', () => {
@@ -301,10 +310,10 @@ describe('back-pressure', () => {
     expect(() => checkpoint.advance()).toThrow(StorageError);
     expect(() => checkpoint.advance()).toThrow(StorageError);
     expect([store.isDue, store.engine.pressurePercent]).toEqual([true, 100]);
-    expect(answersOf(store.engine)).toEqual(answersOf(model));
+    expect(collectResults(store.engine)).toEqual(collectResults(model));
     save(store, { index: 2, term: 1 });
     expect(getLsmStats(store)).toMatchObject({ memtableBytes: 0, flushingBytes: 0 });
-    expect(answersOf(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(answersOf(model));
+    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(collectResults(model));
   });
 
   test('puts must come in revision order, even across flushes and restarts', () => {
@@ -340,12 +349,12 @@ describe('compaction', () => {
     for (let i = 0; i < 63; i++) expect(store.engine.work()).toBe(false);
     // Reading the history sorts it on disk, which needs free space.
     fs.capacityBytes = Infinity;
-    expect(answersOf(store.engine)).toEqual(answersOf(model));
+    expect(collectResults(store.engine)).toEqual(collectResults(model));
     const done = getLsmStats(store).compactionsDone;
     for (let i = 0; i < 200; i++) store.engine.work();
     expect(getLsmStats(store).compactionsDone).toBeGreaterThan(done);
     expect(countTablesPerLevel(store)[0]).toBe(0);
-    expect(answersOf(store.engine)).toEqual(answersOf(model));
+    expect(collectResults(store.engine)).toEqual(collectResults(model));
     store.close();
     expectFilesMatchManifest(fs);
   });
@@ -368,8 +377,8 @@ describe('compaction', () => {
       `Cannot compact table ${Number(victim.slice(0, 6))}: .*"${DIRECTORY}/${victim}" at offset 0`,
     );
     for (let i = 0; i < 2; i++) {
-      expect(() => workOut(again.engine)).toThrow(CorruptionError);
-      expect(() => workOut(again.engine)).toThrow(broken);
+      expect(() => finishWork(again.engine)).toThrow(CorruptionError);
+      expect(() => finishWork(again.engine)).toThrow(broken);
     }
     expect(fs.list(DIRECTORY)).toEqual(before);
   });
@@ -377,16 +386,16 @@ describe('compaction', () => {
   test('an iterator keeps the tables that it reads until it ends', () => {
     const { fs, store, writer, model, random, index } = createFilledStore();
     const revision = writer.revision;
-    const expected = Array.from(model.scan(ALL_KEYS, revision), shown);
+    const expected = Array.from(model.scan(ALL_KEYS, revision), formatVersion);
     const open = store.engine.scan(ALL_KEYS, revision);
     const first = open.next();
     for (let i = 1; i < 10; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       save(store, { index: index + i, term: 1 });
-      workOut(store.engine);
+      finishWork(store.engine);
     }
     const held = fs.list(DIRECTORY).length;
-    expect([shown(first.value), ...Array.from(open, shown)]).toEqual(expected);
+    expect([formatVersion(first.value), ...Array.from(open, formatVersion)]).toEqual(expected);
     expect(fs.list(DIRECTORY).length).toBeLessThan(held);
     store.close();
     expectFilesMatchManifest(fs);
@@ -399,7 +408,7 @@ describe('compaction', () => {
     for (let i = 1; i <= 20; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       save(store, { index: index + i, term: 1 });
-      workOut(store.engine);
+      finishWork(store.engine);
     }
     const tables = countTablesPerLevel(store).reduce((sum, count) => sum + count, 0);
     const added = fs.list(DIRECTORY).filter((name) => !atFirst.includes(name));
@@ -426,7 +435,7 @@ describe('compaction', () => {
     expect([store.engine.work(), countTablesPerLevel(store)[0]]).toEqual([false, 4]);
     compactor.finish();
     expect([store.engine.work(), countTablesPerLevel(store)[0]]).toEqual([true, 2]);
-    expect(answersOf(store.engine)).toEqual(answersOf(model));
+    expect(collectResults(store.engine)).toEqual(collectResults(model));
     store.close();
     expectFilesMatchManifest(fs);
   });
@@ -447,8 +456,8 @@ describe('compaction', () => {
       else store.close();
       compactor.finish();
       if (kind === 'install') {
-        workOut(store.engine);
-        expect(contentsOf(store)).toEqual(contentsOf(other));
+        finishWork(store.engine);
+        expect(readContents(store)).toEqual(readContents(other));
         store.close();
       }
       expectFilesMatchManifest(fs);
@@ -475,12 +484,12 @@ describe('compaction', () => {
     for (let index = 3; index < 8; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
       save(store, { index, term: 1 });
-      workOut(store.engine);
+      finishWork(store.engine);
     }
-    const last = contentsOf(store);
+    const last = readContents(store);
     store.close();
     const again = openStore(fs);
-    expect(contentsOf(again)).toEqual(last);
+    expect(readContents(again)).toEqual(last);
     again.close();
     expectFilesMatchManifest(fs);
   });

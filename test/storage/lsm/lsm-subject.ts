@@ -13,7 +13,7 @@ export function createSubject(random: Random, isBackground: boolean): EngineSubj
   let writer: CheckpointWriter | undefined;
   return {
     engine: store.engine,
-    disturb: () => {
+    doBackgroundWork: () => {
       if (random.chance(0.5)) compactor?.finish();
       if (writer !== undefined && random.chance(0.1)) {
         writer.abort();

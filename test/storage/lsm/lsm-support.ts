@@ -14,9 +14,16 @@ import {
   type TableMeta,
 } from '../../../src/storage/lsm/table-format.ts';
 import type { EngineStats } from '../../../src/storage/version-engine.ts';
-import { deliver, identityOf, openSource, partsOf, save, verdictOf } from '../../support/checkpoints.ts';
-import { tidied } from '../../support/tidied.ts';
-import { ModelEngine, VersionWriter, workOut } from '../../support/version-model.ts';
+import {
+  deliver,
+  getSourceIdentity,
+  openSource,
+  readParts,
+  save,
+  verifyIncoming,
+} from '../../support/checkpoints.ts';
+import { tidyStore } from '../../support/tidied.ts';
+import { ModelEngine, VersionWriter, finishWork } from '../../support/version-model.ts';
 
 export const DIRECTORY = 'data/lsm';
 
@@ -59,7 +66,7 @@ export function newDisk(): CrashFileSystem {
 }
 
 export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY, compactor?: Compactor): LsmStore {
-  return tidied(openWithOrphans(fs, options, compactor));
+  return tidyStore(openWithOrphans(fs, options, compactor));
 }
 
 /** Opens a store without removing its orphans, as a node does before it has checked the store against the log. */
@@ -186,7 +193,7 @@ export function createFilledStore(
   for (let index = 1; index <= rounds; index++) {
     writeRandomVersions(writer, random, { count: 60, keys });
     save(store, { index, term: 1 }, [`state ${index}`]);
-    workOut(store.engine);
+    finishWork(store.engine);
   }
   return { fs, store, model, writer, random, index: rounds };
 }
@@ -194,9 +201,9 @@ export function createFilledStore(
 /** Sends a checkpoint and installs it. */
 export function install(from: LsmStore, to: LsmStore): void {
   const source = openSource(from);
-  const incoming = to.receive(identityOf(from, source));
-  deliver(incoming, partsOf(source), new Random('way'));
+  const incoming = to.receive(getSourceIdentity(from, source));
+  deliver(incoming, readParts(source), new Random('way'));
   source.close();
-  expect(verdictOf(incoming)).toBe('whole');
+  expect(verifyIncoming(incoming)).toBe('whole');
   to.install(incoming);
 }

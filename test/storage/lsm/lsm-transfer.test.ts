@@ -3,15 +3,15 @@ import { describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
-  contentsOf,
+  readContents,
   deliver,
-  identityOf,
+  getSourceIdentity,
   openSource,
-  partsOf,
+  readParts,
   save,
-  verdictOf,
+  verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { VersionWriter, answersOf, workOut } from '../../support/version-model.ts';
+import { VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
   TINY,
@@ -29,10 +29,10 @@ describe('sending and receiving', () => {
     const from = createFilledStore(TINY, { rounds: 12, keys: 1000 }).store;
     const { fs, store } = createFilledStore(TINY, { rounds: 5 });
     const source = openSource(from);
-    const incoming = store.receive(identityOf(from, source));
-    deliver(incoming, partsOf(source), new Random(1));
+    const incoming = store.receive(getSourceIdentity(from, source));
+    deliver(incoming, readParts(source), new Random(1));
     source.close();
-    expect(verdictOf(incoming)).toBe('whole');
+    expect(verifyIncoming(incoming)).toBe('whole');
     const written: string[] = [];
     fs.intercept = ({ kind, path }) => {
       if (kind === 'write' || kind === 'rename') written.push(`${kind} ${path.replace(/\d+/, 'n')}`);
@@ -46,7 +46,7 @@ describe('sending and receiving', () => {
       'rename data/lsm/CURRENT',
     ]);
     expect(countTablesPerLevel(store)).toEqual(countTablesPerLevel(from));
-    expect(contentsOf(store)).toEqual(contentsOf(from));
+    expect(readContents(store)).toEqual(readContents(from));
     store.close();
     expectFilesMatchManifest(fs);
   });
@@ -54,7 +54,7 @@ describe('sending and receiving', () => {
   test('a source reads nothing up front, and detects damage before it sends the bytes', () => {
     const { fs, store } = createFilledStore();
     const right = openSource(store);
-    const whole = Buffer.concat(partsOf(right).map(([, bytes]) => bytes));
+    const whole = Buffer.concat(readParts(right).map(([, bytes]) => bytes));
     right.close();
     const reads = { count: 0 };
     fs.intercept = ({ kind }) => {
@@ -72,7 +72,7 @@ describe('sending and receiving', () => {
     let error: unknown;
     let sent = 0;
     try {
-      for (const [offset, part] of partsOf(source)) {
+      for (const [offset, part] of readParts(source)) {
         expect(Buffer.compare(part, whole.subarray(offset, offset + part.length))).toBe(0);
         sent += part.length;
       }
@@ -92,7 +92,7 @@ describe('sending and receiving', () => {
       if (kind === 'read') reads.push(path);
       return undefined;
     };
-    const whole = Buffer.concat(partsOf(source).map(([, bytes]) => bytes));
+    const whole = Buffer.concat(readParts(source).map(([, bytes]) => bytes));
     fs.intercept = undefined;
     expect(reads.length).toBeGreaterThan(5);
     expect(new Set(reads).size).toBe(reads.length);
@@ -110,13 +110,13 @@ describe('sending and receiving', () => {
   test('a source does not send bytes that have changed since they were verified', () => {
     const { fs, store } = createFilledStore(TINY, { rounds: 12, keys: 1000 });
     const source = openSource(store);
-    partsOf(source);
+    readParts(source);
     const victim = fs.list(DIRECTORY).find((name) => name.endsWith('.sst')) ?? expect.fail();
     const path = `${DIRECTORY}/${victim}`;
     const bytes = fs.peek(path).slice();
     bytes[100] = (bytes[100] ?? 0) ^ 1;
     fs.poke(path, bytes);
-    expect(() => partsOf(source)).toThrow(
+    expect(() => readParts(source)).toThrow(
       `Cannot send "${path}": the bytes from 0 on have changed since they were verified`,
     );
     source.close();
@@ -128,8 +128,8 @@ describe('sending and receiving', () => {
     const source = openSource(from);
     const fs = newDisk();
     const store = openStore(fs);
-    const incoming = store.receive(identityOf(from, source));
-    const [[, first] = expect.fail(), ...rest] = partsOf(source);
+    const incoming = store.receive(getSourceIdentity(from, source));
+    const [[, first] = expect.fail(), ...rest] = readParts(source);
     expect(first.length).toBeGreaterThan(40);
     for (let offset = 0; offset < first.length; offset += 15) {
       expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.header'))).toEqual([]);
@@ -138,9 +138,9 @@ describe('sending and receiving', () => {
     }
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.header'))).toHaveLength(1);
     for (const part of rest) incoming.write(...part);
-    expect(verdictOf(incoming)).toBe('whole');
+    expect(verifyIncoming(incoming)).toBe('whole');
     store.install(incoming);
-    expect(contentsOf(store)).toEqual(contentsOf(from));
+    expect(readContents(store)).toEqual(readContents(from));
   });
 
   test.each([
@@ -153,8 +153,8 @@ describe('sending and receiving', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const before = fs.list(DIRECTORY);
-    const incoming = store.receive(identityOf(from, source));
-    const parts = partsOf(source).map(
+    const incoming = store.receive(getSourceIdentity(from, source));
+    const parts = readParts(source).map(
       ([offset, bytes], i) => [offset, i === 0 ? spoil(bytes.slice()) : bytes] as const,
     );
     for (const [offset, bytes] of parts) incoming.write(offset, bytes);
@@ -169,15 +169,15 @@ describe('sending and receiving', () => {
     const { fs, store } = createFilledStore(TINY, { rounds: 2 });
     const source = openSource(from);
     const before = new Set(fs.list(DIRECTORY));
-    const incoming = store.receive(identityOf(from, source));
-    deliver(incoming, partsOf(source), new Random(1));
+    const incoming = store.receive(getSourceIdentity(from, source));
+    deliver(incoming, readParts(source), new Random(1));
     const arrived = fs.list(DIRECTORY).filter((name) => !before.has(name) && name.endsWith('.sst'));
     expect(arrived.length).toBe(countTablesPerLevel(from).reduce((sum, count) => sum + count, 0));
     const victim = `${DIRECTORY}/${arrived[1] ?? ''}`;
     const bytes = fs.peek(victim);
     bytes[5] = (bytes[5] ?? 0) ^ 1;
     fs.poke(victim, bytes);
-    expect(verdictOf(incoming)).toBe('damaged');
+    expect(verifyIncoming(incoming)).toBe('damaged');
     incoming.discard();
     expect(new Set(fs.list(DIRECTORY))).toEqual(before);
   });
@@ -185,11 +185,11 @@ describe('sending and receiving', () => {
   test('a complete transfer survives a restart, and only its last file is received again', () => {
     const from = createFilledStore(TINY, { rounds: 12, keys: 1000 }).store;
     const source = openSource(from);
-    const identity = identityOf(from, source);
+    const identity = getSourceIdentity(from, source);
     const fs = newDisk();
     let store = openStore(fs);
     const incoming = store.receive(identity);
-    for (const [offset, bytes] of partsOf(source)) incoming.write(offset, bytes);
+    for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
     store.close();
     const numbered = (): number => fs.list(DIRECTORY).filter((name) => name.endsWith('.sst')).length;
     const arrived = numbered();
@@ -200,10 +200,10 @@ describe('sending and receiving', () => {
     expect(numbered()).toBe(arrived + 1);
     const again = store.receive(identity);
     expect(again.received).toBeGreaterThan(0.8 * identity.totalBytes);
-    for (const [offset, bytes] of partsOf(source)) again.write(offset, bytes);
-    expect(verdictOf(again)).toBe('whole');
+    for (const [offset, bytes] of readParts(source)) again.write(offset, bytes);
+    expect(verifyIncoming(again)).toBe('whole');
     store.install(again);
-    expect(contentsOf(store)).toEqual(contentsOf(from));
+    expect(readContents(store)).toEqual(readContents(from));
     store.close();
     expectFilesMatchManifest(fs);
   });
@@ -212,8 +212,8 @@ describe('sending and receiving', () => {
     const { store: from, fs: fromDisk } = createFilledStore(TINY, { rounds: 5 });
     const source = openSource(from);
     const { fs, store } = createFilledStore(TINY, { rounds: 4 });
-    const incoming = store.receive(identityOf(from, source));
-    for (const [offset, bytes] of partsOf(source)) incoming.write(offset, bytes);
+    const incoming = store.receive(getSourceIdentity(from, source));
+    for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
     incoming.close();
     save(store, { index: 5, term: 1 });
     store.close();
@@ -229,10 +229,10 @@ describe('sending and receiving', () => {
     for (let i = 1; i < 8; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       save(store, { index: index + i, term: 1 });
-      workOut(store.engine);
+      finishWork(store.engine);
     }
     const held = fs.list(DIRECTORY).length;
-    partsOf(source);
+    readParts(source);
     source.close();
     expect(fs.list(DIRECTORY).length).toBeLessThan(held);
     store.close();
@@ -244,14 +244,14 @@ describe('sending and receiving', () => {
     const source = openSource(store);
     writeRandomVersions(writer, random, { count: 60 });
     save(store, { index: index + 1, term: 1 });
-    workOut(store.engine);
-    const last = contentsOf(store);
+    finishWork(store.engine);
+    const last = readContents(store);
     store.close();
     const held = fs.list(DIRECTORY);
     source.close();
     expect(fs.list(DIRECTORY)).toEqual(held);
     const again = openStore(fs);
-    expect(contentsOf(again)).toEqual(last);
+    expect(readContents(again)).toEqual(last);
     again.close();
     expect(fs.list(DIRECTORY).length).toBeLessThan(held.length);
     expectFilesMatchManifest(fs);
@@ -264,10 +264,10 @@ describe('sending and receiving', () => {
       // Versions that are not in a checkpoint would be lost in the restart.
       save(store, { index: index + 1, term: 1 });
       const source = openSource(from);
-      const incoming = store.receive(identityOf(from, source));
-      for (const [offset, bytes] of partsOf(source)) incoming.write(offset, bytes);
+      const incoming = store.receive(getSourceIdentity(from, source));
+      for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
       source.close();
-      expect(verdictOf(incoming)).toBe('whole');
+      expect(verifyIncoming(incoming)).toBe('whole');
       fs.intercept = nthCall(fs.calls + n, { kind: 'error', errno: 'EIO' });
       let isInstalled = true;
       try {
@@ -277,11 +277,11 @@ describe('sending and receiving', () => {
         isInstalled = false;
       }
       fs.intercept = undefined;
-      expect(answersOf(store.engine)).toEqual(answersOf(isInstalled ? from.engine : model));
+      expect(collectResults(store.engine)).toEqual(collectResults(isInstalled ? from.engine : model));
       store.close();
-      const found = answersOf(openStore(fs.crash(new Random(n), 'worst')).engine);
-      if (isInstalled) expect(found).toEqual(answersOf(from.engine));
-      else expect([answersOf(model), answersOf(from.engine)]).toContainEqual(found);
+      const found = collectResults(openStore(fs.crash(new Random(n), 'worst')).engine);
+      if (isInstalled) expect(found).toEqual(collectResults(from.engine));
+      else expect([collectResults(model), collectResults(from.engine)]).toContainEqual(found);
     }
   });
 });

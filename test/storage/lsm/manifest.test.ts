@@ -17,7 +17,7 @@ import {
   parseEdit,
 } from '../../../src/storage/lsm/tree-state.ts';
 import { RecordEncoder, hex32 } from '../../../src/storage/wal/record.ts';
-import { often, stride } from '../../support/often.ts';
+import { scaleIterations, getStride } from '../../support/often.ts';
 import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
@@ -227,7 +227,7 @@ describe('Manifest, damaged', () => {
     let found = 0;
     let harmless = 0;
     for (const [name, bytes] of files) {
-      for (let bit = 0; bit < bytes.length * 8; bit += stride()) {
+      for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
         const flipped = bytes.slice();
         flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7));
         const fs = createDisk(new Map([...files, [name, flipped]]));
@@ -242,8 +242,8 @@ describe('Manifest, damaged', () => {
       }
     }
     // The last mark proves that the edit before it was durable, but nothing proves that for the mark itself.
-    expect(harmless).toBeLessThanOrEqual(often(15 * 8));
-    expect(found).toBeGreaterThan(often(5000));
+    expect(harmless).toBeLessThanOrEqual(scaleIterations(15 * 8));
+    expect(found).toBeGreaterThan(scaleIterations(5000));
   });
 
   test('a manifest truncated at any length yields a complete earlier state, or is reported as damaged', () => {

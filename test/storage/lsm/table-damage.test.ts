@@ -9,7 +9,7 @@ import type { TableMeta } from '../../../src/storage/lsm/table-format.ts';
 import { FOOTER_BYTES } from '../../../src/storage/lsm/table-writer.ts';
 import { Table } from '../../../src/storage/lsm/table.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
-import { stride } from '../../support/often.ts';
+import { getStride } from '../../support/often.ts';
 import { randomBelow, newDirectory, put, randomVersions, writeVersions } from './table-support.ts';
 
 const PATH = 'tables/000001.sst';
@@ -119,7 +119,7 @@ describe('a damaged table', () => {
     const bytes = whole.bytes.slice();
     const missed: number[] = [];
     const lies: number[] = [];
-    for (let bit = 0; bit < bytes.length * 8; bit += stride()) {
+    for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
       const byte = bytes[bit >> 3] ?? 0;
       bytes[bit >> 3] = byte ^ (1 << (bit & 7));
       if (!(catchError(() => createTable(bytes, whole.meta).verify()) instanceof CorruptionError))

@@ -6,7 +6,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, Intercept } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
-import { often } from '../../support/often.ts';
+import { scaleIterations } from '../../support/often.ts';
 import { newDisk, openWal, put, recoverTexts, texts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
@@ -185,7 +185,7 @@ describe('Wal, power cut at every call', () => {
   });
 
   test('an interrupted recovery finds the same records the next time', () => {
-    for (let seed = 0; seed < often(50); seed++) {
+    for (let seed = 0; seed < scaleIterations(50); seed++) {
       const torn = (): CrashFileSystem => {
         const fs = twoBatches();
         const { wal } = openWal(fs);
@@ -344,7 +344,7 @@ describe('Wal, random power cuts and failed syncs', () => {
   test('every recovery finds all synced records in order, and truncated records never reappear', () => {
     let cuts = 0;
     let torn = 0;
-    const lives = often(300);
+    const lives = scaleIterations(300);
     for (let seed = 0; seed < lives; seed++) {
       const torture = new Torture(`torture/${seed}`);
       torture.run(12);

@@ -12,7 +12,7 @@ import { SAFETY_HOOKS } from '../../../../src/node/safety-hooks.ts';
 import { type Entry, makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
-import { often } from '../../../support/often.ts';
+import { scaleIterations } from '../../../support/often.ts';
 
 /** The node is the only voter, so everything on its disk may be committed. */
 const initialConfig = bootstrapConfig([1]);
@@ -103,7 +103,7 @@ function play(seed: string, duties = SAFETY_HOOKS): void {
 
 describe('the model of the log', () => {
   it('matches the real log after every write and every power cut', () => {
-    for (let seed = 1; seed <= often(100); seed++) play(`real log ${seed}`);
+    for (let seed = 1; seed <= scaleIterations(100); seed++) play(`real log ${seed}`);
   });
 
   it.each(['cuts-only-in-memory', 'never-syncs'])(
@@ -181,7 +181,7 @@ describe('runLog()', () => {
     'is deterministic, and finds no violation in correct cores with correct logs',
     { timeout: 180_000 },
     () => {
-      for (let seed = 1; seed <= often(30); seed++) {
+      for (let seed = 1; seed <= scaleIterations(30); seed++) {
         const { report, failure } = runLog({ seed }, mutantRegistry);
         expect(failure, `seed ${seed}`).toBeUndefined();
         if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
