@@ -1,6 +1,6 @@
 /** Tests the output and exit codes of `oxide-kv lesson`. Its checks are tested in test/demo/lessons. */
 import { expect, test } from 'vitest';
-import { levelIn } from '../../src/demo/lessons/level-link.ts';
+import { parseLevelAddress } from '../../src/demo/lessons/level-link.ts';
 import { runInProcess } from './fake-context.ts';
 
 const LEVEL = `# Away with n1
@@ -53,7 +53,7 @@ test('link prints a link that contains the level, and rejects a file that is not
   const { code, out } = await runInProcess(['lesson', 'link', '-'], { stdin: LEVEL });
   expect(code).toBe(0);
   const [, address = ''] = out.trimEnd().split('#');
-  expect((await levelIn(address)).title).toBe('Away with n1');
+  expect((await parseLevelAddress(address)).title).toBe('Away with n1');
   const wrong = await runInProcess(['lesson', 'link', '-'], { stdin: LEVEL.replace('# goal', '# gaol') });
   expect(wrong).toMatchObject({ code: 64, out: '' });
   expect(wrong.err).toContain('line 5: There is no header "gaol": did you mean "goal"?');

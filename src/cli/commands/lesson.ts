@@ -36,16 +36,16 @@ export const command: CliCommand = {
     if (path === '')
       throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
     if (verb !== undefined) checkAction(args, verb, 2, ['host', 'port', 'name']);
-    const { readLevel } = await import('../../demo/lessons/level.ts');
+    const { parseLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(
       'level',
       path,
-      (text) => ({ level: readLevel(text), source: text }),
+      (text) => ({ level: parseLevel(text), source: text }),
       context,
     );
     if (verb === CHECK) return await check(level, args.has('json'), context);
-    const { levelAddress } = await import('../../demo/lessons/level-link.ts');
-    const fragment = await levelAddress(source);
+    const { createLevelAddress } = await import('../../demo/lessons/level-link.ts');
+    const fragment = await createLevelAddress(source);
     if (verb === undefined) return await servePage(args, context, fragment);
     const link = `oxide-kv.html#${fragment}`;
     if (args.has('json')) context.out.json({ link });

@@ -1,9 +1,9 @@
 /** The progress that learners' browsers report to the classroom server, and the counts that the teacher sees. */
-import { FREE, PLACES } from './address.ts';
+import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './address.ts';
 
 /** The progress of one learner. Steps of the tour and levels are identified by their names in links. */
 export interface Report {
-  /** The step or level that is open, or {@link FREE} for anything else. */
+  /** The step or level that is open, or {@link FREE_PLAY_NAME} for anything else. */
   readonly place: string;
   readonly solved: readonly string[];
   /** Maps the name of each step that has a question to the key of the answer that the learner chose. */
@@ -27,8 +27,8 @@ export const LEARNERS_MAX = 1000;
 
 /** Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. Only built-in steps and levels are included. */
 export function encodeReport({ place, solved, answers }: Report): string {
-  const query = new URLSearchParams({ place: PLACES.has(place) ? place : FREE });
-  for (const name of solved) if (PLACES.has(name)) query.append('solved', name);
+  const query = new URLSearchParams({ place: LESSONS_BY_NAME.has(place) ? place : FREE_PLAY_NAME });
+  for (const name of solved) if (LESSONS_BY_NAME.has(name)) query.append('solved', name);
   for (const [name, key] of answers) if (isChoice(name, key)) query.append('answer', `${name}:${key}`);
   return query.toString();
 }
@@ -43,12 +43,14 @@ export function parseReport(query: URLSearchParams): Report | undefined {
     if (!isChoice(name, key)) return undefined;
     answers.set(name, key);
   }
-  const isValid = (place === FREE || PLACES.has(place)) && solved.every((name) => PLACES.has(name));
+  const isValid =
+    (place === FREE_PLAY_NAME || LESSONS_BY_NAME.has(place)) &&
+    solved.every((name) => LESSONS_BY_NAME.has(name));
   return isValid ? { place, solved, answers } : undefined;
 }
 
 function isChoice(name: string, key: string): boolean {
-  return PLACES.get(name)?.question?.choices.has(key) ?? false;
+  return LESSONS_BY_NAME.get(name)?.question?.choices.has(key) ?? false;
 }
 
 /**

@@ -20,7 +20,7 @@ export interface Question {
 }
 
 /** A page of the tour or a level. It describes an initial state of a cluster, and the goals to reach from that state. */
-export interface Position extends RunSetup {
+export interface LessonSetup extends RunSetup {
   /** The name of the lesson in links, such as `tour-7` or `figure-8`. */
   readonly name: string;
   readonly title: string;
@@ -54,25 +54,25 @@ export function createQuestion(text: string, ...choices: readonly string[]): Que
 }
 
 /** Starts the run of a lesson, and plays its prelude. `perform` executes the actions of the prelude, which cannot be undone. */
-export async function takePosition(
-  position: Position,
-  stage: Executor,
-  perform: (act: Action, stage: Executor) => Promise<unknown> = performAction,
+export async function startLesson(
+  lesson: LessonSetup,
+  executor: Executor,
+  perform: (action: Action, executor: Executor) => Promise<unknown> = performAction,
 ): Promise<void> {
-  await stage.time.restart({ ...position, isTraced: true });
-  stage.resume();
-  for (const line of position.before) {
-    const act = resolveLeader(actIn(line), stage.cluster.view().leader);
-    await waitForNextLine(act, perform(act, stage));
+  await executor.time.restart({ ...lesson, isTraced: true });
+  executor.resume();
+  for (const line of lesson.before) {
+    const action = resolveLeader(parseAction(line), executor.cluster.view().leader);
+    await waitForNextLine(action, perform(action, executor));
   }
 }
 
-export function goalsOf({ goals }: Pick<Position, 'goals'>): readonly Condition[] {
+export function parseGoals({ goals }: Pick<LessonSetup, 'goals'>): readonly Condition[] {
   return goals.map((goal) => defined(parseCondition(goal), `condition "${goal}"`));
 }
 
 /** Parses a line that is known to be a valid command. */
-export function actIn(line: string): Action {
+export function parseAction(line: string): Action {
   const parsed = parseCommand(line);
   return defined(parsed.kind === 'ok' ? parsed.action : undefined, `command "${line}"`);
 }

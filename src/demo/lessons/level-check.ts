@@ -5,9 +5,9 @@
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { matchesCommand } from '../../sim/script/commands.ts';
-import { actIn, goalsOf } from './lesson.ts';
-import { type Level, isAct } from './level.ts';
-import { type Played, explainMismatch, playLevel } from './level-play.ts';
+import { parseAction, parseGoals } from './lesson.ts';
+import { type Level, isAction } from './level.ts';
+import { type PlayResult, explainMismatch, playLevel } from './level-play.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 
 /** The result of one check, in a sentence. */
@@ -24,86 +24,86 @@ const HINT_CHARACTERS_MAX = 160;
 const RETRY_MS_MAX = 40_000;
 
 /** Checks a level. Each finding is yielded as soon as it is known, because playing the level takes a noticeable time. */
-export async function* checkLevel(level: Level, stage: Executor): AsyncGenerator<LevelFinding> {
+export async function* checkLevel(level: Level, executor: Executor): AsyncGenerator<LevelFinding> {
   const { lineNumbers, before, solution, tries } = level;
   yield* checkLengths(level);
   try {
     yield* checkTools(level, solution, lineNumbers.solution);
-    const played = await playLevel(level, solution, stage);
-    const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, stage) : [];
-    await waitForOutcomes(played.outcomes, stage);
-    const [setupFailure] = describeFailures(played.outcomes, before, lineNumbers.before);
+    const result = await playLevel(level, solution, executor);
+    const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, executor) : [];
+    await waitForOutcomes(result.outcomes, executor);
+    const [setupFailure] = describeFailures(result.outcomes, before, lineNumbers.before);
     if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
     const problems = [
-      ...describeFailures(played.outcomes.slice(before.length), solution, lineNumbers.solution),
+      ...describeFailures(result.outcomes.slice(before.length), solution, lineNumbers.solution),
       ...unmetGoals,
     ];
     for (const problem of problems) yield { isGood: false, text: `The solution fails: ${problem}` };
     // If the solution itself does not work, checking its variants would prove nothing.
     if (solution.length > 0 && problems.length === 0) {
-      yield { isGood: true, text: `The solution ${describeOutcome(played)}` };
-      yield* checkVariants(level, stage);
+      yield { isGood: true, text: `The solution ${describeOutcome(result)}` };
+      yield* checkVariants(level, executor);
     }
-    for (const [i, { acts }] of tries.entries())
-      yield* checkTry(level, acts, at(lineNumbers.tries, i), stage);
+    for (const [i, { actions }] of tries.entries())
+      yield* checkWrongAttempt(level, actions, at(lineNumbers.tries, i), executor);
   } catch (error) {
     if (!(error instanceof OxideError)) throw error;
     yield { isGood: false, text: `The level cannot be played: ${error.message}` };
   }
 }
 
-async function* checkVariants(level: Level, stage: Executor): AsyncGenerator<LevelFinding> {
+async function* checkVariants(level: Level, executor: Executor): AsyncGenerator<LevelFinding> {
   const { broken, ...withAllRules } = level;
   const { solution, lineNumbers } = level;
   if (broken !== undefined)
     yield expectUnsolved(
       `With the rule on (without "${broken}"), the solution`,
-      await playLevel(withAllRules, solution, stage),
+      await playLevel(withAllRules, solution, executor),
     );
   for (const [i, text] of solution.entries()) {
-    if (!isAct(text)) continue;
-    const played = await playLevel(level, solution.toSpliced(i, 1), stage);
-    yield expectUnsolved(`Without "${text}" (line ${lineNumbers.solution[i]}), the solution`, played);
+    if (!isAction(text)) continue;
+    const result = await playLevel(level, solution.toSpliced(i, 1), executor);
+    yield expectUnsolved(`Without "${text}" (line ${lineNumbers.solution[i]}), the solution`, result);
   }
 }
 
-async function* checkTry(
+async function* checkWrongAttempt(
   level: Level,
-  acts: readonly string[],
+  actions: readonly string[],
   line: number,
-  stage: Executor,
+  executor: Executor,
 ): AsyncGenerator<LevelFinding> {
-  const lines = acts.map(() => line);
-  yield* checkTools(level, acts, lines);
-  const played = await playLevel(level, acts, stage);
-  const outcomes = played.outcomes.slice(level.before.length);
+  const lines = actions.map(() => line);
+  yield* checkTools(level, actions, lines);
+  const result = await playLevel(level, actions, executor);
+  const outcomes = result.outcomes.slice(level.before.length);
   // A wrong attempt may send a request that never gets a response, so the outcomes are awaited only if it contains a `change`
   // action.
-  if (acts.some((text) => actIn(text).kind === 'change')) await waitForOutcomes(outcomes, stage);
-  for (const text of describeFailures(outcomes, acts, lines)) yield { isGood: false, text };
-  yield expectUnsolved(`The try "${acts.join('; ')}" (line ${line})`, played);
+  if (actions.some((text) => parseAction(text).kind === 'change')) await waitForOutcomes(outcomes, executor);
+  for (const text of describeFailures(outcomes, actions, lines)) yield { isGood: false, text };
+  yield expectUnsolved(`The try "${actions.join('; ')}" (line ${line})`, result);
 }
 
 /**
  * Lets time run until no outcome is pending. A rejection is final only when the client stops retrying, which may be long after
  * the last line.
  */
-async function waitForOutcomes(outcomes: Played['outcomes'], { time }: Executor): Promise<void> {
+async function waitForOutcomes(outcomes: PlayResult['outcomes'], { time }: Executor): Promise<void> {
   const isDone = (): boolean => !outcomes.some(({ isPending }) => isPending);
   if (!isDone()) await time.runFor(RETRY_MS_MAX, isDone);
 }
 
-function expectUnsolved(subject: string, played: Played): LevelFinding {
-  return { isGood: played.evidence === undefined, text: `${subject} ${describeOutcome(played)}` };
+function expectUnsolved(subject: string, result: PlayResult): LevelFinding {
+  return { isGood: result.evidence === undefined, text: `${subject} ${describeOutcome(result)}` };
 }
 
-function describeOutcome({ evidence, tookMs }: Played): string {
+function describeOutcome({ evidence, tookMs }: PlayResult): string {
   if (evidence === undefined) return 'does not solve the level';
   return `solves the level after ${Math.round(tookMs)} ms: ${evidence.join('; ')}`;
 }
 
 function describeFailures(
-  outcomes: Played['outcomes'],
+  outcomes: PlayResult['outcomes'],
   commands: readonly string[],
   lines: readonly number[],
 ): readonly string[] {
@@ -113,9 +113,9 @@ function describeFailures(
   });
 }
 
-function describeUnmetGoals(level: Level, stage: Executor): readonly string[] {
-  return goalsOf(level).flatMap((goal, i) => {
-    const why = explainMismatch(goal, stage);
+function describeUnmetGoals(level: Level, executor: Executor): readonly string[] {
+  return parseGoals(level).flatMap((goal, i) => {
+    const why = explainMismatch(goal, executor);
     return why === undefined
       ? []
       : `goal "${goal.text}" (line ${at(level.lineNumbers.goals, i)}) is not met: ${why}`;
@@ -138,6 +138,6 @@ function* checkTools(
   lines: readonly number[],
 ): Generator<LevelFinding> {
   for (const [i, text] of commands.entries())
-    if (isAct(text) && !tools.some((tool) => matchesCommand(tool, text)))
+    if (isAction(text) && !tools.some((tool) => matchesCommand(tool, text)))
       yield { isGood: false, text: `line ${lines[i]}: "${text}": "# tools" does not offer this command` };
 }

@@ -1,36 +1,36 @@
 /** Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. */
-import { type Level, CHARACTERS_MAX, readLevel } from './level.ts';
+import { type Level, CHARACTERS_MAX, parseLevel } from './level.ts';
 import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
 
-const MARK = 'level=';
+const PREFIX = 'level=';
 /** A UTF-16 unit takes at most three bytes in UTF-8. */
 const BYTES_MAX = 3 * CHARACTERS_MAX;
 /** Deflate hardly makes a text longer, and base64 takes four characters for three bytes. */
 const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
 /** Returns the URL fragment, without the `#`, that contains the text of a valid level. */
-export async function levelAddress(source: string): Promise<string> {
-  return MARK + (await packBytes(utf8(source)));
+export async function createLevelAddress(source: string): Promise<string> {
+  return PREFIX + (await packBytes(utf8(source)));
 }
 
 /** Whether a URL fragment contains a level, rather than the name of a built-in lesson. */
 export function isLevelAddress(address: string): boolean {
-  return address.startsWith(MARK);
+  return address.startsWith(PREFIX);
 }
 
 /**
  * Parses the level in an untrusted URL fragment.
  * @throws OxideError that names the first invalid line
  */
-export async function levelIn(address: string): Promise<Level> {
-  const text = address.slice(MARK.length);
+export async function parseLevelAddress(address: string): Promise<Level> {
+  const text = address.slice(PREFIX.length);
   const isPacked = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);
   const source = isPacked ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
   if (source === undefined) throwBadRequest('The level in this link is incomplete or too long');
   try {
-    return readLevel(source);
+    return parseLevel(source);
   } catch (error) {
     return throwBadRequest(`Cannot read the level in this link, ${getErrorMessage(error)}`);
   }

@@ -5,13 +5,13 @@ import { type Action, formatAction, resolveLeader, performAction } from '../../s
 import type { Condition } from '../../sim/script/conditions.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import { waitForNextLine } from '../../sim/script/script.ts';
-import { actIn, goalsOf, takePosition } from './lesson.ts';
+import { parseAction, parseGoals, startLesson } from './lesson.ts';
 import type { Level } from './level.ts';
 
 /** Time keeps running for this long after the last action, so that the action can take effect. */
-const AFTER_MS = 3000;
+const SETTLE_MS = 3000;
 
-export interface Played {
+export interface PlayResult {
   /** The evidence that each goal was met, or undefined if the level was not solved. */
   readonly evidence: readonly string[] | undefined;
   /** The virtual time that has passed since the end of the prelude. */
@@ -33,43 +33,49 @@ interface Outcome {
  * Plays script lines until the level is solved or the lines end. A failed line does not stop the run, just as it would not stop a
  * learner.
  */
-export async function playLevel(level: Level, lines: readonly string[], stage: Executor): Promise<Played> {
+export async function playLevel(
+  level: Level,
+  lines: readonly string[],
+  executor: Executor,
+): Promise<PlayResult> {
   // If a script waits for a rejection, or a level has one as its goal, a rejected request is intended and is not a failure.
   const mayReject = [...level.goals, ...level.before, ...lines].some((text) =>
     /^(?:run until )?refused\b/.test(text),
   );
   const outcomes: Outcome[] = [];
-  const play = async (line: string, perform: (act: Action) => Promise<unknown>): Promise<void> => {
+  const play = async (line: string, perform: (action: Action) => Promise<unknown>): Promise<void> => {
     const outcome: Outcome = { isPending: true };
     outcomes.push(outcome);
-    const act = actIn(line);
-    const ended = attempt(act, stage, perform, mayReject);
+    const action = parseAction(line);
+    const ended = tryAction(action, executor, perform, mayReject);
     await waitForNextLine(
-      act,
+      action,
       ended.then((failure) => Object.assign(outcome, { isPending: false, failure })),
     );
   };
-  await takePosition({ ...level, before: [] }, stage);
-  for (const line of level.before) await play(line, (act) => performAction(act, stage));
-  const goals = goalsOf(level);
-  if (stage.evidence(goals) !== undefined)
+  await startLesson({ ...level, before: [] }, executor);
+  for (const line of level.before) await play(line, (action) => performAction(action, executor));
+  const goals = parseGoals(level);
+  if (executor.evidence(goals) !== undefined)
     throw new OxideError(
       'bad_request',
       `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the learner does anything`,
     );
-  const startMs = stage.clock.nowMs();
-  for (const line of [...lines, `run ${AFTER_MS}ms`]) {
-    await play(line, (act) => (act.kind === 'runFor' ? wait(act, goals, stage) : stage.perform(act)));
-    if (stage.evidence(goals) !== undefined) break;
+  const startMs = executor.clock.nowMs();
+  for (const line of [...lines, `run ${SETTLE_MS}ms`]) {
+    await play(line, (action) =>
+      action.kind === 'runFor' ? wait(action, goals, executor) : executor.perform(action),
+    );
+    if (executor.evidence(goals) !== undefined) break;
   }
-  return { evidence: stage.evidence(goals), tookMs: stage.clock.nowMs() - startMs, outcomes };
+  return { evidence: executor.evidence(goals), tookMs: executor.clock.nowMs() - startMs, outcomes };
 }
 
 /** Describes the state of the cluster in which a condition does not hold. Returns undefined if it holds. */
-export function explainMismatch(condition: Condition, stage: Executor): string | undefined {
-  const found = stage.mismatch(condition);
+export function explainMismatch(condition: Condition, executor: Executor): string | undefined {
+  const found = executor.mismatch(condition);
   if (found === undefined) return undefined;
-  const { leader, term } = stage.cluster.view();
+  const { leader, term } = executor.cluster.view();
   return found === `leader n${leader}` ? `n${leader} leads term ${term}` : `found ${found}`;
 }
 
@@ -77,35 +83,35 @@ export function explainMismatch(condition: Condition, stage: Executor): string |
 async function wait(
   { ms, until }: Action<'runFor'>,
   goals: readonly Condition[],
-  stage: Executor,
+  executor: Executor,
 ): Promise<void> {
   const isDone = (): boolean =>
-    goals.every((goal) => stage.holds(goal)) || (until !== undefined && stage.holds(until));
-  if (!(await stage.time.runFor(ms, isDone)) && until !== undefined)
-    throw new ExpectationFailure(`after ${ms} ms, ${explainMismatch(until, stage)}`);
+    goals.every((goal) => executor.holds(goal)) || (until !== undefined && executor.holds(until));
+  if (!(await executor.time.runFor(ms, isDone)) && until !== undefined)
+    throw new ExpectationFailure(`after ${ms} ms, ${explainMismatch(until, executor)}`);
 }
 
 /**
  * Executes an action and waits for its end. Returns the reason if it fails. A request whose outcome is unknown has not failed.
  */
-async function attempt(
-  act: Action,
-  stage: Executor,
-  perform: (act: Action) => Promise<unknown>,
+async function tryAction(
+  action: Action,
+  executor: Executor,
+  perform: (action: Action) => Promise<unknown>,
   mayReject: boolean,
 ): Promise<string | undefined> {
-  const { leader, nodes } = stage.cluster.view();
+  const { leader, nodes } = executor.cluster.view();
   // In a request, only `via` names a node, because a value may look like a node's name. A wait may name a node that is still
   // being added.
-  const names = formatAction(act).match(act.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
+  const names = formatAction(action).match(action.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
   const missing = names?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
-  if (missing !== undefined && act.kind !== 'runFor') return `there is no ${missing}`;
+  if (missing !== undefined && action.kind !== 'runFor') return `there is no ${missing}`;
   try {
-    await perform(resolveLeader(act, leader));
+    await perform(resolveLeader(action, leader));
     return undefined;
   } catch (error) {
     if (error instanceof ExpectationFailure) return error.message;
     if (!(error instanceof OxideError)) throw error;
-    return act.kind === 'request' && (mayReject || !hadNoEffect(error)) ? undefined : error.message;
+    return action.kind === 'request' && (mayReject || !hadNoEffect(error)) ? undefined : error.message;
   }
 }

@@ -9,11 +9,11 @@ import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../
 import { MUTANTS } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
 import { EXTENSIONS } from '../../sim/time-travel/api.ts';
-import { type Position, type Question, RIGHT_MARK, actIn, createQuestion } from './lesson.ts';
+import { type LessonSetup, type Question, RIGHT_MARK, parseAction, createQuestion } from './lesson.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';
 
 /** A lesson that the learner solves with a few actions. A level may switch off one rule of Raft. */
-export interface Level extends Position {
+export interface Level extends LessonSetup {
   /** The chapter of a built-in level. It is empty for a level that a teacher has written. */
   readonly chapter: string;
   /** The section of the Raft paper that the level is about. */
@@ -21,7 +21,7 @@ export interface Level extends Position {
   /** The commands that the level offers to the learner, in the order in which it lists them. */
   readonly tools: readonly CommandDefinition[];
   /** Typical wrong attempts, none of which solves the level. */
-  readonly tries: readonly FirstTry[];
+  readonly tries: readonly WrongAttempt[];
   readonly nearMisses: readonly NearMiss[];
   /** The line number of each command, goal and wrong attempt in the text of the level. */
   readonly lineNumbers: Readonly<Record<'before' | 'solution' | 'goals' | 'tries', readonly number[]>>;
@@ -35,11 +35,11 @@ export interface NearMiss {
   readonly text: string;
 }
 
-export interface FirstTry {
+export interface WrongAttempt {
   /** The script lines of the attempt. */
-  readonly acts: readonly string[];
+  readonly actions: readonly string[];
   /** The feedback that is shown if these actions have not reached the goal. */
-  readonly answer: string;
+  readonly feedback: string;
 }
 
 /** The value of a header, or a command, with the number of its line. */
@@ -48,8 +48,8 @@ interface Line {
   readonly line: number;
 }
 
-const NEEDED = ['cluster', 'tools', 'text', 'goal', 'hint', 'why', 'you'] as const;
-const OPTIONAL = [
+const REQUIRED_HEADERS = ['cluster', 'tools', 'text', 'goal', 'hint', 'why', 'you'] as const;
+const OPTIONAL_HEADERS = [
   'broken',
   'extensions',
   'messages',
@@ -60,7 +60,7 @@ const OPTIONAL = [
   'close',
   'rule',
 ] as const;
-const HEADERS = [...NEEDED, ...OPTIONAL];
+const HEADERS = [...REQUIRED_HEADERS, ...OPTIONAL_HEADERS];
 type HeaderName = (typeof HEADERS)[number];
 type Part = HeaderName | 'before' | 'solution';
 
@@ -69,7 +69,7 @@ export const CHARACTERS_MAX = 20_000;
 /**
  * The limit on the virtual time of a prelude. Under a write load, simulating it makes the learner wait for about twenty seconds.
  */
-const BEFORE_MS_MAX = 600_000;
+const PRELUDE_MS_MAX = 600_000;
 const NODES_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
 const ANSWERS_MAX = 6;
@@ -78,36 +78,36 @@ const ANSWERS_MAX = 6;
  * Parses the text of a level.
  * @throws ScriptFailure that names the first invalid line and, for a misspelling, the closest valid word
  */
-export function readLevel(source: string): Level {
+export function parseLevel(source: string): Level {
   if (source.length > CHARACTERS_MAX)
     throw new ScriptFailure(1, `A level has at most ${CHARACTERS_MAX} characters`);
   // After this step, the lines contain no control characters.
   const lines = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
   const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
   if (title === undefined) throw new ScriptFailure(1, 'Begin with the title, such as: # Two kings');
-  const parts = sortLines(lines);
+  const parts = groupLines(lines);
   const all = (part: Part): readonly Line[] => parts.get(part) ?? [];
   const values = (part: Part): readonly string[] => all(part).map(({ value }) => value);
   const numbers = (part: Part): readonly number[] => all(part).map(({ line }) => line);
   const hasSwitch = (name: HeaderName, word: string): boolean => {
     const wrong = all(name).find(({ value }) => value !== word);
-    if (wrong !== undefined) throw misspelled(wrong.line, `${name}: ${word}`);
+    if (wrong !== undefined) throw createSyntaxError(wrong.line, `${name}: ${word}`);
     return parts.has(name);
   };
-  const missing = NEEDED.find((name) => !parts.has(name));
+  const missing = REQUIRED_HEADERS.find((name) => !parts.has(name));
   if (missing !== undefined)
     throw new ScriptFailure(
       lines.length,
       `The line "# ${missing}${missing === 'you' ? '' : ': …'}" is missing`,
     );
   const rules = MUTANTS.map(({ name }) => name);
-  const [broken] = all('broken').map((line) => readWord(line, 'broken rule', rules));
-  const question = readQuestion(all('question'), all('answer'));
+  const [broken] = all('broken').map((line) => parseWord(line, 'broken rule', rules));
+  const question = parseQuestion(all('question'), all('answer'));
   const extensions = all('extensions')
     .flatMap(splitList)
-    .map((line) => readWord(line, 'extension', EXTENSIONS));
+    .map((line) => parseWord(line, 'extension', EXTENSIONS));
   const level: Level = {
-    ...readCluster(at(all('cluster'), 0)),
+    ...parseCluster(at(all('cluster'), 0)),
     ...(broken !== undefined && { broken }),
     ...(hasSwitch('messages', 'one entry each') && { singleEntries: true }),
     ...(hasSwitch('no-op', 'off') && { omitsNoop: true }),
@@ -120,12 +120,12 @@ export function readLevel(source: string): Level {
     why: values('why').join(' '),
     rule: values('rule').join(' '),
     hints: values('hint'),
-    tools: all('tools').flatMap(splitList).map(readTool),
-    goals: all('goal').map(readGoal),
-    tries: all('try').map(readTry),
-    nearMisses: all('close').map(readNearMiss),
-    before: all('before').map(readCommand),
-    solution: all('solution').map(readCommand),
+    tools: all('tools').flatMap(splitList).map(parseTool),
+    goals: all('goal').map(validateGoal),
+    tries: all('try').map(parseWrongAttempt),
+    nearMisses: all('close').map(parseNearMiss),
+    before: all('before').map(validateCommand),
+    solution: all('solution').map(validateCommand),
     lineNumbers: {
       before: numbers('before'),
       solution: numbers('solution'),
@@ -138,7 +138,7 @@ export function readLevel(source: string): Level {
 }
 
 /** Groups the lines after the title by their header, and divides the commands into prelude and solution. */
-function sortLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]> {
+function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]> {
   const parts = new Map<Part, readonly Line[]>();
   for (const [i, text] of lines.entries()) {
     // Indented lines are output of an earlier run as a script.
@@ -147,10 +147,10 @@ function sortLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]>
     const [, header, rest = ''] = /^#\s*([^\s:]*)\s*(?::(.*))?$/.exec(text) ?? [];
     const commandPart = parts.has('you') ? 'solution' : 'before';
     const part = text.startsWith('#')
-      ? readWord({ value: header ?? '', line }, 'header', HEADERS)
+      ? parseWord({ value: header ?? '', line }, 'header', HEADERS)
       : commandPart;
     const value = header === undefined ? text : rest.trim();
-    if (value === '' && part !== 'you') throw misspelled(line, `${part}: …`);
+    if (value === '' && part !== 'you') throw createSyntaxError(line, `${part}: …`);
     parts.set(part, [...(parts.get(part) ?? []), { value, line }]);
   }
   return parts;
@@ -161,8 +161,10 @@ function checkPrelude({ nodes, before }: Level, line: number): void {
   if (nodes + before.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
     throw new ScriptFailure(line, `At most ${NODES_MAX} nodes, with those that are added before "# you"`);
   // A `run until` counts with its full timeout, because its condition may never hold.
-  const beforeMs = before.map(actIn).reduce((sum, act) => sum + (act.kind === 'runFor' ? act.ms : 0), 0);
-  if (beforeMs > BEFORE_MS_MAX) throw new ScriptFailure(line, 'At most ten minutes may pass before "# you"');
+  const beforeMs = before
+    .map(parseAction)
+    .reduce((sum, action) => sum + (action.kind === 'runFor' ? action.ms : 0), 0);
+  if (beforeMs > PRELUDE_MS_MAX) throw new ScriptFailure(line, 'At most ten minutes may pass before "# you"');
 }
 
 /** Converts a title to a name for links. For example, `Schroedinger's write` becomes `schroedingers-write`. */
@@ -174,33 +176,33 @@ function createName(title: string): string {
   return letters.trim().replaceAll(/[\s-]+/g, '-');
 }
 
-export function isLevel(position: Position): position is Level {
-  return 'tools' in position;
+export function isLevel(lesson: LessonSetup): lesson is Level {
+  return 'tools' in lesson;
 }
 
 /** Whether a script line acts on the cluster, rather than only letting time run. */
-export function isAct(line: string): boolean {
-  return actIn(line).kind !== 'runFor';
+export function isAction(line: string): boolean {
+  return parseAction(line).kind !== 'runFor';
 }
 
 /** Counts the actions in the solution of a level. Returns 0 for a level without a solution. */
-export function parOf({ solution }: Pick<Level, 'solution'>): number {
-  return solution.filter(isAct).length;
+export function countSolutionActions({ solution }: Pick<Level, 'solution'>): number {
+  return solution.filter(isAction).length;
 }
 
 /** Parses `5 nodes, seed 27, n3 n1 first`. Only the number of nodes is required. */
-function readCluster({ value, line }: Line): Pick<Level, 'nodes' | 'seed' | 'eager'> {
+function parseCluster({ value, line }: Line): Pick<Level, 'nodes' | 'seed' | 'eager'> {
   const [, count, number = '1', first = ''] =
     /^([1-9]) nodes(?:, seed (\d{1,10}))?(?:, ((?:n[1-9] )+)first)?$/.exec(value) ?? [];
   const [nodes, seed] = [Number(count), Number(number)];
   const eager = first.match(/\d/g)?.map(Number) ?? [];
   if (count === undefined || seed > SEED_MAX || eager.some((id, i) => id > nodes || eager.indexOf(id) < i))
-    throw misspelled(line, 'cluster: 5 nodes, seed 27, n3 n1 first');
+    throw createSyntaxError(line, 'cluster: 5 nodes, seed 27, n3 n1 first');
   return { nodes, seed, eager };
 }
 
 /** Parses the question of a level, if it has one. */
-function readQuestion(questions: readonly Line[], answers: readonly Line[]): Question | undefined {
+function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Question | undefined {
   const first = questions[0] ?? answers[0];
   if (first === undefined) return undefined;
   const choices = answers.map(({ value }) => value);
@@ -217,31 +219,34 @@ function readQuestion(questions: readonly Line[], answers: readonly Line[]): Que
  * Parses a tool, which is named by a prefix of a command's syntax. For example, `heal` heals all links, and `heal n1>n2` a single
  * one.
  */
-function readTool(tool: Line): CommandDefinition {
+function parseTool(tool: Line): CommandDefinition {
   const names = new Set(COMMANDS.flatMap(({ form }) => [form, form.split(' ')[0] ?? form]));
   return findCommand(tool.value) ?? rejectWord(tool, 'command', [...names]);
 }
 
-function readGoal(goal: Line): string {
+function validateGoal(goal: Line): string {
   const forms = CONDITIONS.map(({ form }) => form);
   return parseCondition(goal.value) === undefined ? rejectWord(goal, 'condition', forms) : goal.value;
 }
 
 /** Parses `crash n1; heal => What to say.` */
-function readTry({ value, line }: Line): FirstTry {
-  const [acts = '', answer = ''] = value.split(/\s*=>\s*/);
-  if (answer === '') throw misspelled(line, 'try: crash n1; heal => What to say then.');
-  return { acts: acts.split(/;\s*/).map((act) => readCommand({ value: act, line })), answer };
+function parseWrongAttempt({ value, line }: Line): WrongAttempt {
+  const [actions = '', feedback = ''] = value.split(/\s*=>\s*/);
+  if (feedback === '') throw createSyntaxError(line, 'try: crash n1; heal => What to say then.');
+  return {
+    actions: actions.split(/;\s*/).map((action) => validateCommand({ value: action, line })),
+    feedback,
+  };
 }
 
 /** Parses `leader n2; copies 2 => What is missing.` */
-function readNearMiss({ value, line }: Line): NearMiss {
+function parseNearMiss({ value, line }: Line): NearMiss {
   const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
-  if (text === '') throw misspelled(line, 'close: leader n2; copies 2 => What is still missing.');
-  return { conditions: conditions.split(/;\s*/).map((each) => readGoal({ value: each, line })), text };
+  if (text === '') throw createSyntaxError(line, 'close: leader n2; copies 2 => What is still missing.');
+  return { conditions: conditions.split(/;\s*/).map((each) => validateGoal({ value: each, line })), text };
 }
 
-function readCommand({ value, line }: Line): string {
+function validateCommand({ value, line }: Line): string {
   const parsed = parseCommand(value);
   if (parsed.kind === 'error') throw new ScriptFailure(line, parsed.why);
   return value;
@@ -251,7 +256,7 @@ function splitList({ value, line }: Line): readonly Line[] {
   return value.split(/,\s*/).map((item) => ({ value: item, line }));
 }
 
-function readWord<Word extends string>(typed: Line, what: string, known: readonly Word[]): Word {
+function parseWord<Word extends string>(typed: Line, what: string, known: readonly Word[]): Word {
   return known.find((word) => word === typed.value) ?? rejectWord(typed, what, known);
 }
 
@@ -261,6 +266,6 @@ function rejectWord({ value, line }: Line, what: string, known: readonly string[
   throw new ScriptFailure(line, `There is no ${what} "${value.slice(0, 40)}": ${hint}`);
 }
 
-function misspelled(line: number, example: string): ScriptFailure {
+function createSyntaxError(line: number, example: string): ScriptFailure {
   return new ScriptFailure(line, `Write it like this: # ${example}`);
 }

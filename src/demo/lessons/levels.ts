@@ -1,5 +1,5 @@
 /** Parses the texts of the built-in levels, and groups them into chapters. */
-import { type Level, readLevel } from './level.ts';
+import { type Level, parseLevel } from './level.ts';
 import { FINAL_LEVEL } from './levels/complete-algorithm.ts';
 import { EXTENSION_LEVELS } from './levels/extensions.ts';
 import { ELECTION_LEVELS } from './levels/leader-election.ts';
@@ -21,4 +21,4 @@ export const LEVELS: readonly Level[] = Object.entries({
   'Snapshots and membership': SNAPSHOT_AND_MEMBERSHIP_LEVELS,
   Extensions: EXTENSION_LEVELS,
   'The complete algorithm': [FINAL_LEVEL],
-}).flatMap(([chapter, texts]) => texts.map((text) => Object.assign(readLevel(text), { chapter })));
+}).flatMap(([chapter, texts]) => texts.map((text) => Object.assign(parseLevel(text), { chapter })));

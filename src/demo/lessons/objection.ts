@@ -8,11 +8,11 @@ import { waitForNextLine } from '../../sim/script/script.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { findEntry, findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
-import { actIn, takePosition } from './lesson.ts';
+import { parseAction, startLesson } from './lesson.ts';
 import type { Level } from './level.ts';
 
 /** Describes the first step that the rule prevented, and when that happened. */
-export interface Objection {
+export interface RuleEffect {
   readonly atMs: number;
   /** A sentence or two of lesson markup. It may contain keys and values that the learner chose. */
   readonly text: string;
@@ -24,10 +24,10 @@ const SETTLE_MS = 15;
  * This delay is shorter than the time between any two events, and makes a repeated move come just after the event that preceded
  * it.
  */
-const JUST_MS = 1e-6;
+const EPSILON_MS = 1e-6;
 
 /** A step of a server that a rule might prevent. */
-interface Step {
+interface ServerStep {
   readonly serverId: number;
   /** The same step has the same key in both runs. */
   readonly key: string;
@@ -41,35 +41,35 @@ interface Step {
  *
  * @returns undefined when the rule makes no difference to these moves
  */
-export async function findObjection(
+export async function findRuleEffect(
   level: Level,
-  acts: readonly TimedCommand[],
-  stage: Executor,
-): Promise<Objection | undefined> {
+  actions: readonly TimedCommand[],
+  executor: Executor,
+): Promise<RuleEffect | undefined> {
   const { broken: _, ...correct } = level;
-  const { time } = stage;
+  const { time } = executor;
   const violatedMs = time.trace()[time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
   const steps = listSteps(time.trace()).filter(
-    ({ atMs }) => atMs >= (acts[0]?.atMs ?? 0) && atMs <= violatedMs,
+    ({ atMs }) => atMs >= (actions[0]?.atMs ?? 0) && atMs <= violatedMs,
   );
-  await takePosition(correct, stage);
-  for (const { atMs, text } of acts) {
-    await runTo(atMs, stage);
-    const act = actIn(text);
+  await startLesson(correct, executor);
+  for (const { atMs, text } of actions) {
+    await runTo(atMs, executor);
+    const action = parseAction(text);
     // With the rule on, a move may be impossible, for example because its message was never sent.
-    await waitForNextLine(act, stage.perform(act)).catch(() => undefined);
+    await waitForNextLine(action, executor.perform(action)).catch(() => undefined);
   }
-  await runTo((steps.at(-1)?.atMs ?? 0) + SETTLE_MS, stage);
-  return findPrevented(steps, time.trace());
+  await runTo((steps.at(-1)?.atMs ?? 0) + SETTLE_MS, executor);
+  return findPreventedStep(steps, time.trace());
 }
 
 async function runTo(atMs: number, { time }: Executor): Promise<void> {
-  const ms = atMs + JUST_MS - time.nowMs();
+  const ms = atMs + EPSILON_MS - time.nowMs();
   if (ms > 0) await time.runFor(ms, () => false);
 }
 
 /** Finds the first of `steps` that is missing from `trace` because a rule prevented it. */
-function findPrevented(steps: readonly Step[], trace: Trace): Objection | undefined {
+function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffect | undefined {
   const ownSteps = listSteps(trace);
   for (const { serverId, key, atMs: stepMs, explain } of steps) {
     if (
@@ -83,7 +83,7 @@ function findPrevented(steps: readonly Step[], trace: Trace): Objection | undefi
     // instant.
     const moment = past.filter(
       ({ atMs }, i) =>
-        atMs <= stepMs + 2 * JUST_MS && (atMs >= stepMs || (past[i + 1]?.atMs ?? Infinity) > stepMs),
+        atMs <= stepMs + 2 * EPSILON_MS && (atMs >= stepMs || (past[i + 1]?.atMs ?? Infinity) > stepMs),
     );
     for (const frame of [...moment.toReversed(), ...past.slice(-1)]) {
       const server = findServer(frame, serverId);
@@ -94,8 +94,8 @@ function findPrevented(steps: readonly Step[], trace: Trace): Objection | undefi
   return undefined;
 }
 
-function listSteps(trace: Trace): readonly Step[] {
-  const steps: Step[] = [];
+function listSteps(trace: Trace): readonly ServerStep[] {
+  const steps: ServerStep[] = [];
   const requests = new Map<number, string>();
   for (const [i, { atMs, servers, occurrences }] of trace.entries()) {
     for (const server of servers)
@@ -105,7 +105,7 @@ function listSteps(trace: Trace): readonly Step[] {
       if (each.kind === 'request') requests.set(each.id, each.text);
       if (each.kind !== 'response' || each.outcome !== 'ok') continue;
       const request = requests.get(each.id) ?? '';
-      const explain: Step['explain'] = (server, _, past) => explainResponse(request, server, past);
+      const explain: ServerStep['explain'] = (server, _, past) => explainResponse(request, server, past);
       steps.push({ serverId: each.server, key: `${request}: ${each.text}`, atMs, explain });
     }
   }
@@ -113,7 +113,10 @@ function listSteps(trace: Trace): readonly Step[] {
 }
 
 /** Lists what one server did between two frames. */
-function* listChanges(before: ServerState, after: ServerState): Generator<[key: string, Step['explain']]> {
+function* listChanges(
+  before: ServerState,
+  after: ServerState,
+): Generator<[key: string, ServerStep['explain']]> {
   const { id, currentTerm: term, votedFor, role, commitIndex } = after;
   const isNewVote = votedFor !== before.votedFor || term !== before.currentTerm;
   if (isNewVote && votedFor !== undefined && votedFor !== id)
@@ -129,7 +132,7 @@ function* listChanges(before: ServerState, after: ServerState): Generator<[key: 
   const last = before.log.at(-1);
   if (last === undefined || after.log === before.log) return;
   if (last.index > (after.log.at(-1)?.index ?? 0))
-    yield [`deletes ${last.index}`, (server) => explainKept(server, last, after)];
+    yield [`deletes ${last.index}`, (server) => explainKeptEntry(server, last, after)];
   const appendedTerm = findTerm(after, last.index + 1);
   if (role === 'follower' && appendedTerm !== undefined && findTerm(after, last.index) === last.term)
     yield [
@@ -151,12 +154,12 @@ function explainVote(
   if (isWiped)
     return `n${voter.id} has lost its persistent state, so the others no longer accept it as a member. n${candidate.id} does not get its vote.`;
   if (voter.currentTerm !== term) return undefined;
-  const refusal = `n${voter.id} refuses to vote for n${candidate.id}`;
+  const rejection = `n${voter.id} refuses to vote for n${candidate.id}`;
   if (voter.votedFor !== undefined)
-    return `${refusal}: it has already voted for n${voter.votedFor} in term ${term}, and \`votedFor\` is on stable storage.`;
+    return `${rejection}: it has already voted for n${voter.votedFor} in term ${term}, and \`votedFor\` is on stable storage.`;
   const [own, theirs] = [voter.log.at(-1), candidate.log.at(-1)];
   if (own === undefined || theirs === undefined) return undefined;
-  const reason = `${refusal}, because its own log is more up-to-date`;
+  const reason = `${rejection}, because its own log is more up-to-date`;
   if (own.term > theirs.term)
     return `${reason}: it ends in term ${own.term}, and the candidate’s in term ${theirs.term}.`;
   if (own.term < theirs.term || own.index <= theirs.index) return undefined;
@@ -182,7 +185,7 @@ function explainCommit(leader: ServerState, entry: LogEntry, { servers }: Frame)
 }
 
 /** @param loser the same server in the other run, just after it has lost the entry */
-function explainKept(server: ServerState, entry: LogEntry, loser: ServerState): string | undefined {
+function explainKeptEntry(server: ServerState, entry: LogEntry, loser: ServerState): string | undefined {
   if (findTerm(server, entry.index) !== entry.term) return undefined;
   const start = `n${server.id} keeps ${describeEntry(entry)}`;
   return loser.status === 'crashed' || loser.commitIndex === 0

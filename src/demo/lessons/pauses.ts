@@ -8,14 +8,14 @@ import type { ConditionResult } from '../../sim/script/conditions.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
-import { actIn, goalsOf } from './lesson.ts';
-import { isAct, type Level } from './level.ts';
+import { parseAction, parseGoals } from './lesson.ts';
+import { isAction, type Level } from './level.ts';
 
 /** The learner's moves, oldest first. */
 type Moves = readonly TimedCommand[];
 
 /** Moves with less time between them count as simultaneous. */
-const TOGETHER_MS = 100;
+const SIMULTANEOUS_MS = 100;
 /**
  * The cluster counts as quiet after this long without a change. This exceeds two election timeouts, so a candidate gets a second
  * attempt.
@@ -45,45 +45,47 @@ const RESPONSES: Readonly<Record<ConditionResult, string>> = {
  * Returns a function to call while time runs. That function returns the reason to pause now, in lesson markup, or undefined if
  * time should keep running.
  */
-export function watchForPause(level: Level, stage: Executor, moves: Moves): () => string | undefined {
-  const getServers = (): readonly ServerState[] => stage.time.trace().at(-1)?.servers ?? [];
-  const [startMs, answerCount] = [stage.clock.nowMs(), stage.responseCount];
+export function watchForPause(level: Level, executor: Executor, moves: Moves): () => string | undefined {
+  const getServers = (): readonly ServerState[] => executor.time.trace().at(-1)?.servers ?? [];
+  const [startMs, responseCount] = [executor.clock.nowMs(), executor.responseCount];
   const startTerms = new Set(
     getServers()
       .filter(isLeader)
       .map(({ id, currentTerm }) => `${id} ${currentTerm}`),
   );
-  const startNearMiss = findNearMiss(level, stage);
-  const isSolutionWaiting = findNextStep(level, moves, stage) === 'wait';
+  const startNearMiss = findNearMiss(level, executor);
+  const isSolutionWaiting = findNextStep(level, moves, executor) === 'wait';
   let lastChange = { state: '', atMs: startMs };
   return () => {
-    const [servers, nowMs] = [getServers(), stage.clock.nowMs()];
+    const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
     const elected = servers.find(
       (each) => isLeader(each) && !startTerms.has(`${each.id} ${each.currentTerm}`),
     );
     const election = elected && `n${elected.id} has been elected leader of term ${elected.currentTerm}.`;
-    const news = stage.responseCount === answerCount ? election : RESPONSES[stage.lastVerdict ?? 'waiting'];
-    if (isSolutionWaiting && findNextStep(level, moves, stage) === 'move')
-      return `${news ?? ''} ${GOOD_MOMENT}`.trim();
-    if (news !== undefined) return news;
-    const nearMiss = findNearMiss(level, stage) ?? startNearMiss;
+    const eventText =
+      executor.responseCount === responseCount ? election : RESPONSES[executor.lastVerdict ?? 'waiting'];
+    if (isSolutionWaiting && findNextStep(level, moves, executor) === 'move')
+      return `${eventText ?? ''} ${GOOD_MOMENT}`.trim();
+    if (eventText !== undefined) return eventText;
+    const nearMiss = findNearMiss(level, executor) ?? startNearMiss;
     if (nearMiss !== startNearMiss) return nearMiss;
     // Terms do not count as a change: without pre-vote, failed elections raise them for ever.
     const state = servers
       .map((each) => [each.status, isLeader(each), each.commitIndex, each.log.at(-1)?.index])
       .join();
     if (state !== lastChange.state) lastChange = { state, atMs: nowMs };
-    const isQuiet = nowMs - lastChange.atMs >= QUIET_MS && !stage.isWaiting;
+    const isQuiet = nowMs - lastChange.atMs >= QUIET_MS && !executor.isWaiting;
     return isQuiet || nowMs - startMs >= RUN_MS_MAX ? describeQuiet(servers) : undefined;
   };
 }
 
 /** Returns the text to show at a pause. The level's feedback on the moves takes precedence over the generic `reason`. */
-export function commentOnPause(level: Level, stage: Executor, moves: Moves, reason: string): string {
-  const answer = reason === '' ? undefined : level.tries.find(({ acts }) => isTry(acts, moves))?.answer;
+export function commentOnPause(level: Level, executor: Executor, moves: Moves, reason: string): string {
+  const feedback =
+    reason === '' ? undefined : level.tries.find(({ actions }) => matchesAttempt(actions, moves))?.feedback;
   // A wrong attempt can have the same moves as the solution. Then only its end shows that it has failed.
-  const early = findNextStep(level, moves, stage) === undefined ? answer : undefined;
-  const comment = (reason.endsWith(QUIET) ? answer : undefined) ?? findNearMiss(level, stage) ?? early;
+  const early = findNextStep(level, moves, executor) === undefined ? feedback : undefined;
+  const comment = (reason.endsWith(QUIET) ? feedback : undefined) ?? findNearMiss(level, executor) ?? early;
   if (comment === undefined) return reason;
   return reason.endsWith(GOOD_MOMENT) ? `${comment} ${GOOD_MOMENT}` : comment;
 }
@@ -101,9 +103,9 @@ function isLeader({ role, status }: ServerState): boolean {
 }
 
 /** Returns the text of the level's first near miss whose conditions all hold now. */
-export function findNearMiss({ nearMisses }: Level, stage: Executor): string | undefined {
+export function findNearMiss({ nearMisses }: Level, executor: Executor): string | undefined {
   return nearMisses.find(({ conditions }) =>
-    goalsOf({ goals: conditions }).every((each) => stage.holds(each)),
+    parseGoals({ goals: conditions }).every((each) => executor.holds(each)),
   )?.text;
 }
 
@@ -111,33 +113,33 @@ export function findNearMiss({ nearMisses }: Level, stage: Executor): string | u
  * Whether the moves match the lines of a wrong attempt. Time must have run between the same moves in both, because otherwise
  * their effects may differ.
  */
-function isTry(lines: readonly string[], moves: Moves): boolean {
-  const acts = lines.flatMap((line, i) =>
-    isAct(line) ? { line, isApart: !isAct(lines[i - 1] ?? line) } : [],
+function matchesAttempt(lines: readonly string[], moves: Moves): boolean {
+  const actions = lines.flatMap((line, i) =>
+    isAction(line) ? { line, isApart: !isAction(lines[i - 1] ?? line) } : [],
   );
   return (
-    acts.length === moves.length &&
-    acts.every(({ line, isApart }, i) => {
+    actions.length === moves.length &&
+    actions.every(({ line, isApart }, i) => {
       const { atMs } = at(moves, i);
       const passedMs = atMs - (moves[i - 1]?.atMs ?? atMs);
-      return isSame(moves, i, line) && (isApart ? passedMs > 0 : passedMs <= TOGETHER_MS);
+      return matchesLine(moves, i, line) && (isApart ? passedMs > 0 : passedMs <= SIMULTANEOUS_MS);
     })
   );
 }
 
 /** Returns what the solution does after these moves, or undefined if they differ from it or complete it. */
-function findNextStep({ solution }: Level, moves: Moves, stage: Executor): 'move' | 'wait' | undefined {
-  const passedMs = stage.clock.nowMs() - (moves.at(-1)?.atMs ?? 0);
+function findNextStep({ solution }: Level, moves: Moves, executor: Executor): 'move' | 'wait' | undefined {
+  const passedMs = executor.clock.nowMs() - (moves.at(-1)?.atMs ?? 0);
   let index = 0;
   for (const line of solution) {
-    const step = actIn(line);
+    const step = parseAction(line);
     if (step.kind !== 'runFor') {
       if (index === moves.length) return 'move';
-      if (!isSame(moves, index, line)) return undefined;
+      if (!matchesLine(moves, index, line)) return undefined;
       index += 1;
     } else if (
       index === moves.length &&
-      (step.until === undefined ? passedMs < step.ms : !stage.holds(step.until))
+      (step.until === undefined ? passedMs < step.ms : !executor.holds(step.until))
     )
       return 'wait';
   }
@@ -148,10 +150,10 @@ function findNextStep({ solution }: Level, moves: Moves, stage: Executor): 'move
  * Whether a move matches a script line. A request whose line names no node matches any node that no earlier move has named. The
  * word `next` is ignored on both sides.
  */
-function isSame(moves: Moves, index: number, line: string): boolean {
+function matchesLine(moves: Moves, index: number, line: string): boolean {
   const { text = '' } = moves[index] ?? {};
   const [via, node = ''] = / via (n\d)$/.exec(text) ?? [];
-  const isAnyNode = via !== undefined && !moves.slice(0, index).some((act) => act.text.includes(node));
+  const isAnyNode = via !== undefined && !moves.slice(0, index).some((action) => action.text.includes(node));
   const sent = isAnyNode && !line.includes(' via ') ? text.slice(0, -via.length) : text;
-  return sent.replace(/ next\b/, '') === formatAction(actIn(line)).replace(/ next\b/, '');
+  return sent.replace(/ next\b/, '') === formatAction(parseAction(line)).replace(/ next\b/, '');
 }

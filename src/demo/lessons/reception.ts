@@ -33,13 +33,16 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const { id, from, to } = message;
   const server = frame.servers.find((each) => each.id === to);
   const { status, selector, lacksHandshake } = frame.pending.find((each) => each.message.id === id) ?? {};
-  if (status === 'lost') return refuse(`n${to} will never receive it`, 'The message was lost');
+  if (status === 'lost') return createUndelivered(`n${to} will never receive it`, 'The message was lost');
   if (server === undefined || server.status === 'crashed')
-    return refuse(`n${to} will not receive it`, `n${to} is down`);
+    return createUndelivered(`n${to} will not receive it`, `n${to} is down`);
   if (server.faults.includes('failed disk'))
-    return refuse(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
+    return createUndelivered(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
   if (lacksHandshake === true)
-    return refuse(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
+    return createUndelivered(
+      `n${to} would ignore it now`,
+      `It has not accepted the connection from n${from}`,
+    );
   const checks: Reception['checks'][number][] = [];
   const check: Delivery['check'] = (holds, yes, no, passes = holds) => {
     checks.push({ holds, text: `${holds ? yes : no}${holds === passes ? '' : ', but this rule is off'}` });
@@ -50,14 +53,14 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const effect = predict({ message, server, frame, rules, isSticky, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   if (isCut && status === 'inFlight' && selector !== undefined)
-    return refuse(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
+    return createUndelivered(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
   return {
     summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${effect}`,
     checks,
   };
 }
 
-function refuse(summary: string, text: string): Reception {
+function createUndelivered(summary: string, text: string): Reception {
   return { summary, checks: [{ holds: false, text }] };
 }
 
@@ -68,14 +71,16 @@ function predict(delivery: Delivery): string {
     case 'PreVote':
       return kind === 'request' ? predictVote(delivery) : predictReply(delivery, countVote);
     case 'AppendEntries':
-      return kind === 'request' ? predictFromLeader(delivery, append) : predictReply(delivery, trackFollower);
+      return kind === 'request'
+        ? predictFromLeader(delivery, predictAppend)
+        : predictReply(delivery, trackFollower);
     case 'heartbeat':
       return kind === 'request'
         ? predictFromLeader(delivery, () => 'reset its election timer')
         : predictReply(delivery, trackFollower);
     case 'InstallSnapshot':
       return kind === 'request'
-        ? predictFromLeader(delivery, install)
+        ? predictFromLeader(delivery, predictInstall)
         : 'note how much of the snapshot has arrived';
     case 'other':
       return 'handle this message, which is not part of Figure 2';
@@ -89,7 +94,7 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
   const { term, from } = message;
   const { currentTerm, trustsLeaderUntilMs = -Infinity } = server;
   const isPre = message.rpc === 'PreVote';
-  const refusal = isPre ? 'refuse the pre-vote' : 'refuse its vote';
+  const rejection = isPre ? 'refuse the pre-vote' : 'refuse its vote';
   const isTimely = isPre
     ? check(
         term > currentTerm,
@@ -97,7 +102,7 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
         `It is already in term ${currentTerm}`,
       )
     : checkTerm(message, server, check, 'candidate');
-  if (!isTimely) return refusal;
+  if (!isTimely) return rejection;
   // The receiver of a PreVote checks for a live leader even if leader stickiness is off (thesis §9.6).
   if ((isSticky || isPre) && term > currentTerm && !message.fields.some(({ name }) => name === 'transfer')) {
     const hasLeader = server.role === 'leader' || frame.atMs < trustsLeaderUntilMs;
@@ -108,19 +113,19 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
         ? 'It is the leader itself'
         : 'It has heard from the leader within the minimum election timeout';
     if (!check(!hasLeader, silent, heard, !hasLeader || !isRuleOn))
-      return isPre ? refusal : 'ignore the request';
+      return isPre ? rejection : 'ignore the request';
   }
   const prefix = isPre ? '' : describeNewTerm(message, server);
   if (
     server.isAbstaining === true &&
     !check(false, '', 'It may have lost entries, and does not vote until it has caught up')
   )
-    return prefix + refusal;
+    return prefix + rejection;
   const vote = term > currentTerm ? 0 : (server.votedFor ?? 0);
   const free = vote === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
   const taken = `It has already voted for n${vote} in term ${term}`;
   if (!isPre && !check(RULES.canGrantVote(vote, from), free, taken, rules.canGrantVote(vote, from)))
-    return prefix + refusal;
+    return prefix + rejection;
   const theirs = { index: readField(message, 'lastLogIndex'), term: readField(message, 'lastLogTerm') };
   const index = server.log.at(-1)?.index ?? server.snapshot?.lastIncludedIndex ?? 0;
   const own = { index, term: findTerm(server, index) ?? 0 };
@@ -130,7 +135,8 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
       : `it ends in term ${theirs.term} against term ${own.term}`;
   const yes = `The candidate’s log is at least as up-to-date: ${ends}`;
   const no = `The candidate’s log is less up-to-date: ${ends}`;
-  if (!check(RULES.isUpToDate(theirs, own), yes, no, rules.isUpToDate(theirs, own))) return prefix + refusal;
+  if (!check(RULES.isUpToDate(theirs, own), yes, no, rules.isUpToDate(theirs, own)))
+    return prefix + rejection;
   return isPre ? 'grant the pre-vote' : `${prefix}grant its vote`;
 }
 
@@ -148,7 +154,7 @@ function predictFromLeader(delivery: Delivery, accept: (delivery: Delivery) => s
 }
 
 /** Figure 2, AppendEntries RPC, steps 2 to 4. */
-function append({ message, server, rules, check }: Delivery): string {
+function predictAppend({ message, server, rules, check }: Delivery): string {
   const [prevIndex, prevTerm] = [readField(message, 'prevLogIndex'), readField(message, 'prevLogTerm')];
   const baseIndex = server.snapshot?.lastIncludedIndex ?? 0;
   const entries = message.entries.filter(({ index }) => index > baseIndex);
@@ -187,7 +193,7 @@ function append({ message, server, rules, check }: Delivery): string {
 }
 
 /** Figure 13, InstallSnapshot RPC. */
-function install({ message, server, rules, check }: Delivery): string {
+function predictInstall({ message, server, rules, check }: Delivery): string {
   const index = readField(message, 'lastIncludedIndex');
   const { commitIndex } = server;
   const yes = `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`;
@@ -236,10 +242,10 @@ function countVote({ message, server, frame, rules, check }: Delivery): string {
   // The frame does not show how often a vote was counted.
   if (voters === undefined || countsTwice) return 'count the vote';
   const votes = [...server.votes, from];
-  const tally = `${votes.length} of ${voters.length} votes`;
+  const voteCount = `${votes.length} of ${voters.length} votes`;
   const hasWon = rules.electionResult([voters], votes.map(toVote)) === 'won';
   const isMajority = votes.length >= majority(voters.length);
-  if (!check(isMajority, `${tally} are a majority`, `${tally} are no majority`, hasWon))
+  if (!check(isMajority, `${voteCount} are a majority`, `${voteCount} are no majority`, hasWon))
     return 'count the vote';
   return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
 }

@@ -11,7 +11,7 @@ export interface Delivery {
 }
 
 /** The state of one server in the frame with the index `at`. */
-export interface Moment {
+export interface ServerAtFrame {
   readonly at: number;
   readonly server: ServerState;
 }
@@ -19,7 +19,7 @@ export interface Moment {
 type RoleChange = 'campaigned' | 'elected' | 'crashed' | 'restarted';
 
 /** A change of one server. The state in the first frame counts as a change from nothing. */
-export interface RunEvent extends Moment {
+export interface RunEvent extends ServerAtFrame {
   readonly kind: RoleChange | 'appended' | 'removed' | 'committed' | 'applied';
   readonly entry?: LogEntry;
 }
@@ -35,12 +35,12 @@ export interface History {
 export function readHistory(trace: Trace): History {
   const events: RunEvent[] = [];
   const deliveries: Delivery[] = [];
-  const sendings = new Map<number, number>();
+  const sendFrames = new Map<number, number>();
   for (const [at, { servers, sent, received }] of trace.entries()) {
-    for (const { id } of sent) sendings.set(id, at);
+    for (const { id } of sent) sendFrames.set(id, at);
     for (const message of received) {
       // A duplicate that the network created was never sent, so it gets the send time of its original.
-      const sentAt = sendings.get(message.id) ?? findSending(trace, message, at);
+      const sentAt = sendFrames.get(message.id) ?? findSendFrame(trace, message, at);
       if (sentAt >= 0) deliveries.push({ message, sentAt, receivedAt: at });
     }
     for (const server of servers) {
@@ -51,7 +51,7 @@ export function readHistory(trace: Trace): History {
   return { trace, events, deliveries };
 }
 
-function findSending(trace: Trace, { from, to, name, term }: Message, receivedAt: number): number {
+function findSendFrame(trace: Trace, { from, to, name, term }: Message, receivedAt: number): number {
   const isOriginal = (other: Message): boolean =>
     other.from === from && other.to === to && other.name === name && other.term === term;
   return trace.findLastIndex(({ sent }, at) => at <= receivedAt && sent.some(isOriginal));
@@ -127,7 +127,7 @@ export function findElection({ events }: History, { id, currentTerm }: ServerSta
 export function listReplies(
   { deliveries }: History,
   rpc: Message['rpc'],
-  { at, server }: Moment,
+  { at, server }: ServerAtFrame,
 ): readonly Delivery[] {
   return deliveries.filter(
     ({ message, receivedAt }) =>
@@ -154,7 +154,7 @@ export function addRequest({ deliveries }: History, reply: Delivery): readonly D
 }
 
 /** Returns the AppendEntries requests that the server of an event received in that step or, if there are none, the heartbeats. */
-export function listCauses({ deliveries }: History, { at, server }: Moment): readonly Delivery[] {
+export function listCauses({ deliveries }: History, { at, server }: ServerAtFrame): readonly Delivery[] {
   const requests = deliveries.filter(
     ({ message, receivedAt }) => receivedAt === at && message.to === server.id && message.kind === 'request',
   );

@@ -1,13 +1,13 @@
 /**
  * Builds the steps of a story (see story.ts). Each function that returns steps describes what one server did, and returns no step
- * if the trace does not show it. The text of a step has no subject, as in "crashes.", because `narrate` adds the subject once the
+ * if the trace does not show it. The text of a step has no subject, as in "crashes.", because `addSubjects` adds the subject once the
  * order of the steps is known.
  */
 import type { LogEntry, ServerState } from '../../sim/time-travel/trace.ts';
 import {
   type Delivery,
   type History,
-  type Moment,
+  type ServerAtFrame,
   type RunEvent,
   addRequest,
   findElection,
@@ -21,7 +21,7 @@ import {
 } from './run-history.ts';
 
 /** One step of a story. The diagram marks it with a letter. */
-export interface Step extends Moment {
+export interface Step extends ServerAtFrame {
   /** The entry that the step is about. */
   readonly entry?: LogEntry | undefined;
   /** A few plain words for the diagram. */
@@ -52,7 +52,7 @@ export function formatServers(ids: readonly number[], conjunction = 'and'): stri
  * Adds the subject to the text of each step. The steps must be in time order. A step also mentions the election or crash of its
  * server, but only if that lies between the step and its neighbour, so that the story never goes back in time.
  */
-export function narrate(history: History, steps: readonly Step[]): readonly Step[] {
+export function addSubjects(history: History, steps: readonly Step[]): readonly Step[] {
   return steps.map((step, i) => {
     const { at, server, deliveries = [] } = step;
     const [name, previous, next] = [`n${server.id}`, steps[i - 1], steps[i + 1]];
@@ -99,26 +99,26 @@ function describeMinority({ trace }: History, count: number): string | undefined
 }
 
 /** Returns the requests and replies that won an election. */
-function listVotes(history: History, election: Moment): readonly Delivery[] {
+function listVotes(history: History, election: ServerAtFrame): readonly Delivery[] {
   return listReplies(history, 'RequestVote', election).flatMap((reply) => addRequest(history, reply));
 }
 
 /** Returns the index and term of the last entry, which may be in the snapshot. */
-function findLast(server: ServerState | undefined): Omit<LogEntry, 'command'> {
+function findLastPosition(server: ServerState | undefined): Omit<LogEntry, 'command'> {
   const { lastIncludedIndex: index = 0, lastIncludedTerm: term = 0 } = server?.snapshot ?? {};
   return server?.log.at(-1) ?? { index, term };
 }
 
 /** Describes how a leader was elected in its current term, and what was wrong with its votes. */
-export function tellElection(history: History, leader: ServerState): readonly Step[] {
+export function describeElection(history: History, leader: ServerState): readonly Step[] {
   const election = findElection(history, leader);
   if (election === undefined) return [];
   const wins = `wins term ${leader.currentTerm}`;
   const step = { ...election, label: `n${leader.id} ${wins}`, deliveries: listVotes(history, election) };
-  const own = findLast(findServer(history.trace, election.at - 1, leader.id));
+  const own = findLastPosition(findServer(history.trace, election.at - 1, leader.id));
   const voters = listReplies(history, 'RequestVote', election).map(({ message: { from }, sentAt }) => ({
     id: from,
-    ...findLast(findServer(history.trace, sentAt, from)),
+    ...findLastPosition(findServer(history.trace, sentAt, from)),
   }));
   const ids = [...new Set(voters.map(({ id }) => id))];
   if (ids.length === 0) return [{ ...step, text: `leads term ${leader.currentTerm}.` }];
@@ -136,7 +136,7 @@ export function tellElection(history: History, leader: ServerState): readonly St
 }
 
 /** Describes the latest election if nobody has won it, as after a split vote. */
-export function tellOpenElection({ trace, events, deliveries }: History): readonly Step[] {
+export function describeOpenElection({ trace, events, deliveries }: History): readonly Step[] {
   const term = Math.max(0, ...(trace.at(-1)?.servers ?? []).map(({ currentTerm }) => currentTerm));
   if (events.some(({ kind, server }) => kind === 'elected' && server.currentTerm === term)) return [];
   const [first, ...rivals] = events.filter(
@@ -150,7 +150,7 @@ export function tellOpenElection({ trace, events, deliveries }: History): readon
 }
 
 /** Describes which server first appended an entry, and to which servers its leader replicated it. */
-export function tellOrigin(history: History, entry: LogEntry): readonly Step[] {
+export function describeOrigin(history: History, entry: LogEntry): readonly Step[] {
   const [origin, ...later] = listEvents(history, 'appended', entry);
   if (origin === undefined) return [];
   const step = { ...origin, label: `${entry.command} at index ${entry.index}` };
@@ -168,7 +168,7 @@ export function tellOrigin(history: History, entry: LogEntry): readonly Step[] {
 }
 
 /** Describes how an entry was first committed. */
-export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
+export function describeCommit(history: History, entry: LogEntry): readonly Step[] {
   const [commit] = listEvents(history, 'committed', entry);
   if (commit === undefined) return [];
   const { server } = commit;
@@ -182,7 +182,7 @@ export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
   const deliveries = followers
     .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
     .flatMap((reply) => addRequest(history, reply));
-  // `tellOrigin` mentions only the copies that were made in the entry's own term, so this step mentions the later ones.
+  // `describeOrigin` mentions only the copies that were made in the entry's own term, so this step mentions the later ones.
   const copiers = listEvents(history, 'appended', entry)
     .filter((copy) => copy.at <= commit.at && copy.server.currentTerm > entry.term)
     .filter((copy) => copy.server.currentTerm === server.currentTerm)
@@ -196,13 +196,13 @@ export function tellCommit(history: History, entry: LogEntry): readonly Step[] {
 }
 
 /** Describes how servers lost an entry although no other entry replaced it. */
-export function tellLoss(history: History, entry: LogEntry): readonly Step[] {
+export function describeLoss(history: History, entry: LogEntry): readonly Step[] {
   const [loss, ...others] = listEvents(history, 'removed', entry).filter(
     ({ server }) => findEntry(server, entry.index) === undefined,
   );
   if (loss === undefined) return [];
   const command = quote(entry.command);
-  const isFromDisk = ({ at, server }: Moment): boolean =>
+  const isFromDisk = ({ at, server }: ServerAtFrame): boolean =>
     server.status === 'crashed' || findServer(history.trace, at - 1, server.id)?.status === 'crashed';
   if (isFromDisk(loss)) {
     const ids = others.filter(isFromDisk).map(({ server }) => server.id);
@@ -221,13 +221,18 @@ export function tellLoss(history: History, entry: LogEntry): readonly Step[] {
 }
 
 /** Creates a step at a frame in which the server need not have changed. */
-function tellAt({ trace }: History, at: number, id: number, step: Omit<Step, keyof Moment>): readonly Step[] {
+function createStepAt(
+  { trace }: History,
+  at: number,
+  id: number,
+  step: Omit<Step, keyof ServerAtFrame>,
+): readonly Step[] {
   const server = findServer(trace, at, id);
   return server === undefined ? [] : [{ ...step, at, server }];
 }
 
 /** Describes a server whose vote counted twice in one term, either once for each leader or twice for the same one. */
-export function tellDoubleVote(history: History, elections: readonly Moment[]): readonly Step[] {
+export function describeDoubleVote(history: History, elections: readonly ServerAtFrame[]): readonly Step[] {
   const replies = elections
     .flatMap((election) => listReplies(history, 'RequestVote', election))
     .toSorted((a, b) => a.sentAt - b.sentAt);
@@ -237,16 +242,16 @@ export function tellDoubleVote(history: History, elections: readonly Moment[]): 
       .find((votes) => votes.length > 1) ?? [];
   if (first === undefined || second === undefined) return [];
   const { from, to, term } = second.message;
-  const tell = (at: number, id: number, label: string, text: string): readonly Step[] =>
-    tellAt(history, at, id, { label, text, isFaulty: true });
+  const createFaultyStep = (at: number, id: number, label: string, text: string): readonly Step[] =>
+    createStepAt(history, at, id, { label, text, isFaulty: true });
   if (first.message.to === to)
-    return tell(
+    return createFaultyStep(
       second.receivedAt,
       to,
       `the vote of n${from} again`,
       `receives the same vote from n${from} more than once.`,
     );
-  const amnesia = history.events.find(
+  const restartWithoutVote = history.events.find(
     ({ kind, at, server }) =>
       kind === 'restarted' &&
       server.id === from &&
@@ -256,8 +261,10 @@ export function tellDoubleVote(history: History, elections: readonly Moment[]): 
   );
   const forgets = `restarts. Its \`votedFor\` is empty, although it has voted for n${first.message.to}.`;
   return [
-    ...(amnesia === undefined ? [] : tell(amnesia.at, from, `n${from} forgets its vote`, forgets)),
-    ...tell(
+    ...(restartWithoutVote === undefined
+      ? []
+      : createFaultyStep(restartWithoutVote.at, from, `n${from} forgets its vote`, forgets)),
+    ...createFaultyStep(
       second.sentAt,
       from,
       `n${from} votes again`,
@@ -266,7 +273,7 @@ export function tellDoubleVote(history: History, elections: readonly Moment[]): 
   ];
 }
 
-export function tellApply(history: History, event: RunEvent | undefined): readonly Step[] {
+export function describeApply(history: History, event: RunEvent | undefined): readonly Step[] {
   if (event?.entry === undefined) return [];
   const { server, entry } = event;
   const text = `**applies** ${quote(entry.command)} at index ${entry.index} to its state machine.`;
@@ -277,12 +284,12 @@ export function tellApply(history: History, event: RunEvent | undefined): readon
 }
 
 /** Describes the latest InstallSnapshot request that arrived. */
-export function tellSnapshot(history: History): readonly Step[] {
+export function describeSnapshot(history: History): readonly Step[] {
   const delivery = history.deliveries.findLast(
     ({ message }) => message.rpc === 'InstallSnapshot' && message.kind === 'request',
   );
   if (delivery === undefined) return [];
   const { message, receivedAt } = delivery;
   const text = `receives a **snapshot** from n${message.from}.`;
-  return tellAt(history, receivedAt, message.to, { label: 'snapshot', text, deliveries: [delivery] });
+  return createStepAt(history, receivedAt, message.to, { label: 'snapshot', text, deliveries: [delivery] });
 }

@@ -20,16 +20,16 @@ import {
 } from './run-history.ts';
 import {
   type Step,
-  narrate,
+  addSubjects,
   quote,
-  tellApply,
-  tellCommit,
-  tellDoubleVote,
-  tellElection,
-  tellLoss,
-  tellOpenElection,
-  tellOrigin,
-  tellSnapshot,
+  describeApply,
+  describeCommit,
+  describeDoubleVote,
+  describeElection,
+  describeLoss,
+  describeOpenElection,
+  describeOrigin,
+  describeSnapshot,
 } from './story-steps.ts';
 
 /** The letters of the steps, which also limit their number. */
@@ -54,7 +54,7 @@ export interface Story {
 }
 
 /** The part of a story that depends on which property was violated. */
-interface Plot {
+interface Analysis {
   readonly title: string;
   /** The entries that show the violation. The story also gets a step for the origin of each. */
   readonly entries: readonly LogEntry[];
@@ -69,38 +69,46 @@ interface Plot {
  * Analyzes the violation of one property. `servers` are the servers that the violation names. Returns undefined if the trace does
  * not show how the violation came about.
  */
-type Plotter = (history: History, servers: readonly ServerState[], violation: Violation) => Plot | undefined;
+type Analyzer = (
+  history: History,
+  servers: readonly ServerState[],
+  violation: Violation,
+) => Analysis | undefined;
 
 /**
  * Builds the story of how a run came to violate a property. Without a violation, the story describes the latest events.
  *
  * @param ruleOff the name of the mutant that ran, such as `any-log-wins`
  */
-export function tellStory(trace: Trace, violation: Violation | undefined, ruleOff?: string): Story {
-  if (violation === undefined) return tellRecentEvents(readHistory(trace));
+export function buildStory(trace: Trace, violation: Violation | undefined, ruleOff?: string): Story {
+  if (violation === undefined) return buildRecentStory(readHistory(trace));
   const { frameIndex: at, property, entry, text } = violation;
   const history = readHistory(trace.slice(0, at + 1));
   const servers = violation.servers.flatMap((id) => findServer(trace, at, id) ?? []);
-  const plot = PLOTTERS[property](history, servers, violation);
-  const entries = plot?.entries ?? (entry === undefined ? [] : [entry]);
-  const last = plot?.steps.findLast((step) => step.at === at);
+  const analysis = ANALYZERS[property](history, servers, violation);
+  const entries = analysis?.entries ?? (entry === undefined ? [] : [entry]);
+  const last = analysis?.steps.findLast((step) => step.at === at);
   let steps: readonly Step[] = servers
     .slice(0, 1)
     .map((server) => ({ at, server, label: 'violation', text }));
-  if (plot !== undefined && last !== undefined) {
+  if (analysis !== undefined && last !== undefined) {
     // The origin of an entry is left out if the analysis already has a step with the same label.
-    const origins = entries.flatMap((each) => tellOrigin(history, each));
+    const origins = entries.flatMap((each) => describeOrigin(history, each));
     const earlier = [
-      ...origins.filter(({ label }) => plot.steps.every((step) => step.label !== label)),
-      ...plot.steps,
+      ...origins.filter(({ label }) => analysis.steps.every((step) => step.label !== label)),
+      ...analysis.steps,
     ]
       .filter((step) => step !== last)
       .slice(1 - STEP_LETTERS.length);
-    const ending = { ...last, label: plot.label ?? last.label, text: `${last.text} ${plot.conclusion}` };
-    steps = narrate(history, [...earlier.toSorted((a, b) => a.at - b.at), ending]);
+    const ending = {
+      ...last,
+      label: analysis.label ?? last.label,
+      text: `${last.text} ${analysis.conclusion}`,
+    };
+    steps = addSubjects(history, [...earlier.toSorted((a, b) => a.at - b.at), ending]);
   }
   return {
-    ...createStory(plot?.title ?? `${property} is violated`, history, steps, entries),
+    ...createStory(analysis?.title ?? `${property} is violated`, history, steps, entries),
     conflicts: entries.map(({ index }) => index),
     property: describeProperty(property),
     cause: ruleOff === undefined ? undefined : describeRule(ruleOff),
@@ -132,7 +140,7 @@ function createStory(
 }
 
 /** Builds a story from the latest elections, crashes, new entries and snapshots. */
-function tellRecentEvents(history: History): Story {
+function buildRecentStory(history: History): Story {
   const recent = history.events
     .filter(({ kind, server, entry }) =>
       kind === 'appended'
@@ -141,18 +149,18 @@ function tellRecentEvents(history: History): Story {
     )
     .slice(-2 * STEP_LETTERS.length);
   const steps = recent.flatMap(({ kind, at, server, entry }) => {
-    if (entry !== undefined) return [...tellOrigin(history, entry), ...tellCommit(history, entry)];
-    if (kind === 'elected') return tellElection(history, server);
+    if (entry !== undefined) return [...describeOrigin(history, entry), ...describeCommit(history, entry)];
+    if (kind === 'elected') return describeElection(history, server);
     return [{ at, server, label: `n${server.id} crashes`, text: 'crashes.' }];
   });
-  const shown = [...steps, ...tellOpenElection(history), ...tellSnapshot(history)]
+  const shown = [...steps, ...describeOpenElection(history), ...describeSnapshot(history)]
     .toSorted((a, b) => a.at - b.at)
     .slice(-STEP_LETTERS.length);
   const entries = recent.flatMap(({ entry }) => entry ?? []);
-  return createStory('The run so far', history, narrate(history, shown), entries);
+  return createStory('The run so far', history, addSubjects(history, shown), entries);
 }
 
-const plotTwoLeaders: Plotter = (history, [second]) => {
+const analyzeTwoLeaders: Analyzer = (history, [second]) => {
   const term = second?.currentTerm;
   const elections = history.events.filter(
     ({ kind, server }) => kind === 'elected' && server.currentTerm === term,
@@ -162,15 +170,15 @@ const plotTwoLeaders: Plotter = (history, [second]) => {
     title: 'Two leaders in one term',
     entries: [],
     steps: [
-      ...tellDoubleVote(history, elections),
-      ...elections.flatMap(({ server }) => tellElection(history, server)),
+      ...describeDoubleVote(history, elections),
+      ...elections.flatMap(({ server }) => describeElection(history, server)),
     ],
     conclusion: '**The term now has two leaders.**',
     label: `second leader of term ${term}`,
   };
 };
 
-const plotChangedLog: Plotter = (history, [server], { entry, frameIndex: at }) => {
+const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex: at }) => {
   if (server === undefined || entry === undefined) return undefined;
   const text = `**${findEntry(server, entry.index) === undefined ? 'deletes' : 'overwrites'}** ${quote(entry.command)} at index ${entry.index}`;
   const deliveries = listCauses(history, { at, server });
@@ -178,14 +186,14 @@ const plotChangedLog: Plotter = (history, [server], { entry, frameIndex: at }) =
     title: 'A leader changed its own log',
     entries: [entry],
     steps: [
-      ...tellElection(history, server),
+      ...describeElection(history, server),
       { at, server, label: `leader removes ${entry.command}`, text, deliveries },
     ],
     conclusion: `while it leads term ${server.currentTerm}.`,
   };
 };
 
-const plotDivergedLogs: Plotter = (history, [server, other], { frameIndex: at }) => {
+const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex: at }) => {
   if (server === undefined || other === undefined) return undefined;
   const shared = server.log.findLast(({ index, term }) => findEntry(other, index)?.term === term);
   const own = server.log.findLast((entry) => entry.index <= (shared?.index ?? 0) && !hasEntry(other, entry));
@@ -203,7 +211,7 @@ const plotDivergedLogs: Plotter = (history, [server, other], { frameIndex: at })
   };
 };
 
-const plotIncompleteLeader: Plotter = (history, servers, { entry }) => {
+const analyzeIncompleteLeader: Analyzer = (history, servers, { entry }) => {
   const leader = entry && servers.find((server) => isLeading(server) && !hasEntry(server, entry));
   if (entry === undefined || leader === undefined) return undefined;
   // An entry that the leader has appended in its new term explains nothing.
@@ -211,13 +219,17 @@ const plotIncompleteLeader: Plotter = (history, servers, { entry }) => {
   return {
     title: 'A leader lacks a committed entry',
     entries: [entry, ...rivals],
-    steps: [...tellLoss(history, entry), ...tellCommit(history, entry), ...tellElection(history, leader)],
+    steps: [
+      ...describeLoss(history, entry),
+      ...describeCommit(history, entry),
+      ...describeElection(history, leader),
+    ],
     conclusion: `**n${leader.id} lacks the committed entry** ${quote(entry.command)}.`,
     label: `leader without ${entry.command}`,
   };
 };
 
-const plotDivergedStates: Plotter = (history, [server], { entry }) => {
+const analyzeDivergedStates: Analyzer = (history, [server], { entry }) => {
   const applied = history.events.filter(
     (event) => event.kind === 'applied' && event.entry?.index === entry?.index,
   );
@@ -227,7 +239,7 @@ const plotDivergedStates: Plotter = (history, [server], { entry }) => {
   return {
     title: 'Two entries applied at one index',
     entries: [first.entry, second.entry],
-    steps: [...tellApply(history, first), ...tellApply(history, second)],
+    steps: [...describeApply(history, first), ...describeApply(history, second)],
     conclusion: `**n${first.server.id} has applied a different entry there.**`,
   };
 };
@@ -259,7 +271,7 @@ function listOperations({ trace }: History): readonly Operation[] {
   );
 }
 
-const plotContradiction: Plotter = (history, _servers, { requests }) => {
+const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
   const all = listOperations(history);
   const operations = all.filter(({ id }) => requests.includes(id));
   const last = operations.at(-1);
@@ -268,7 +280,7 @@ const plotContradiction: Plotter = (history, _servers, { requests }) => {
     all.map((each) => listExecutions(history, each)).findLast(({ length }) => length > 1) ?? [];
   if (first !== undefined && second !== undefined) {
     const applied = listEvents(history, 'applied', first).find(({ server }) => server.id === last.server.id);
-    const again = tellOrigin(history, second).map((step) => ({
+    const again = describeOrigin(history, second).map((step) => ({
       ...step,
       text: `${step.text} It is the same request again.`,
       isFaulty: true,
@@ -276,14 +288,14 @@ const plotContradiction: Plotter = (history, _servers, { requests }) => {
     return {
       title: 'A command was applied twice',
       entries: [first, second],
-      steps: [...tellApply(history, applied), ...again, last],
+      steps: [...describeApply(history, applied), ...again, last],
       conclusion: `**One request was executed twice,** at index ${first.index} and at index ${second.index}.`,
     };
   }
   const write = operations.findLast(
     (each) => each !== last && each.at <= last.sentAt && each.entry !== undefined,
   );
-  if (write?.entry !== undefined) return plotMissedWrite(history, write, write.entry, last);
+  if (write?.entry !== undefined) return analyzeMissedWrite(history, write, write.entry, last);
   const conclusion = '**No order of the operations explains this response.**';
   return { title: 'The responses contradict each other', entries: [], steps: operations, conclusion };
 };
@@ -303,7 +315,7 @@ function listExecutions(
     .filter((each) => (listEvents(history, 'appended', each)[0]?.at ?? -1) >= sentAt);
 }
 
-function plotMissedWrite(history: History, write: Step, entry: LogEntry, read: Operation): Plot {
+function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read: Operation): Analysis {
   const { server } = read;
   const command = quote(entry.command);
   const isDeposed = isLeading(server) && server.currentTerm < entry.term;
@@ -318,13 +330,13 @@ function plotMissedWrite(history: History, write: Step, entry: LogEntry, read: O
     .filter(({ receivedAt }) => isFaulty && receivedAt > read.sentAt)
     .slice(-server.progress.length - 1)
     .flatMap((reply) => addRequest(history, reply));
-  const acknowledgements = tellCommit(history, entry).flatMap(({ deliveries = [] }) => deliveries);
+  const acknowledgements = describeCommit(history, entry).flatMap(({ deliveries = [] }) => deliveries);
   return {
     title: isLost ? 'An acknowledged write was lost' : 'A read returned a stale value',
     entries: [entry],
     steps: [
-      ...(isDeposed ? tellElection(history, write.server) : []),
-      ...tellLoss(history, entry),
+      ...(isDeposed ? describeElection(history, write.server) : []),
+      ...describeLoss(history, entry),
       {
         ...write,
         text: `**acknowledges** the write ${command} to its client.`,
@@ -336,11 +348,11 @@ function plotMissedWrite(history: History, write: Step, entry: LogEntry, read: O
   };
 }
 
-const PLOTTERS: Readonly<Record<SafetyProperty, Plotter>> = {
-  'Election Safety': plotTwoLeaders,
-  'Leader Append-Only': plotChangedLog,
-  'Log Matching': plotDivergedLogs,
-  'Leader Completeness': plotIncompleteLeader,
-  'State Machine Safety': plotDivergedStates,
-  Linearizability: plotContradiction,
+const ANALYZERS: Readonly<Record<SafetyProperty, Analyzer>> = {
+  'Election Safety': analyzeTwoLeaders,
+  'Leader Append-Only': analyzeChangedLog,
+  'Log Matching': analyzeDivergedLogs,
+  'Leader Completeness': analyzeIncompleteLeader,
+  'State Machine Safety': analyzeDivergedStates,
+  Linearizability: analyzeLinearizability,
 };

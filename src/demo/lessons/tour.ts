@@ -1,5 +1,5 @@
 /** The opening and the guided tour. A test plays each page, and compares what its texts say with the servers' state. */
-import { createQuestion, type Position } from './lesson.ts';
+import { createQuestion, type LessonSetup } from './lesson.ts';
 
 /** A page without goals only shows a state. */
 const NO_TASK = { goals: [], hints: [], why: '', solution: [] } as const;
@@ -11,7 +11,7 @@ const BOTH_ARE_APPLIED = [...X_IS_APPLIED, 'set y 2 via n1', 'run until ok', 'ru
 const X_IS_SENT = [...N1_LEADS, 'slow n1>n4 80ms', 'slow n1>n5 80ms', 'set x 1 via n1', 'run until copies 1'];
 const N1_IS_REPLACED = ['run until leader n2', 'run until committed 3'];
 
-const PAGES: readonly Omit<Position, 'name'>[] = [
+const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Replicated state machines',
@@ -172,10 +172,10 @@ const PAGES: readonly Omit<Position, 'name'>[] = [
 ];
 
 /** The guided tour, which introduces the terms of the paper. */
-export const TOUR: readonly Position[] = PAGES.map((page, i) => ({ name: `tour-${i + 1}`, ...page }));
+export const TOUR: readonly LessonSetup[] = PAGES.map((page, i) => ({ name: `tour-${i + 1}`, ...page }));
 
 /** The first thing that a visitor sees is this running cluster, with an invitation to crash its leader. */
-export const OPENING: Position = {
+export const OPENING: LessonSetup = {
   ...CLUSTER,
   name: 'opening',
   title: 'Five servers, one log',

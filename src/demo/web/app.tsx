@@ -1,7 +1,7 @@
 /** The frame of the page: header, lesson, picture, side panel and timeline, and the keys that work everywhere. */
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState, useSyncExternalStore } from 'react';
 import { explainReception } from '../lessons/reception.ts';
-import { type Story, tellStory } from '../lessons/story.ts';
+import { type Story, buildStory } from '../lessons/story.ts';
 import { useClassroom } from './classroom.tsx';
 import { Cluster, findLeader } from './cluster.tsx';
 import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
@@ -89,7 +89,7 @@ function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isSh
   const isVisible = isWanted && !isPlaying && trace.length > 0;
   const broken = scene?.position.broken;
   const story = useMemo(
-    () => (isVisible ? tellStory(trace, violation, broken) : undefined),
+    () => (isVisible ? buildStory(trace, violation, broken) : undefined),
     [isVisible, trace, violation, broken],
   );
   const setDiagram = (isShown: boolean): void => {

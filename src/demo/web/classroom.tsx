@@ -2,7 +2,7 @@
 import { type ReactNode, useEffect, useState } from 'react';
 import { encode } from 'uqr';
 import { defined } from '../../lib/assert.ts';
-import { FREE } from '../lessons/address.ts';
+import { FREE_PLAY_NAME } from '../lessons/address.ts';
 import { type ClassSummary, type Report, encodeReport } from '../lessons/classroom.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { TOUR } from '../lessons/tour.ts';
@@ -77,7 +77,8 @@ export function TeacherView(): ReactNode {
           {address.replace(/^http:\/\/|\/$/g, '')}
         </a>
         <p role="status">
-          <b>{summary.learnerCount} joined</b>, {summary.places[FREE] ?? 0} outside the tour and the levels
+          <b>{summary.learnerCount} joined</b>, {summary.places[FREE_PLAY_NAME] ?? 0} outside the tour and the
+          levels
         </p>
         {problem !== undefined && <p role="alert">{problem}</p>}
       </section>

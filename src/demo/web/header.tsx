@@ -1,7 +1,7 @@
 /** The header shows the navigation, how this cluster differs from the paper, and whether the safety properties hold. */
 import type { ReactNode } from 'react';
 import { EXTENSIONS } from '../../sim/time-travel/api.ts';
-import { FREE } from '../lessons/address.ts';
+import { FREE_PLAY_NAME } from '../lessons/address.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { describeRule } from '../lessons/rules.ts';
 import type { PanelProps } from './dialogs.tsx';
@@ -26,7 +26,7 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
           {number > 0 && <span className="muted roomy">of {LEVELS.length}</span>}
           <Icon name="down" />
         </button>
-        <a className={style('free')} href={`#${FREE}`}>
+        <a className={style('free')} href={`#${FREE_PLAY_NAME}`}>
           Free play
         </a>
       </nav>

@@ -130,7 +130,7 @@ function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggl
 
 /**
  * Returns the diagram of the run up to a position, with every message that arrived. It marks only that position and the cause
- * that the lab has named: `tellStory` would draw its own conclusions from messages whose meaning is only guessed.
+ * that the lab has named: `buildStory` would draw its own conclusions from messages whose meaning is only guessed.
  */
 function createStory(failure: LinkedFailure, trace: Trace, position: number): Story {
   const { property, definition, steps, cause, index, error } = failure;

@@ -1,8 +1,8 @@
 /** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons to continue. */
 import { type ReactNode, useEffect, useRef } from 'react';
-import { FREE } from '../lessons/address.ts';
-import { goalsOf, type Question } from '../lessons/lesson.ts';
-import { isAct, isLevel, type Level, parOf } from '../lessons/level.ts';
+import { FREE_PLAY_NAME } from '../lessons/address.ts';
+import { parseGoals, type Question } from '../lessons/lesson.ts';
+import { isAction, isLevel, type Level, countSolutionActions } from '../lessons/level.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import type { Story } from '../lessons/story.ts';
 import { TOUR } from '../lessons/tour.ts';
@@ -78,10 +78,10 @@ function describeScene({ kind, position }: Scene, story: Story | undefined): str
 }
 
 function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Level }): ReactNode {
-  const goal = goalsOf(level)
+  const goal = parseGoals(level)
     .map(({ says }) => says)
     .join(', and ');
-  const best = parOf(level);
+  const best = countSolutionActions(level);
   return (
     <p className="goal">
       <small>
@@ -155,19 +155,19 @@ function listChoices({ player, view, scene, onDialog }: PanelProps): readonly Ch
   const undo: Choice = ['Undo', () => player.undo()];
   const share: Choice = ['Share', () => onDialog('share')];
   const play: Choice = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
-  const free: Choice = ['Free play', FREE];
+  const free: Choice = ['Free play', FREE_PLAY_NAME];
   if (kind === 'opening') return [['Start the tour', 'tour-1'], free];
   if (kind === 'free') return [share, undo, reset];
   if (kind === 'tour') {
     const back: readonly Choice[] = previous === undefined ? [] : [['Back', previous]];
     if (isSolved) {
       const onward: Choice =
-        next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE] : ['Next', next];
+        next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE_PLAY_NAME] : ['Next', next];
       return [onward, ...back, ...(position.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
     }
     if (position.question !== undefined && view.answer === undefined)
-      return [['Skip', next ?? FREE], ...back];
-    const command = !isPlaying && moveCount === 0 ? position.solution.find(isAct) : undefined;
+      return [['Skip', next ?? FREE_PLAY_NAME], ...back];
+    const command = !isPlaying && moveCount === 0 ? position.solution.find(isAction) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }
   const onward: Choice = next === undefined ? free : ['Next level', next];

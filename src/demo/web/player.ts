@@ -7,9 +7,9 @@ import { getErrorMessage, OxideError } from '../../lib/errors.ts';
 import { type Action, formatAction } from '../../sim/script/action.ts';
 import { describeOutcome } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
-import { actIn, goalsOf } from '../lessons/lesson.ts';
+import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
-import { findObjection } from '../lessons/objection.ts';
+import { findRuleEffect } from '../lessons/objection.ts';
 import { commentOnPause, QUIET, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './pace.ts';
 import { parseMove, Run, SETTLE_MS } from './run.ts';
@@ -154,7 +154,7 @@ export class Player {
     return this.#withRun((run, { kind, position }) => {
       if (this.view.answer !== undefined || this.view.isSolved || this.#script !== undefined) return;
       if (kind !== 'tour') return this.#update({ answer });
-      this.#script = { acts: position.solution.map(actIn), sinceMs: run.nowMs };
+      this.#script = { acts: position.solution.map(parseAction), sinceMs: run.nowMs };
       this.#showPresent(run, { answer, isPlaying: true });
     });
   }
@@ -167,7 +167,7 @@ export class Player {
       if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount, notice: '' });
       const run = await this.#load((await parseAddress(scene.address)).scene, UNPLAYED, { hintCount });
       const isOver = (): boolean => this.#meetsGoals(run, scene);
-      for (const act of [...solution, 'run 3s'].map(actIn)) {
+      for (const act of [...solution, 'run 3s'].map(parseAction)) {
         if (isOver() || (act.kind !== 'runFor' && run.moves.length >= hintCount - hints.length)) break;
         if (act.kind !== 'runFor') await this.#perform(run, act);
         else
@@ -185,7 +185,7 @@ export class Player {
   replayWithRuleOn(): Promise<void> {
     return this.#withRun(async ({ moves, nowMs, stage }, scene) => {
       if (!isLevel(scene.position)) return;
-      const objection = await findObjection(scene.position, moves, stage);
+      const objection = await findRuleEffect(scene.position, moves, stage);
       const endMs = Math.max(nowMs, objection?.atMs ?? 0) + SETTLE_MS;
       const notice = `**With the rule on:** ${objection?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
       await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
@@ -293,7 +293,7 @@ export class Player {
   async #advanceScript(run: Run, { position }: Scene, ms: number): Promise<void> {
     if (this.#script === undefined && position.question !== undefined)
       return this.#update({ isPlaying: false, notice: 'Choose an answer first.' });
-    this.#script ??= { acts: position.solution.map(actIn), sinceMs: run.nowMs };
+    this.#script ??= { acts: position.solution.map(parseAction), sinceMs: run.nowMs };
     const [act, ...acts] = this.#script.acts;
     if (act?.kind === 'runFor') {
       const leftMs = this.#script.sinceMs + act.ms - run.nowMs;
@@ -327,7 +327,7 @@ export class Player {
   }
 
   #meetsGoals({ stage }: Run, { position }: Scene): boolean {
-    return position.goals.length > 0 && goalsOf(position).every((goal) => stage.holds(goal));
+    return position.goals.length > 0 && parseGoals(position).every((goal) => stage.holds(goal));
   }
 
   /** Publishes the newest state of the run. Time stops when the scene is solved or a safety property is violated. */

@@ -11,7 +11,7 @@ import { waitForNextLine } from '../../sim/script/script.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { Trace } from '../../sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../sim/time-travel/virtual-cluster.ts';
-import { takePosition } from '../lessons/lesson.ts';
+import { startLesson } from '../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
 
 /** A run stops this long after an event, so that rounding cannot put a repeated move before that event. */
@@ -109,7 +109,7 @@ export class Run {
     onPrelude: (trace: Trace) => void,
   ): Promise<void> {
     if (recording === undefined) {
-      await takePosition(position, this.stage, (act, stage) => {
+      await startLesson(position, this.stage, (act, stage) => {
         signal.throwIfAborted();
         onPrelude(stage.time.trace());
         return performAction(act, stage);

@@ -2,9 +2,9 @@
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { decodeRun, type SharedRun } from '../../sim/time-travel/run-text.ts';
-import { FREE, PLACES, WRITTEN } from '../lessons/address.ts';
-import type { Position } from '../lessons/lesson.ts';
-import { isLevelAddress, levelIn } from '../lessons/level-link.ts';
+import { FREE_PLAY_NAME, LESSONS_BY_NAME, LINKED_LEVEL_NAME } from '../lessons/address.ts';
+import type { LessonSetup } from '../lessons/lesson.ts';
+import { isLevelAddress, parseLevelAddress } from '../lessons/level-link.ts';
 import { isLevel } from '../lessons/level.ts';
 import { OPENING } from '../lessons/tour.ts';
 
@@ -17,7 +17,7 @@ export interface Scene {
   readonly address: string;
   /** Whether this is the replay of a solved level, with its rule on again. */
   readonly isRuleRestored?: true;
-  readonly position: Position;
+  readonly position: LessonSetup;
   /** A run that belongs to no lesson, such as one from the dashboard. It takes the place of the prelude. */
   readonly recording?: SharedRun;
 }
@@ -35,8 +35,8 @@ export const RUN_MS_MAX = 900_000;
 /** Separates the scene from the run in a shared link, as in `figure-8&okv1.….…`. */
 export const RUN_SEPARATOR = '&';
 
-const FREE_PLAY: Position = {
-  name: FREE,
+const FREE_PLAY: LessonSetup = {
+  name: FREE_PLAY_NAME,
   title: 'Free play',
   nodes: 5,
   seed: 27,
@@ -54,7 +54,7 @@ const FREE_PLAY: Position = {
 /** Returns the scene of a fragment, and the run in it if it was shared. @throws OxideError that says what is wrong with the link */
 export async function parseAddress(fragment: string): Promise<{ scene: Scene; shared?: Playthrough }> {
   const isBareRun = /^okv\d+\./.test(fragment);
-  const [address = '', runText] = isBareRun ? [FREE, fragment] : fragment.split(RUN_SEPARATOR, 2);
+  const [address = '', runText] = isBareRun ? [FREE_PLAY_NAME, fragment] : fragment.split(RUN_SEPARATOR, 2);
   const scene = await findScene(address);
   if (runText === undefined) return { scene };
   const run = await decodeRun(runText);
@@ -79,10 +79,10 @@ export function switchRuleOn(scene: Scene): Scene {
 }
 
 async function findScene(address: string): Promise<Scene> {
-  if (address === FREE) return { kind: 'free', name: FREE, address, position: FREE_PLAY };
+  if (address === FREE_PLAY_NAME) return { kind: 'free', name: FREE_PLAY_NAME, address, position: FREE_PLAY };
   if (isLevelAddress(address))
-    return { kind: 'level', name: WRITTEN, address, position: await levelIn(address) };
-  const position = address === '' ? OPENING : PLACES.get(address);
+    return { kind: 'level', name: LINKED_LEVEL_NAME, address, position: await parseLevelAddress(address) };
+  const position = address === '' ? OPENING : LESSONS_BY_NAME.get(address);
   if (position === undefined)
     throw new OxideError('bad_request', `There is no page or level "${address.slice(0, 40)}"`);
   const kind = isLevel(position) ? 'level' : position === OPENING ? 'opening' : 'tour';

@@ -3,7 +3,7 @@ import { at } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
 import { matchesCommand } from '../../sim/script/commands.ts';
 import type { Frame, ServerState } from '../../sim/time-travel/trace.ts';
-import { actIn } from '../lessons/lesson.ts';
+import { parseAction } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
 import type { Scene } from './scene.ts';
 
@@ -24,13 +24,13 @@ export function isAllowed({ kind, position }: Scene, isSolved: boolean, command:
 /** Returns the commands that a level mentions, sorted so that their order does not give the solution away. */
 function listKnownCommands({ position }: Scene): readonly string[] {
   if (!isLevel(position)) return [];
-  const lines = [...position.solution, ...position.tries.flatMap(({ acts }) => acts)];
-  return [...new Set(lines.map((line) => formatAction(actIn(line))))].toSorted();
+  const lines = [...position.solution, ...position.tries.flatMap(({ actions }) => actions)];
+  return [...new Set(lines.map((line) => formatAction(parseAction(line))))].toSorted();
 }
 
 /** Returns the level's own writes and reads. Elsewhere every write has a new value, so that entries can be told apart. */
 function listRequests(scene: Scene, moveCount: number): readonly Action[] {
-  const known = listKnownCommands(scene).filter((command) => actIn(command).kind === 'request');
+  const known = listKnownCommands(scene).filter((command) => parseAction(command).kind === 'request');
   const defaults = [`set x ${moveCount + 1}`, 'get x', ...(isLevel(scene.position) ? ['del x'] : [])];
   const missing = defaults.filter((command) => !known.some((each) => each.startsWith(command.slice(0, 4))));
   const commands = [...new Set([...known.map((command) => command.replace(/ via n\d$/, '')), ...missing])];
@@ -110,7 +110,7 @@ export function listMessageActions({ pending }: Frame, id: number): readonly Act
 export function listClusterActions(scene: Scene, moveCount: number): readonly Action[] {
   // These commands select messages that may not have been sent yet, or several types at once.
   const broad = listKnownCommands(scene).filter((command) => {
-    const act = actIn(command);
+    const act = parseAction(command);
     if (act.kind !== 'message' || act.action === 'release') return false;
     return act.action === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
   });

@@ -1,10 +1,10 @@
 /** The names of steps and levels in links. */
 import { expect, test } from 'vitest';
-import { PLACES } from '../../../src/demo/lessons/address.ts';
+import { LESSONS_BY_NAME } from '../../../src/demo/lessons/address.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
 
 test('each lesson has a unique name that is valid in a URL fragment', () => {
-  for (const name of PLACES.keys()) expect(name).toMatch(/^[a-z][a-z\d-]*$/);
-  expect(PLACES.size).toBe([OPENING, ...TOUR, ...LEVELS].length);
+  for (const name of LESSONS_BY_NAME.keys()) expect(name).toMatch(/^[a-z][a-z\d-]*$/);
+  expect(LESSONS_BY_NAME.size).toBe([OPENING, ...TOUR, ...LEVELS].length);
 });

@@ -1,13 +1,13 @@
 /** The level "Figure 8" follows the figure of the paper, however a learner goes through its steps. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { actIn, takePosition } from '../../../src/demo/lessons/lesson.ts';
+import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import { newStage } from './new-stage.ts';
+import { startExecutor } from './new-stage.ts';
 
 const LEVEL = defined(
   LEVELS.find(({ name }) => name === 'figure-8'),
@@ -17,15 +17,15 @@ const B = 'crash n1; run until leader n5; set x 9 via n5; run 20ms';
 const C = 'crash n5; restart n1; run until n1 committed 2';
 const D = 'crash n1; restart n5';
 
-let stage: Executor;
+let executor: Executor;
 
 beforeAll(async () => {
-  stage = await newStage();
+  executor = await startExecutor();
 });
 
 afterAll(async () => {
-  await stage.close();
-  await stage.cluster.stop();
+  await executor.close();
+  await executor.cluster.stop();
 });
 
 test.each([
@@ -37,11 +37,11 @@ test.each([
     'crash n1; timeout n5; run 20ms; set x 9 via n5; run 5ms; crash n5; restart n1; run 60ms; timeout n1; run 20ms; timeout n1; run 100ms; restart n5; crash n1',
   ],
 ])('steps (b) to (d) solve the level %s, with the term numbers of the paper', async (_, moves) => {
-  const { evidence } = await playLevel(LEVEL, moves.split('; '), stage);
+  const { evidence } = await playLevel(LEVEL, moves.split('; '), executor);
   expect(evidence).toEqual([
     expect.stringMatching(/^n5 .* term 5 .* of term 2 at index 2, .* n1 committed in term 4/),
   ]);
-  const servers = stage.time.trace().at(-1)?.servers ?? [];
+  const servers = executor.time.trace().at(-1)?.servers ?? [];
   expect(servers.map(({ log }) => log.map(({ term }) => term).join(' '))).toEqual([
     '1 2',
     '1 2',
@@ -59,23 +59,23 @@ test.each([
   [`${B}; ${C}`, 'That is (c)'],
   [B, 'That is (b)'],
 ])('"%s" does not solve the level, and the feedback says why', async (moves, reason) => {
-  const { evidence } = await playLevel(LEVEL, moves.split('; '), stage);
+  const { evidence } = await playLevel(LEVEL, moves.split('; '), executor);
   expect(evidence).toBeUndefined();
-  expect(findNearMiss(LEVEL, stage)).toContain(reason);
+  expect(findNearMiss(LEVEL, executor)).toContain(reason);
 });
 
 test('n5 overwrites index 2 once its messages are released', async () => {
-  await playLevel(LEVEL, LEVEL.solution, stage);
-  for (const line of ['release', 'run 200ms']) await stage.perform(actIn(line));
-  const servers = stage.time.trace().at(-1)?.servers ?? [];
+  await playLevel(LEVEL, LEVEL.solution, executor);
+  for (const line of ['release', 'run 200ms']) await executor.perform(parseAction(line));
+  const servers = executor.time.trace().at(-1)?.servers ?? [];
   expect(servers.map(({ log }) => log[1]?.command)).toEqual(['x=7', 'x=9', 'x=9', 'x=9', 'x=9']);
 });
 
 test('the level explains why n1 loses term 3', async () => {
-  await takePosition(LEVEL, stage);
+  await startLesson(LEVEL, executor);
   for (const line of `${B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; '))
-    await waitForNextLine(actIn(line), stage.perform(actIn(line)));
-  expect(findNearMiss(LEVEL, stage)).toContain('n3 and n4 have already voted for n5');
-  const servers = stage.time.trace().at(-1)?.servers ?? [];
+    await waitForNextLine(parseAction(line), executor.perform(parseAction(line)));
+  expect(findNearMiss(LEVEL, executor)).toContain('n3 and n4 have already voted for n5');
+  const servers = executor.time.trace().at(-1)?.servers ?? [];
   expect(servers.slice(2, 4)).toMatchObject([3, 4].map((id) => ({ id, currentTerm: 3, votedFor: 5 })));
 });

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
-import { readLevel } from '../../../src/demo/lessons/level.ts';
+import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
@@ -26,20 +26,20 @@ timeout n2
 run 50ms
 `;
 
-let stage: Executor;
+let executor: Executor;
 
 beforeAll(async () => {
-  stage = new Executor(await VirtualCluster.start({ nodes: 3, seed: 1 }));
+  executor = new Executor(await VirtualCluster.start({ nodes: 3, seed: 1 }));
 });
 
 afterAll(async () => {
-  await stage.close();
-  await stage.cluster.stop();
+  await executor.close();
+  await executor.cluster.stop();
 });
 
 async function findProblems(text: string): Promise<readonly string[]> {
   const problems: string[] = [];
-  for await (const finding of checkLevel(readLevel(text), stage))
+  for await (const finding of checkLevel(parseLevel(text), executor))
     if (!finding.isGood) problems.push(finding.text);
   return problems;
 }
@@ -53,8 +53,8 @@ test('parses the extensions and the question of a level, and does not require a 
     ]),
     right: '2',
   };
-  expect(readLevel(TEXT)).toMatchObject({ seed: 1, eager: [1, 3], extensions: [], question });
-  expect(readLevel(`${TEXT}# extensions: pre-vote, stickiness`).extensions).toEqual([
+  expect(parseLevel(TEXT)).toMatchObject({ seed: 1, eager: [1, 3], extensions: [], question });
+  expect(parseLevel(`${TEXT}# extensions: pre-vote, stickiness`).extensions).toEqual([
     'pre-vote',
     'stickiness',
   ]);
@@ -73,15 +73,15 @@ test.each([
   ['answer: n1', 'answer: n1 (right)', 'line 9: A prediction needs'],
   ['# question: Who leads term 2?', '', 'line 10: A prediction needs'],
 ])('rejects a level in which %j is replaced by %j', (right, wrong, why) => {
-  expect(() => readLevel(TEXT.replace(right, wrong))).toThrow(why);
+  expect(() => parseLevel(TEXT.replace(right, wrong))).toThrow(why);
 });
 
 test('finds a near miss only while all its conditions hold', async () => {
-  const level = readLevel(TEXT);
-  await playLevel(level, ['crash n1'], stage);
-  expect(findNearMiss(level, stage)).toBeUndefined();
-  await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], stage);
-  expect(findNearMiss(level, stage)).toBe('n3 timed out first.');
+  const level = parseLevel(TEXT);
+  await playLevel(level, ['crash n1'], executor);
+  expect(findNearMiss(level, executor)).toBeUndefined();
+  await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], executor);
+  expect(findNearMiss(level, executor)).toBe('n3 timed out first.');
 });
 
 test('finds no problem in a level that works', async () => {

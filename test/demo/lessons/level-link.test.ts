@@ -1,8 +1,8 @@
 /** A level in a link is untrusted. It is parsed like a file, within size limits, and is shown only as text. */
 import { deflateRawSync } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { readLevel } from '../../../src/demo/lessons/level.ts';
-import { levelAddress, levelIn } from '../../../src/demo/lessons/level-link.ts';
+import { parseLevel } from '../../../src/demo/lessons/level.ts';
+import { createLevelAddress, parseLevelAddress } from '../../../src/demo/lessons/level-link.ts';
 
 const LEVEL = `# Away with n1
 # cluster: 3 nodes, seed 1, n1 n2 first
@@ -18,14 +18,14 @@ run until leader n2
 `;
 
 /** Builds the link for a level without this program's encoder, as an attacker could. */
-function forged(source: string): string {
+function forgeAddress(source: string): string {
   return `level=${deflateRawSync(source).toString('base64url')}`;
 }
 
 test('a level is unchanged after it is encoded in a link and parsed again', async () => {
-  const address = await levelAddress(LEVEL);
+  const address = await createLevelAddress(LEVEL);
   expect(address).toMatch(/^level=[\w-]{200,300}$/);
-  expect(await levelIn(address)).toEqual(readLevel(LEVEL));
+  expect(await parseLevelAddress(address)).toEqual(parseLevel(LEVEL));
 });
 
 test.each([
@@ -42,17 +42,17 @@ test.each([
   ],
   ['more nodes than fit', LEVEL.replace('# you', `${'add\n'.repeat(9)}# you`), 'At most 9 nodes'],
 ])('a link with %s is rejected with the reason', async (_, source, why) => {
-  await expect(levelIn(forged(source))).rejects.toThrow(new RegExp(why));
+  await expect(parseLevelAddress(forgeAddress(source))).rejects.toThrow(new RegExp(why));
 });
 
 test('a truncated link is rejected with the reason', async () => {
-  const address = await levelAddress(LEVEL);
+  const address = await createLevelAddress(LEVEL);
   for (const cut of [address.slice(0, -20), 'level=', 'level=%00', `${address}!`])
-    await expect(levelIn(cut)).rejects.toThrow('is incomplete or too long');
+    await expect(parseLevelAddress(cut)).rejects.toThrow('is incomplete or too long');
 });
 
 test('the texts of a level cannot control a terminal or reverse the direction of the surrounding text', () => {
-  const level = readLevel(
+  const level = parseLevel(
     LEVEL.replace('Away with n1', 'Two kings \u001b]0;x\u0007 👑').replace('Who', '\u202eWho'),
   );
   expect(level).toMatchObject({ title: 'Two kings ␛]0;x␇ 👑', hints: ['⟨U+202E⟩Who is in the way?'] });

@@ -2,25 +2,25 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { checkLevel, type LevelFinding } from '../../../src/demo/lessons/level-check.ts';
-import { parOf, readLevel } from '../../../src/demo/lessons/level.ts';
+import { countSolutionActions, parseLevel } from '../../../src/demo/lessons/level.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { findObjection } from '../../../src/demo/lessons/objection.ts';
-import { goalsOf } from '../../../src/demo/lessons/lesson.ts';
+import { findRuleEffect } from '../../../src/demo/lessons/objection.ts';
+import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { OBJECTIONS } from './objections.ts';
+import { RULE_EFFECTS } from './objections.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
-import { newStage } from './new-stage.ts';
+import { startExecutor } from './new-stage.ts';
 
-let stage: Executor;
+let executor: Executor;
 
 beforeAll(async () => {
-  stage = await newStage();
+  executor = await startExecutor();
 });
 
 afterAll(async () => {
-  await stage.close();
-  await stage.cluster.stop();
+  await executor.close();
+  await executor.cluster.stop();
 });
 
 const SOLVED = LEVELS.filter(({ solution }) => solution.length > 0);
@@ -35,21 +35,21 @@ test('only the last level has no known solution, and breaks no rule', () => {
 const SAMPLE = [...new Map(SOLVED.map((level) => [level.chapter, level])).values()];
 
 test.each(SAMPLE)('$name is solved by its solution', async (level) => {
-  const { evidence } = await playLevel(level, level.solution, stage);
+  const { evidence } = await playLevel(level, level.solution, executor);
   expect(evidence?.length).toBe(level.goals.length);
 });
 
 test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
-  'findObjection() says what the rule of %s changes',
+  'findRuleEffect() says what the rule of %s changes',
   async (name) => {
     const level = defined(
       LEVELS.find((each) => each.name === name),
       name,
     );
-    await playLevel(level, level.solution, stage);
-    const objection = await findObjection(level, stage.time.commands(), stage);
-    expect(objection?.text).toMatch(defined(OBJECTIONS.get(name), name));
-    expect(stage.evidence(goalsOf(level))).toBeUndefined();
+    await playLevel(level, level.solution, executor);
+    const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
+    expect(ruleEffect?.text).toMatch(defined(RULE_EFFECTS.get(name), name));
+    expect(executor.evidence(parseGoals(level))).toBeUndefined();
   },
 );
 
@@ -71,9 +71,9 @@ freeze n1
 run until two leaders
 `;
 
-describe('readLevel()', () => {
+describe('parseLevel()', () => {
   test('builds a level from headers and commands', () => {
-    const { tools, ...level } = readLevel(TEXT);
+    const { tools, ...level } = parseLevel(TEXT);
     expect(tools.map(({ form }) => form)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
     expect(level).toEqual({
       name: 'two-kings-again',
@@ -96,7 +96,7 @@ describe('readLevel()', () => {
       before: ['run until leader n1'],
       solution: ['freeze n1', 'run until two leaders'],
     });
-    expect(parOf(level)).toBe(1);
+    expect(countSolutionActions(level)).toBe(1);
   });
 
   test.each([
@@ -122,7 +122,7 @@ describe('readLevel()', () => {
     ['freeze n1\n', 'freeze 0\n', 'line 15: Type it like this: freeze n1'],
     ['sleeps', 'sleeps'.repeat(9999), 'line 1: A level has at most 20000 characters'],
   ])('names the invalid line and suggests a correction when %j is replaced by %.20j', (right, wrong, why) => {
-    expect(() => readLevel(TEXT.replace(right, () => wrong))).toThrow(why);
+    expect(() => parseLevel(TEXT.replace(right, () => wrong))).toThrow(why);
   });
 });
 
@@ -143,9 +143,9 @@ test('the handout lists every level with its number, its sections of the paper, 
 
 test('the example level in README.md passes all checks', async () => {
   const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
-  const level = readLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
+  const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
   const findings: LevelFinding[] = [];
-  for await (const finding of checkLevel(level, stage)) findings.push(finding);
+  for await (const finding of checkLevel(level, executor)) findings.push(finding);
   expect(findings.filter(({ isGood }) => !isGood)).toEqual([]);
   expect(findings).toHaveLength(4);
 });

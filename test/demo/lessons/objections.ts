@@ -1,7 +1,7 @@
 /** The expected explanation for each level when its solution is replayed with the rule on. */
 
 /** The keys are the names of the levels. */
-export const OBJECTIONS: ReadonlyMap<string, RegExp> = new Map([
+export const RULE_EFFECTS: ReadonlyMap<string, RegExp> = new Map([
   ['elected-by-half', /^n1 stays a candidate in term 1\. It has the votes of n1 and n2, and a majority is 3/],
   ['committed-one-short', /^n1 does not commit `x=1` at index 2: only 2 of 5 servers/],
   ['a-stale-read', /^n1 does not answer `get x`: no majority/],

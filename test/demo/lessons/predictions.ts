@@ -80,10 +80,10 @@ export function expectTruePredictions(
   seed: number,
   context: Pick<RunSetup, 'broken' | 'extensions'>,
 ): Promise<ReadonlySet<RegExp>> {
-  return withExecutor({ nodes: 5, seed, ...context }, async (stage) => {
-    await playRandomly(stage, seed, 30);
-    if (context.broken === undefined) expect(stage.time.violation(), `seed ${seed}`).toBeUndefined();
-    const trace = stage.time.trace();
+  return withExecutor({ nodes: 5, seed, ...context }, async (executor) => {
+    await playRandomly(executor, seed, 30);
+    if (context.broken === undefined) expect(executor.time.violation(), `seed ${seed}`).toBeUndefined();
+    const trace = executor.time.trace();
     const checked = new Set<RegExp>();
     for (let i = 1; i < trace.length; i++) {
       const [previous, frame] = [at(trace, i - 1), at(trace, i)];

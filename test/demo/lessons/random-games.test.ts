@@ -1,7 +1,7 @@
 /** Plays a few random games. random-games.long.test.ts plays many. */
 import { expect, test } from 'vitest';
-import { expectNoBlame } from './random-games.ts';
+import { expectNoViolation } from './random-games.ts';
 
 test('random commands and faults cause no violation in the correct store', async () => {
-  expect(await expectNoBlame(12)).toBeGreaterThan(100);
+  expect(await expectNoViolation(12)).toBeGreaterThan(100);
 });

@@ -3,46 +3,48 @@ import { expect } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { parseCondition } from '../../../src/sim/script/conditions.ts';
-import { actIn, takePosition } from '../../../src/demo/lessons/lesson.ts';
+import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
-import { newStage } from './new-stage.ts';
+import { startExecutor } from './new-stage.ts';
 
-const ACTS = 12;
+const ACTION_COUNT = 12;
 const PAUSES_MS = [1, 20, 100, 400];
 /** This value is longer than the preview that nodes report of a value, and it looks the same at both ends. */
 const LONG = `=${'long '.repeat(60)}`;
-const NEVER = ['violated'].map((text) => defined(parseCondition(text), text));
+const FORBIDDEN_CONDITIONS = ['violated'].map((text) => defined(parseCondition(text), text));
 
 interface Game {
   readonly lines: readonly string[];
   /** The violation that was reported, or undefined if there was none. */
-  readonly blame: string | undefined;
+  readonly violation: string | undefined;
   /** The number of client requests that got a response. */
-  readonly answerCount: number;
+  readonly responseCount: number;
 }
 
 /** Plays one game. The same seed gives the same game. */
-async function playGame(seed: number, stage: Executor): Promise<Game> {
+async function playGame(seed: number, executor: Executor): Promise<Game> {
   const random = new Random(`game/${seed}`);
   const level = at(LEVELS, LEVELS.length - 1);
-  await takePosition({ ...level, seed, eager: [], before: ['run until leader'] }, stage);
+  await startLesson({ ...level, seed, eager: [], before: ['run until leader'] }, executor);
   const lines = ['load on'];
-  for (let i = 0; i < ACTS; i++) lines.push(exampleOf(random.pick(level.tools).form, random));
+  for (let i = 0; i < ACTION_COUNT; i++) lines.push(generateCommand(random.pick(level.tools).form, random));
   for (const line of lines) {
-    const act = actIn(line);
+    const action = parseAction(line);
     // A command that is impossible in the current state, such as thawing a running node, is skipped.
-    await waitForNextLine(act, stage.perform(act)).catch(() => undefined);
-    await stage.time.runFor(random.pick(PAUSES_MS), () => false);
-    const blame = NEVER.flatMap((condition) => stage.evidence([condition]) ?? []).join('; ');
-    if (blame !== '') return { lines, blame, answerCount: 0 };
+    await waitForNextLine(action, executor.perform(action)).catch(() => undefined);
+    await executor.time.runFor(random.pick(PAUSES_MS), () => false);
+    const violation = FORBIDDEN_CONDITIONS.flatMap((condition) => executor.evidence([condition]) ?? []).join(
+      '; ',
+    );
+    if (violation !== '') return { lines, violation, responseCount: 0 };
   }
-  return { lines, blame: undefined, answerCount: stage.history.verdict.answerCount };
+  return { lines, violation: undefined, responseCount: executor.history.verdict.answerCount };
 }
 
 /** Generates a command from its syntax in the help, with random nodes and another value. */
-function exampleOf(form: string, random: Random): string {
+function generateCommand(form: string, random: Random): string {
   const names = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
   const value = random.pick(['1', '2', `${LONG}1`, `${LONG}2`]);
   return form
@@ -51,18 +53,18 @@ function exampleOf(form: string, random: Random): string {
 }
 
 /** Plays `gameCount` games, starting with seed 1. Returns the number of requests that got a response. */
-export async function expectNoBlame(gameCount: number): Promise<number> {
-  const stage = await newStage();
+export async function expectNoViolation(gameCount: number): Promise<number> {
+  const executor = await startExecutor();
   let answerCount = 0;
   try {
     for (let seed = 1; seed <= gameCount; seed++) {
-      const game = await playGame(seed, stage);
-      expect(game.blame, `seed ${seed}: ${game.lines.join('; ')}`).toBeUndefined();
-      answerCount += game.answerCount;
+      const game = await playGame(seed, executor);
+      expect(game.violation, `seed ${seed}: ${game.lines.join('; ')}`).toBeUndefined();
+      answerCount += game.responseCount;
     }
   } finally {
-    await stage.close();
-    await stage.cluster.stop();
+    await executor.close();
+    await executor.cluster.stop();
   }
   return answerCount;
 }

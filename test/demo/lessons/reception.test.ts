@@ -22,9 +22,9 @@ test.each([
   [{}, `${BEHIND}; cut n2>n3`, 'n3 will not receive it', 'The link from n2 to n3 is cut'],
 ])('explains a RequestVote: %j, %s', (rule, script, summary, text) => {
   const context = { ...rule, extensions: [] };
-  return withExecutor({ ...context, eager: [1] }, async (stage) => {
-    await play(stage, script);
-    const frame = defined(stage.time.trace().at(-1), 'frame');
+  return withExecutor({ ...context, eager: [1] }, async (executor) => {
+    await play(executor, script);
+    const frame = defined(executor.time.trace().at(-1), 'frame');
     const pending = frame.pending.find(({ selector }) => selector === 'next vote n2>n3');
     const reception = explainReception(defined(pending, 'request').message, frame, context);
     expect(reception.summary).toBe(summary);

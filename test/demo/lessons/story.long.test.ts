@@ -2,19 +2,19 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { type Story, tellStory } from '../../../src/demo/lessons/story.ts';
+import { type Story, buildStory } from '../../../src/demo/lessons/story.ts';
 import { layOut, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { ServerState, Trace } from '../../../src/sim/time-travel/trace.ts';
-import { newStage } from './new-stage.ts';
+import { startExecutor } from './new-stage.ts';
 
 function parseIds(text = ''): readonly number[] {
   return Array.from(text.matchAll(/n(\d+)/g), ([, id]) => Number(id));
 }
 
 /** Looks up what each step claims in the frames, without the help of the story's own history. */
-function expectTruth({ steps, deliveries }: Story, trace: Trace): void {
+function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): void {
   for (const { at, text, ...step } of steps) {
     const serverId = step.server.id;
     const server = defined(
@@ -136,23 +136,23 @@ const FAULTS: Readonly<Record<string, RegExp>> = {
 };
 
 describe('the solution of a level', () => {
-  let stage: Executor;
+  let executor: Executor;
   beforeAll(async () => {
-    stage = await newStage();
+    executor = await startExecutor();
   });
   afterAll(async () => {
-    await stage.close();
-    await stage.cluster.stop();
+    await executor.close();
+    await executor.cluster.stop();
   });
 
   test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
     'the story of $name agrees with its trace',
     async (level) => {
-      await playLevel(level, level.solution, stage);
-      const [trace, violation] = [stage.time.trace(), stage.time.violation()];
-      const story = tellStory(trace, violation, level.broken);
+      await playLevel(level, level.solution, executor);
+      const [trace, violation] = [executor.time.trace(), executor.time.violation()];
+      const story = buildStory(trace, violation, level.broken);
       expect(story.steps.length).toBeLessThanOrEqual(4);
-      expectTruth(story, trace);
+      expectStoryMatchesTrace(story, trace);
       expectTimeOrder(story, trace);
       expectOrderlyLayout(story, trace);
       if (level.broken === undefined) return expect(story.property).toBeUndefined();

@@ -1,7 +1,7 @@
 /** Tests the stories of handwritten traces, and the names of the rules. */
 import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
-import { tellStory } from '../../../src/demo/lessons/story.ts';
+import { buildStory } from '../../../src/demo/lessons/story.ts';
 import { layOut } from '../../../src/demo/web/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
@@ -68,7 +68,7 @@ describe('a trace without a clock or messages', () => {
 
   function tell(changes: readonly Change[], violation?: Violation): readonly string[] {
     const trace = createTrace(changes);
-    const { title, steps } = tellStory(trace, violation ?? findViolation(trace));
+    const { title, steps } = buildStory(trace, violation ?? findViolation(trace));
     return [title, ...steps.map(({ text }) => text)];
   }
 
@@ -164,7 +164,7 @@ describe('a trace without a clock or messages', () => {
       ...RIVALS,
       ...Array.from({ length: 500 }, (_, i): Change => [3, { currentTerm: i + 3 }]),
     ]);
-    const { marks, length } = layOut(tellStory(trace, undefined), [], 650, false);
+    const { marks, length } = layOut(buildStory(trace, undefined), [], 650, false);
     expect(marks.at(-1)).toMatchObject({ serverId: 3, band: { term: 3, lastTerm: 502 } });
     expect(length).toBe(650);
   });

@@ -1,21 +1,21 @@
 /** Plays each page of the tour and the opening, and compares the servers with what the texts say. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { actIn, goalsOf, takePosition } from '../../../src/demo/lessons/lesson.ts';
+import { parseAction, parseGoals, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import { newStage } from './new-stage.ts';
+import { startExecutor } from './new-stage.ts';
 
-let stage: Executor;
+let executor: Executor;
 
 beforeAll(async () => {
-  stage = await newStage();
+  executor = await startExecutor();
 });
 
 afterAll(async () => {
-  await stage.close();
-  await stage.cluster.stop();
+  await executor.close();
+  await executor.cluster.stop();
 });
 
 /** The facts on which the text (`start`) and the explanation (`end`) of a page rely, in the words of {@link listFacts}. */
@@ -86,7 +86,7 @@ const CLAIMS: Readonly<Record<string, Claims>> = {
 
 /** Lists facts about the latest frame, and about the messages that arrived from the frame `fromIndex` on. */
 function listFacts(fromIndex: number): readonly string[] {
-  const trace = stage.time.trace();
+  const trace = executor.time.trace();
   const { servers, links } = at(trace, trace.length - 1);
   const received = trace.slice(fromIndex).flatMap((frame) => frame.received);
   const voteReplies = received.filter(({ rpc, kind }) => rpc === 'RequestVote' && kind !== 'request');
@@ -107,7 +107,7 @@ function listFacts(fromIndex: number): readonly string[] {
     ...links.map(({ from, to, fault }) => `n${from}>n${to} ${fault}`),
     ...received.filter(({ kind }) => kind === 'request').map(({ to, rpc }) => `n${to} received ${rpc}`),
     ...voteReplies.filter(({ kind }) => kind === 'rejected').map(({ from, to }) => `n${from} refused n${to}`),
-    `client ${stage.lastVerdict}`,
+    `client ${executor.lastVerdict}`,
   ];
 }
 
@@ -121,16 +121,17 @@ function expectFacts(claims: readonly string[], fromIndex: number): void {
 
 test.each(TOUR)('the texts of the page "$title" agree with the state of the servers', async (page) => {
   const { start, answer, end = [] } = defined(CLAIMS[page.title], page.title);
-  await takePosition(page, stage);
-  const startIndex = stage.time.trace().length;
+  await startLesson(page, executor);
+  const startIndex = executor.time.trace().length;
   expectFacts(start, startIndex);
-  const goals = goalsOf(page);
-  expect(goals.every((goal) => stage.holds(goal))).toBe(page.solution.length === 0);
-  for (const act of page.solution.map(actIn)) await waitForNextLine(act, stage.perform(act));
-  expect(goals.flatMap((goal) => stage.mismatch(goal) ?? [])).toEqual([]);
+  const goals = parseGoals(page);
+  expect(goals.every((goal) => executor.holds(goal))).toBe(page.solution.length === 0);
+  for (const action of page.solution.map(parseAction))
+    await waitForNextLine(action, executor.perform(action));
+  expect(goals.flatMap((goal) => executor.mismatch(goal) ?? [])).toEqual([]);
   expectFacts(end, startIndex);
   expect(page.question?.choices.get(page.question.right)).toBe(answer);
-  expect(stage.time.violation()).toBeUndefined();
+  expect(executor.time.violation()).toBeUndefined();
   expect(Math.max(page.text.length, page.why.length)).toBeLessThanOrEqual(320);
   expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
 });
@@ -144,12 +145,12 @@ test('the tour defines the terms of the paper', () => {
 });
 
 test('the cluster of the opening commits writes, also after its leader has crashed', async () => {
-  await takePosition(OPENING, stage);
+  await startLesson(OPENING, executor);
   for (const line of ['expect leader n1', 'crash n1', 'run until committed 20']) {
-    const act = actIn(line);
-    await waitForNextLine(act, stage.perform(act));
+    const action = parseAction(line);
+    await waitForNextLine(action, executor.perform(action));
   }
-  const entries = stage.time.trace().flatMap(({ servers }) => servers.flatMap(({ log }) => log));
+  const entries = executor.time.trace().flatMap(({ servers }) => servers.flatMap(({ log }) => log));
   expect(entries.filter(({ command }) => !/^(?:no-op|[xyz]=\d+)$/.test(command))).toEqual([]);
-  expect(stage.time.violation()).toBeUndefined();
+  expect(executor.time.violation()).toBeUndefined();
 });

@@ -6,7 +6,7 @@ import type { Node } from '../../../src/node/node.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
 import { describeEntry } from '../../../src/sim/time-travel/trace-messages.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
-import { newStage } from '../lessons/new-stage.ts';
+import { startExecutor } from '../lessons/new-stage.ts';
 import { type DrawnLog, drawLogs } from './drawn-logs.ts';
 
 function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'bar'> {
@@ -24,7 +24,7 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
   'the page draws the real logs in %s',
   async (_, level) => {
     const calls = vi.spyOn(InProcessHost.prototype, 'call');
-    const stage = await newStage();
+    const stage = await startExecutor();
     onTestFinished(async () => {
       vi.restoreAllMocks();
       await stage.close();

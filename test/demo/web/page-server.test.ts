@@ -6,13 +6,13 @@ import { hostname } from 'node:os';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { PLACES } from '../../../src/demo/lessons/address.ts';
+import { LESSONS_BY_NAME } from '../../../src/demo/lessons/address.ts';
 import { Classroom, LEARNERS_MAX, encodeReport, parseReport } from '../../../src/demo/lessons/classroom.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at } from '../../../src/lib/assert.ts';
 
-const QUESTIONS = [...PLACES].flatMap(([name, { question }]) =>
+const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
 );
 const { name: STEP, keys } = at(QUESTIONS, 0);
@@ -85,7 +85,7 @@ test('tells the teacher of a new report', async () => {
 
 test('accepts the report of a learner who has done everything', async () => {
   const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
-  const report = { place: LEVEL, solved: [...PLACES.keys()], answers };
+  const report = { place: LEVEL, solved: [...LESSONS_BY_NAME.keys()], answers };
   expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
   expect(await getStatus('PUT', `report?learner=${ANN}&${encodeReport(report)}`)).toBe(204);
 });

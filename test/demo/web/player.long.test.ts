@@ -1,7 +1,7 @@
 /** Plays every lesson with only what the page offers: its buttons, and the moments at which it pauses. */
 import { afterEach, expect, test } from 'vitest';
-import { actIn } from '../../../src/demo/lessons/lesson.ts';
-import { isAct } from '../../../src/demo/lessons/level.ts';
+import { parseAction } from '../../../src/demo/lessons/lesson.ts';
+import { isAction } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { PAUSED, type PlayerView } from '../../../src/demo/web/player.ts';
@@ -52,7 +52,7 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
       for (let i = 0; i < 6 && !isDone(); i++) await playUntilPaused(player);
     };
     for (const line of solution) {
-      if (!isAct(line)) {
+      if (!isAction(line)) {
         isToRun = true;
         continue;
       }
@@ -60,7 +60,7 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
       if (isToRun) await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
       isToRun = false;
       if (player.view.isSolved) break;
-      const wanted = formatAction(actIn(line));
+      const wanted = formatAction(parseAction(line));
       const offered = listOffered(player.view);
       expect(offered.map(dropNext)).toContain(dropNext(wanted));
       await player.move(offered.includes(wanted) ? wanted : dropNext(wanted));
@@ -68,7 +68,7 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
     }
     await playUntil(() => player.view.isSolved);
     expect(player.view.isSolved, player.view.notice).toBe(true);
-    for (const { answer } of tries) expect([...notices].join('\n')).not.toContain(answer);
+    for (const { feedback } of tries) expect([...notices].join('\n')).not.toContain(feedback);
 
     const { view } = await openPlayer(defined(await player.share(), 'link'));
     const { scene, moveCount, violation } = player.view;
@@ -84,5 +84,5 @@ test.each(TOUR)('the tour plays "$title" to its end', async (position) => {
   if (!player.view.isSolved) await player.predict(position.question?.right);
   while (player.view.isPlaying) await player.tick(100);
   expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
-  if (position.solution.some((line) => !isAct(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
+  if (position.solution.some((line) => !isAction(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
 });

@@ -1,7 +1,7 @@
 /** Drives the headless player as the page does. */
 import { afterEach, describe, expect, test } from 'vitest';
-import { actIn } from '../../../src/demo/lessons/lesson.ts';
-import { isAct } from '../../../src/demo/lessons/level.ts';
+import { parseAction } from '../../../src/demo/lessons/lesson.ts';
+import { isAction } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { IDLE_MS, PAUSED, type PlayerView } from '../../../src/demo/web/player.ts';
@@ -20,7 +20,7 @@ const BROKEN = defined(
 describe('a level', () => {
   test('is solved by its moves, and undo takes that back', async () => {
     const player = await openPlayer(FIRST.name);
-    for (const line of FIRST.solution.filter(isAct)) await player.move(line);
+    for (const line of FIRST.solution.filter(isAction)) await player.move(line);
     expect(player.view.isSolved).toBe(false);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ isSolved: true, isOwnRun: true, moveCount: 1 });
@@ -41,10 +41,10 @@ describe('a level', () => {
 
   test('gives feedback on a typical wrong attempt, and rejects commands that are not among its tools', async () => {
     const player = await openPlayer(FIRST.name);
-    const { acts, answer } = at(FIRST.tries, 0);
-    for (const line of acts.filter((each) => actIn(each).kind !== 'runFor')) await player.move(line);
+    const { actions, feedback } = at(FIRST.tries, 0);
+    for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.move(line);
     await playUntilPaused(player);
-    expect(player.view).toMatchObject({ isSolved: false, notice: answer });
+    expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
     await player.move('power cut');
     expect(player.view.notice).toContain('not among the tools');
   });

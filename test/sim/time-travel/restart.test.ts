@@ -1,13 +1,13 @@
 /** A run on a simulated cluster does not depend on the runs before it. */
 import { expect, onTestFinished, test } from 'vitest';
-import { actIn } from '../../../src/demo/lessons/lesson.ts';
+import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import { newStage } from '../../demo/lessons/new-stage.ts';
+import { startExecutor } from '../../demo/lessons/new-stage.ts';
 
 test.each(['add', 'replace n3'])(
   'a run that is abandoned during "%s" does not change the next one',
   async (change) => {
-    const stage = await newStage();
+    const stage = await startExecutor();
     onTestFinished(async () => {
       await stage.close();
       await stage.cluster.stop();
@@ -16,7 +16,7 @@ test.each(['add', 'replace n3'])(
       await stage.time.restart({ nodes: 3, seed: 1, eager: [1], extensions: [], isTraced: true });
       stage.resume();
       const lines = ['run until leader n1', 'run 100ms', change, 'run until joint consensus'];
-      for (const act of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(actIn))
+      for (const act of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(parseAction))
         await waitForNextLine(act, stage.perform(act));
       return stage.time
         .trace()

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { afterEach, describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
-import { actIn } from '../../../src/demo/lessons/lesson.ts';
+import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { until } from '../../cluster/support.ts';
 
@@ -38,7 +38,7 @@ class Student {
   /** Begins each command. A command that needs time completes later, while time runs. */
   async type(...commands: readonly string[]): Promise<void> {
     for (const command of commands) {
-      const { result } = await this.#stage.begin(actIn(command));
+      const { result } = await this.#stage.begin(parseAction(command));
       this.#done.delete(command);
       result.then(
         () => this.#done.add(command),
