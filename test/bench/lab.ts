@@ -3,7 +3,7 @@
  */
 import { parseArgs } from 'node:util';
 import type { LabResult } from '../../src/demo/lab/protocol.ts';
-import { BUGS, DEPARTURES } from '../demo/lab/bugs.ts';
+import { BUGS, DEVIATIONS } from '../demo/lab/bugs.ts';
 import { type Fixture, SOLUTIONS } from '../demo/lab/fixtures.ts';
 import { createMutants } from '../demo/lab/mutants.ts';
 import { SURVIVORS } from '../demo/lab/survivors.ts';
@@ -72,7 +72,7 @@ async function measureBug(fixture: Fixture, isRight: (result: LabResult) => bool
 
 async function measureBugs(): Promise<void> {
   for (const bug of BUGS.filter(isChosen)) await measureBug(bug, (result) => isFound(bug, result));
-  for (const departure of DEPARTURES.filter(isChosen))
+  for (const departure of DEVIATIONS.filter(isChosen))
     await measureBug(departure, (result) => isNoted(departure, result));
 }
 

@@ -8,7 +8,7 @@ import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { PersistenceChecker } from './persistence.ts';
 import { countCommonEntries, isSameEntry } from './safety.ts';
-import type { CalmPlan, Message, Move, Step, World, WorldNode } from './world.ts';
+import type { FaultFreePlan, Message, Move, Step, World, WorldNode } from './world.ts';
 
 /**
  * Each run picks its probabilities from these values, so that some moves are frequent in that run and others absent (swarm
@@ -16,7 +16,7 @@ import type { CalmPlan, Message, Move, Step, World, WorldNode } from './world.ts
  */
 const FREQUENCIES = [0, 0.1, 0.3, 0.6];
 const EXCHANGE_MESSAGES_MAX = 40;
-const ECHO_MESSAGES_MAX = 30;
+const OLD_MESSAGES_MAX = 30;
 
 type Nodes = readonly WorldNode[];
 
@@ -33,7 +33,7 @@ export class Adversary {
   readonly #world: World;
   readonly #random: Random;
   /** The probabilities of a restart, of the delivery of old messages, and of a loss during replication. */
-  readonly #odds: { readonly restart: number; readonly echo: number; readonly loss: number };
+  readonly #odds: { readonly restart: number; readonly redelivery: number; readonly loss: number };
   /**
    * The probability of a crash after each kind of send with unpersisted state. The kinds are separate so that a harmless one
    * cannot hide a harmful one.
@@ -48,27 +48,27 @@ export class Adversary {
     this.#persistence = persistence;
     this.#odds = {
       restart: world.stage === 4 ? random.pick(FREQUENCIES) : 0,
-      echo: random.pick([0, 0.3, 0.9]),
+      redelivery: random.pick([0, 0.3, 0.9]),
       loss: random.pick(FREQUENCIES) / 3,
     };
   }
 
   /**
    * Lets competing nodes take the leadership from each other. The first leaders get commands but reach no majority, so that the
-   * logs diverge. Then `reignCount` ordinary periods of leadership follow.
+   * logs diverge. Then `periodCount` ordinary periods of leadership follow.
    */
-  attack(reignCount: number): void {
+  attack(periodCount: number): void {
     const random = this.#random;
     const { nodes, stage } = this.#world;
     const rivals = this.#choose(nodes, random.pick([2, 2, 2, nodes.length]));
     const starvedCount = stage > 1 ? random.pick([0, 1, 2, 2, 2, 3]) : 0;
     const raceOdds = stage > 1 ? random.pick(FREQUENCIES) / 2 : 0.5;
     let leader = random.pick(rivals);
-    for (let reign = 0; reign < starvedCount + reignCount; reign++) {
-      const isStarved = reign < starvedCount;
+    for (let period = 0; period < starvedCount + periodCount; period++) {
+      const isStarved = period < starvedCount;
       if (random.chance(raceOdds)) this.#race();
       if (random.chance(raceOdds / 2)) this.#contestTerm();
-      const mustChange = reign <= starvedCount;
+      const mustChange = period <= starvedCount;
       if (mustChange || !isLeader(leader) || random.chance(0.6)) {
         const previous = leader;
         leader = random.pick(rivals.filter((rival) => rival !== previous));
@@ -76,7 +76,7 @@ export class Adversary {
         if (mustChange || !isLeader(leader) || random.chance(0.7))
           this.#elect(leader, this.#chooseVoters(leader, isStarved));
       }
-      this.#reign(leader, isStarved);
+      this.#actAsLeader(leader, isStarved);
       this.#electNodesThatLackCommit();
       // Among three nodes, an acknowledged entry is on a majority and hardly ever overwritten.
       if (nodes.length > 3 && random.chance(0.5)) this.#reinstateOverwrittenLeader();
@@ -84,12 +84,14 @@ export class Adversary {
   }
 
   /** Plans the fault-free phase that ends the run. Often the nodes with the most up-to-date logs stay down in that phase. */
-  planCalm(): CalmPlan {
+  planFaultFreePhase(): FaultFreePlan {
     const { nodes, majority } = this.#world;
-    const isMean = this.#random.chance(0.5);
+    const stopsBestNodes = this.#random.chance(0.5);
     const shuffled = this.#random.toShuffled(nodes);
-    const ids = (isMean ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(({ id }) => id);
-    const down = isMean || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
+    const ids = (stopsBestNodes ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(
+      ({ id }) => id,
+    );
+    const down = stopsBestNodes || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
     return { seed: this.#random.uint32(), down };
   }
 
@@ -98,7 +100,7 @@ export class Adversary {
    * pair elects a leader only if it compares logs as in §5.4.1, and a random plan rarely selects it. Returns undefined if there
    * is no such pair.
    */
-  planCalmOfUnlikeLogs(): CalmPlan | undefined {
+  planPhaseWithDivergedLogs(): FaultFreePlan | undefined {
     const { nodes, majority, stage } = this.#world;
     if (majority > 2 || stage !== 2) return undefined;
     for (const newer of nodes) {
@@ -112,13 +114,13 @@ export class Adversary {
     return undefined;
   }
 
-  #reign(leader: WorldNode, isStarved: boolean): void {
+  #actAsLeader(leader: WorldNode, isStarved: boolean): void {
     const random = this.#random;
     const { nodes, stage, majority } = this.#world;
     const commandCount = stage < 2 ? 0 : random.pick(isStarved ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
     for (let count = 0; count < commandCount && isLeader(leader); count++)
       this.#take(leader, { kind: 'command' });
-    if (random.chance(this.#odds.echo)) this.#echo(leader);
+    if (random.chance(this.#odds.redelivery)) this.#deliverOldMessages(leader);
     const peers = this.#listPeers(leader);
     if (isStarved) {
       const diverged = peers.filter(
@@ -132,7 +134,7 @@ export class Adversary {
         this.#choose(peers, random.pick([0, 1, majority - 1, majority - 1, nodes.length])),
       );
     }
-    if (random.chance(this.#odds.echo)) this.#echo(random.pick(nodes));
+    if (random.chance(this.#odds.redelivery)) this.#deliverOldMessages(random.pick(nodes));
     if (random.chance(this.#odds.restart))
       this.#take(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
   }
@@ -143,10 +145,10 @@ export class Adversary {
    */
   #chooseVoters(candidate: WorldNode, mustWin: boolean): Nodes {
     const { majority } = this.#world;
-    const backers = this.#listBackers(candidate);
-    const isBacked = (mustWin || this.#random.chance(0.7)) && backers.length + 1 >= majority;
+    const eligibleVoters = this.#listEligibleVoters(candidate);
+    const canWin = (mustWin || this.#random.chance(0.7)) && eligibleVoters.length + 1 >= majority;
     const count = majority - (mustWin || this.#random.chance(0.9) ? 1 : 2);
-    return this.#choose(isBacked ? backers : this.#listPeers(candidate), count);
+    return this.#choose(canWin ? eligibleVoters : this.#listPeers(candidate), count);
   }
 
   /** Lets a node win an election with these voters if it can, and stops before any other node has heard of the result. */
@@ -175,8 +177,8 @@ export class Adversary {
     const position = safety.committed.length - 1;
     for (const node of position < 0 ? [] : nodes) {
       if (isSameEntry(node.state.log[position], at(safety.committed, position).entry)) continue;
-      const backers = this.#listBackers(node);
-      if (backers.length + 1 >= majority) this.#elect(node, backers);
+      const eligibleVoters = this.#listEligibleVoters(node);
+      if (eligibleVoters.length + 1 >= majority) this.#elect(node, eligibleVoters);
     }
   }
 
@@ -194,7 +196,7 @@ export class Adversary {
     this.#elect(node, this.#chooseVoters(node, true));
     if (!isLeader(node)) return;
     this.#take(node, { kind: 'command' });
-    this.#echo(node, ECHO_MESSAGES_MAX);
+    this.#deliverOldMessages(node, OLD_MESSAGES_MAX);
     this.#replicate(node, this.#choose(this.#listPeers(node), majority - 2));
   }
 
@@ -226,7 +228,7 @@ export class Adversary {
   }
 
   /** Delivers old messages to a node, whether they have reached it before or not. */
-  #echo(node: WorldNode, count = this.#random.pick([2, ECHO_MESSAGES_MAX])): void {
+  #deliverOldMessages(node: WorldNode, count = this.#random.pick([2, OLD_MESSAGES_MAX])): void {
     const firstId = this.#world.sent.length;
     const old = this.#world.sent.filter(({ to }) => to === node.id);
     for (const message of this.#choose(old, count)) this.#deliver(message);
@@ -270,7 +272,7 @@ export class Adversary {
     if (this.#random.chance(0.3)) return this.#exchange(nodes, firstId);
     for (const rival of rivals) {
       this.#exchange([rival, ...this.#choose(others, majority - 1)], firstId, () => isLeader(rival));
-      if (!isLeader(rival)) this.#echo(rival);
+      if (!isLeader(rival)) this.#deliverOldMessages(rival);
     }
   }
 
@@ -297,7 +299,12 @@ export class Adversary {
 
   #take(node: WorldNode, move: Move): void {
     const world = this.#world;
-    const step = world.take({ id: world.steps.length, node: node.id, move, dice: this.#random.ratio() });
+    const step = world.take({
+      id: world.steps.length,
+      node: node.id,
+      move,
+      randomValue: this.#random.ratio(),
+    });
     const persistence = this.#persistence;
     const loss = step === undefined ? undefined : persistence?.findLoss(world, step);
     if (step === undefined || loss === undefined) return;
@@ -346,7 +353,7 @@ export class Adversary {
   }
 
   /** Returns the peers whose logs allow them to vote for a node. */
-  #listBackers(node: WorldNode): Nodes {
+  #listEligibleVoters(node: WorldNode): Nodes {
     return this.#listPeers(node).filter((other) => compareLogs(other, node) <= 0);
   }
 }

@@ -5,7 +5,7 @@
 import { at, unreachable } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
 import {
-  detectFalseVictory,
+  detectWinWithoutMajority,
   detectKeptRole,
   detectLostState,
   detectSecondVote,
@@ -45,7 +45,7 @@ const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
 
 // One mistake makes later steps of correct code look wrong, so each list has causes before their consequences. Only the mistakes
 // that can break the violated property are searched for, because an unfinished solution still lacks the rules of later stages.
-const ELECTION_MISTAKES = [detectLostState, detectKeptRole, detectSecondVote, detectFalseVictory];
+const ELECTION_MISTAKES = [detectLostState, detectKeptRole, detectSecondVote, detectWinWithoutMajority];
 const LOG_MISTAKES = [
   detectLostState,
   detectKeptRole,

@@ -2,10 +2,10 @@
 import { unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
 import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
-import type { Failure, NodeState, SentMessage, StoryStep } from './protocol.ts';
+import type { Failure, NodeState, SentMessage, FailureStep } from './protocol.ts';
 
 /** A run of at most this many steps is shown in full. */
-const FULL_STORY_STEPS_MAX = 12;
+const FULL_RUN_STEPS_MAX = 12;
 /** An excerpt has this many steps in which something happens, and the same number of steps that change the state of a node. */
 const EXCERPT_STEPS = 5;
 /** A gap of at most this many steps in an excerpt is shown, because leaving it out would save no lines. */
@@ -50,7 +50,7 @@ class Diagram {
     const firstTimed = steps.findIndex(({ atMs }) => atMs !== undefined);
     const untimedCount = firstTimed === -1 ? steps.length : firstTimed;
     for (let position = 0; position < untimedCount;) {
-      const last = untimedCount > FULL_STORY_STEPS_MAX ? this.#findElection(position) : undefined;
+      const last = untimedCount > FULL_RUN_STEPS_MAX ? this.#findElection(position) : undefined;
       if (last === undefined) this.#addStep(position);
       else this.#addElection(position, last);
       position = (last ?? position) + 1;
@@ -147,7 +147,7 @@ class Diagram {
     return selected;
   }
 
-  #summarize(steps: readonly StoryStep[]): string {
+  #summarize(steps: readonly FailureStep[]): string {
     const counts = new Map<string, number>();
     for (const { input } of steps) {
       const type = input.kind === 'message' ? this.#messages.get(input.id)?.type : undefined;
@@ -186,7 +186,7 @@ class Diagram {
     if (message !== undefined) this.#addDetail(`→ sends ${receiver}${formatMessage(message)}`, 'change');
   }
 
-  #describeInput({ input, atMs }: StoryStep, position: number): string {
+  #describeInput({ input, atMs }: FailureStep, position: number): string {
     switch (input.kind) {
       case 'timer':
         return `timer "${input.name}" fires`;

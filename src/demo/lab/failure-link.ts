@@ -7,7 +7,7 @@ import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
 import * as is from '../../lib/validate.ts';
 import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
-import type { Failure, StoryStep } from './protocol.ts';
+import type { Failure, FailureStep } from './protocol.ts';
 
 /** A failure as a link contains it. `stepCount` includes the steps that were left out at the end of `steps`. */
 export interface LinkedFailure extends Failure {
@@ -31,39 +31,42 @@ const pick: typeof is.expectFields = (fields) => {
 };
 
 /** Validates an object with arbitrary keys, and keeps its first `countMax` properties. */
-function dictionary<T>(item: is.Validator<T>, countMax: number): is.Validator<Readonly<Record<string, T>>> {
+function createDictionaryValidator<T>(
+  item: is.Validator<T>,
+  countMax: number,
+): is.Validator<Readonly<Record<string, T>>> {
   return (value, name) => {
     const entries = Object.entries(is.expectObject(value, name)).slice(0, countMax);
     return Object.fromEntries(entries.map(([key, each]) => [text(key, name), item(each, name)]));
   };
 }
 
-function nullable<T>(shape: is.Validator<T>): is.Validator<T | null> {
+function allowNull<T>(shape: is.Validator<T>): is.Validator<T | null> {
   return (value, name) => (value === null ? null : shape(value, name));
 }
 
 /** Validates a list, and keeps its first `ITEMS_MAX` items. */
-function firstItems<T>(item: is.Validator<T>): is.Validator<readonly T[]> {
+function keepFirstItems<T>(item: is.Validator<T>): is.Validator<readonly T[]> {
   return (value, name) => is.expectList(item)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
 }
 
 const text = is.mapValidator(is.expectText(), (whole) =>
   whole.slice(0, TEXT_CHARS_MAX).split('\n').map(sanitize).join('\n'),
 );
-const texts = firstItems(text);
+const texts = keepFirstItems(text);
 const node = is.expectNatural(1, NODES_MAX);
 /** A faulty node may compute any number, and JSON writes `NaN` as `null`. The page cannot count beyond the safe integers. */
-const number = is.mapValidator(nullable(is.expectNumber(-Infinity, Infinity)), (value) =>
+const number = is.mapValidator(allowNull(is.expectNumber(-Infinity, Infinity)), (value) =>
   Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value ?? Number.NaN)),
 );
 
 const state = pick({
   role: is.expectEnum('follower', 'candidate', 'leader'),
   currentTerm: number,
-  votedFor: nullable(number),
-  log: firstItems(pick({ term: number, command: nullable(text) })),
+  votedFor: allowNull(number),
+  log: keepFirstItems(pick({ term: number, command: allowNull(text) })),
   commitIndex: number,
-  matchIndex: is.allowMissing(dictionary(number, NODES_MAX + 1)),
+  matchIndex: is.allowMissing(createDictionaryValidator(number, NODES_MAX + 1)),
 });
 
 const INPUTS = {
@@ -73,12 +76,12 @@ const INPUTS = {
   restart: pick({ kind: is.expectEnum('restart'), isTorn: is.expectBoolean }),
 };
 const inputKind = is.expectEnum('timer', 'message', 'command', 'restart');
-const input: is.Validator<StoryStep['input']> = (value, name) =>
+const input: is.Validator<FailureStep['input']> = (value, name) =>
   INPUTS[inputKind(is.getValueAtPath(value, 'kind'), name)](value, name);
 
-const sent = firstItems(pick({ id: number, from: node, to: number, type: text, json: text }));
+const sent = keepFirstItems(pick({ id: number, from: node, to: number, type: text, json: text }));
 const reaction = { node, state, sent, printed: texts };
-const timers = firstItems(pick({ name: text, remainingMs: number }));
+const timers = keepFirstItems(pick({ name: text, remainingMs: number }));
 
 const FAILURE: is.Validator<LinkedFailure> = pick({
   stage: is.mapValidator(number, (value) => ([1, 2, 3, 4] as const).find((stage) => stage === value)),
@@ -102,7 +105,7 @@ const FAILURE: is.Validator<LinkedFailure> = pick({
       message: text,
       remedy: is.allowMissing(text),
       location: is.allowMissing(pick({ file: text, line: number, source: text })),
-      fields: is.allowMissing(dictionary(text, 50)),
+      fields: is.allowMissing(createDictionaryValidator(text, 50)),
     }),
   ),
 });

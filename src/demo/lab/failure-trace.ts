@@ -112,8 +112,8 @@ function describeMessage(message: SentMessage, senderTerm: number): Omit<Message
 }
 
 function guessShape(type: string, body: Readonly<Record<string, unknown>>): Pick<Message, 'rpc' | 'kind'> {
-  const answer = Object.entries(body).find(([name]) => /grant|success|^ok$/i.test(name))?.[1];
-  const kind = answer === true ? 'accepted' : answer === false ? 'rejected' : 'request';
+  const isAccepted = Object.entries(body).find(([name]) => /grant|success|^ok$/i.test(name))?.[1];
+  const kind = isAccepted === true ? 'accepted' : isAccepted === false ? 'rejected' : 'request';
   if (kind === 'request' && /reply|resp|result|ack/i.test(type)) return { rpc: 'other', kind };
   if (/vote/i.test(type)) return { rpc: /^pre/i.test(type) ? 'PreVote' : 'RequestVote', kind };
   return { rpc: /append/i.test(type) ? 'AppendEntries' : 'other', kind };

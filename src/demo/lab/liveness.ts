@@ -7,7 +7,7 @@ import { Random } from '../../lib/random.ts';
 import { measureTimeouts } from './probe.ts';
 import { Violation } from './safety.ts';
 import {
-  type CalmPlan,
+  type FaultFreePlan,
   type Message,
   type Move,
   type Step,
@@ -37,7 +37,7 @@ const STORM_WINDOW_MS = 500;
 const FIRST_ACTION_ID = 1_000_000;
 
 /** Executes the steps of the running nodes in the order of virtual time. */
-class Calm {
+class FaultFreePhase {
   readonly running: readonly WorldNode[];
   nowMs = 0;
   readonly #world: World;
@@ -46,7 +46,7 @@ class Calm {
   readonly #messages: { readonly message: Message; readonly dueMs: number }[] = [];
   #arrivedCount = 0;
 
-  constructor(world: World, { seed, down }: CalmPlan) {
+  constructor(world: World, { seed, down }: FaultFreePlan) {
     this.#world = world;
     this.#random = new Random(seed);
     this.running = world.nodes.filter(({ id }) => !down.includes(id));
@@ -58,7 +58,7 @@ class Calm {
 
   take(node: number, move: Move): Step | undefined {
     const id = FIRST_ACTION_ID + this.#world.steps.length;
-    const step = this.#world.take({ id, node, move, dice: this.#random.ratio(), atMs: this.nowMs });
+    const step = this.#world.take({ id, node, move, randomValue: this.#random.ratio(), atMs: this.nowMs });
     for (const message of step?.sent ?? []) this.#messages.push({ message, dueMs: this.nowMs + LATENCY_MS });
     const limit = STORM_MESSAGES_PER_NODE * this.running.length;
     if ((this.#messages.at(-limit - 1)?.dueMs ?? -Infinity) > this.nowMs - STORM_WINDOW_MS) {
@@ -105,8 +105,8 @@ class Calm {
 const formatSeconds = (ms: number): string => `${Math.round(ms / 1000)} s`;
 
 /** Waits for a leader whose term all running nodes share, and which stays leader for several election timeouts. */
-function awaitLeader(calm: Calm, timeoutMs: number): WorldNode {
-  const { running } = calm;
+function awaitLeader(phase: FaultFreePhase, timeoutMs: number): WorldNode {
+  const { running } = phase;
   const findLeader = (): WorldNode | undefined =>
     running.find(
       ({ state }) =>
@@ -115,12 +115,12 @@ function awaitLeader(calm: Calm, timeoutMs: number): WorldNode {
   const limitMs = TIMEOUTS_TO_ELECT * timeoutMs;
   const ids = running.map(({ id }) => id);
   let electedCount = 0;
-  while (calm.nowMs < limitMs) {
-    calm.runUntil(() => findLeader() !== undefined, limitMs - calm.nowMs);
+  while (phase.nowMs < limitMs) {
+    phase.runUntil(() => findLeader() !== undefined, limitMs - phase.nowMs);
     const leader = findLeader();
     if (leader === undefined) break;
     electedCount += 1;
-    if (!calm.runUntil(() => findLeader() !== leader, TIMEOUTS_TO_STAY * timeoutMs)) return leader;
+    if (!phase.runUntil(() => findLeader() !== leader, TIMEOUTS_TO_STAY * timeoutMs)) return leader;
   }
   const limit = formatSeconds(limitMs);
   if (electedCount > 1)
@@ -138,14 +138,14 @@ function awaitLeader(calm: Calm, timeoutMs: number): WorldNode {
  * have an `atMs`.
  * @throws {Violation} if a liveness or safety property is violated
  */
-export function checkLiveness(world: World, plan: CalmPlan): void {
+export function checkLiveness(world: World, plan: FaultFreePlan): void {
   const longestMs = measureTimeouts(world.program)?.longestMs ?? 0;
   const timeoutMs = Math.min(Math.max(longestMs, TIMEOUT_MIN_MS), TIMEOUT_MAX_MS);
-  const calm = new Calm(world, plan);
-  const leader = awaitLeader(calm, timeoutMs);
+  const phase = new FaultFreePhase(world, plan);
+  const leader = awaitLeader(phase, timeoutMs);
   if (world.stage < 2) return;
 
-  const input = calm.take(leader.id, { kind: 'command' })?.input;
+  const input = phase.take(leader.id, { kind: 'command' })?.input;
   const command = input?.kind === 'command' ? input.command : undefined;
   const demand = (
     property: Violation['property'],
@@ -153,8 +153,8 @@ export function checkLiveness(world: World, plan: CalmPlan): void {
     isBehind: (node: WorldNode) => boolean,
   ): void => {
     const limitMs = TIMEOUTS_TO_REPLICATE * timeoutMs;
-    if (calm.runUntil(() => !calm.running.some(isBehind), limitMs)) return;
-    const { id } = isBehind(leader) ? leader : (calm.running.find(isBehind) ?? leader);
+    if (phase.runUntil(() => !phase.running.some(isBehind), limitMs)) return;
+    const { id } = isBehind(leader) ? leader : (phase.running.find(isBehind) ?? leader);
     const text = `${formatSeconds(limitMs)} after a client sent the command ${command} to n${leader.id}, n${id} ${lack}.`;
     throw new Violation(property, text, [...new Set([id, leader.id])]);
   };

@@ -16,7 +16,7 @@ export interface LoadObserver {
   /** Receives the path of each file of the solution, including imported files that are missing. */
   onFile(path: string): void;
   /** This callback runs at every iteration of a loop, except for the first few iterations of an event. */
-  onTurn(loop: Location): void;
+  onIteration(loop: Location): void;
 }
 
 interface Instance {
@@ -41,17 +41,17 @@ class LoadedProgram implements Program {
   #reader: StateReader | undefined;
 
   constructor(path: string, observer: LoadObserver | undefined) {
-    this.#loops = new LoopCounter((loop) => observer?.onTurn(loop));
+    this.#loops = new LoopCounter((loop) => observer?.onIteration(loop));
     const globals = {
       ...this.#sandbox.createGlobals(),
-      __countTurn: (loop: number) => this.#countTurn(loop),
+      __countTurn: (loop: number) => this.#countIteration(loop),
     };
     this.#sources = new Sources(path, globals, this.#loops, (file) => observer?.onFile(file));
   }
 
-  handle(node: number, event: NodeEvent, dice: number, slot = node): Reaction {
+  handle(node: number, event: NodeEvent, randomValue: number, slot = node): Reaction {
     const sandbox = this.#sandbox;
-    sandbox.beginEvent(dice);
+    sandbox.beginEvent(randomValue);
     this.#loops.beginEvent();
     if (event.kind === 'start') this.#instances[slot] = undefined;
     try {
@@ -123,8 +123,8 @@ class LoadedProgram implements Program {
     Reflect.apply(method, object, parameters);
   }
 
-  #countTurn(loop: number): void {
-    const mistake = this.#loops.countTurn(loop);
+  #countIteration(loop: number): void {
+    const mistake = this.#loops.countIteration(loop);
     if (mistake !== undefined) this.#sandbox.fail(mistake);
   }
 

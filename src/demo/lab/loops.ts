@@ -6,11 +6,11 @@ import { at } from '../../lib/assert.ts';
 import { type Location, Mistake } from './code-error.ts';
 
 /** The limit on the iterations of all loops together during one event. */
-const TURNS_MAX = 100_000;
+const ITERATIONS_MAX = 100_000;
 /** A loop that was found to be endless before gets this lower limit, because shrinking repeats a failure hundreds of times. */
-const REPEATED_TURNS_MAX = 1000;
+const REPEATED_ITERATIONS_MAX = 1000;
 /** Most events need fewer iterations than this, and are not worth observing. */
-const UNOBSERVED_TURNS = 12;
+const UNOBSERVED_ITERATIONS = 12;
 
 export interface Token {
   /** The keyword or punctuation itself, or a class of tokens such as `name` or `string`. */
@@ -27,14 +27,14 @@ interface Loop {
 
 export class LoopCounter {
   readonly #loops: Loop[] = [];
-  readonly #onTurn: (location: Location) => void;
+  readonly #onIteration: (location: Location) => void;
   /** The number of iterations of each loop since the event used up half of its limit. */
-  readonly #lateTurns = new Map<Loop, number>();
-  #turns = 0;
+  readonly #lateIterations = new Map<Loop, number>();
+  #iterations = 0;
   #endless: Loop | undefined;
 
-  constructor(onTurn: (location: Location) => void) {
-    this.#onTurn = onTurn;
+  constructor(onIteration: (location: Location) => void) {
+    this.#onIteration = onIteration;
   }
 
   /** Returns the text of a file with a call of `__countTurn` in every loop. That call returns nothing, and adds no line. */
@@ -62,23 +62,23 @@ export class LoopCounter {
   }
 
   beginEvent(): void {
-    if (this.#lateTurns.size > 0) this.#lateTurns.clear();
-    this.#turns = 0;
+    if (this.#lateIterations.size > 0) this.#lateIterations.clear();
+    this.#iterations = 0;
   }
 
   /** Counts an iteration of a loop, and returns a mistake once the event has reached its limit. */
-  countTurn(id: number): Mistake | undefined {
-    if (++this.#turns <= UNOBSERVED_TURNS) return undefined;
+  countIteration(id: number): Mistake | undefined {
+    if (++this.#iterations <= UNOBSERVED_ITERATIONS) return undefined;
     const loop = at(this.#loops, id);
-    this.#onTurn(loop.location);
-    if (loop === this.#endless && this.#turns >= REPEATED_TURNS_MAX) return createMistake(loop);
-    if (this.#turns < TURNS_MAX / 2) return undefined;
-    this.#lateTurns.set(loop, (this.#lateTurns.get(loop) ?? 0) + 1);
-    if (this.#turns < TURNS_MAX) return undefined;
+    this.#onIteration(loop.location);
+    if (loop === this.#endless && this.#iterations >= REPEATED_ITERATIONS_MAX) return createMistake(loop);
+    if (this.#iterations < ITERATIONS_MAX / 2) return undefined;
+    this.#lateIterations.set(loop, (this.#lateIterations.get(loop) ?? 0) + 1);
+    if (this.#iterations < ITERATIONS_MAX) return undefined;
     // The loops around the endless one no longer iterate, and the loops inside it iterate more often than it does.
-    const [suspect] = [...this.#lateTurns]
+    const [suspect] = [...this.#lateIterations]
       .filter(([, turns]) => turns > 1)
-      .toSorted(([a, aTurns], [b, bTurns]) => Number(a.isCallback) - Number(b.isCallback) || aTurns - bTurns);
+      .toSorted(([a, aCount], [b, bCount]) => Number(a.isCallback) - Number(b.isCallback) || aCount - bCount);
     this.#endless = suspect?.[0] ?? loop;
     return createMistake(this.#endless);
   }

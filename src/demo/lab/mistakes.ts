@@ -17,7 +17,7 @@ import {
   hasEntry,
   isCampaign,
   isUpToDate,
-  isVictory,
+  isElectionWin,
   listEarlierSteps,
   readField,
 } from './trace.ts';
@@ -150,8 +150,8 @@ export const detectWrongVote: Detector = (step) => {
 };
 
 /** A node becomes the leader before a majority has told it of its votes. */
-export const detectFalseVictory: Detector = (step, trace) => {
-  if (!isVictory(step)) return undefined;
+export const detectWinWithoutMajority: Detector = (step, trace) => {
+  if (!isElectionWin(step)) return undefined;
   const { node, state } = step;
   const responses = [...listEarlierSteps(trace, step), step].flatMap(({ node: to, before, received }) =>
     to === node && before.currentTerm === state.currentTerm && received !== undefined ? [received] : [],
@@ -169,12 +169,12 @@ export const detectFalseVictory: Detector = (step, trace) => {
   }
   if (votes.length >= voters.size)
     return createFinding(step, `${text} One of these votes has reached it more than once.`, RULES.majority);
-  const refusal = responses.findLast(
+  const rejection = responses.findLast(
     (response) => response.purpose === 'vote response' && !votes.includes(response),
   );
   return createFinding(
     step,
-    refusal === undefined ? text : `${text} n${refusal.from} has answered, but not voted for it.`,
+    rejection === undefined ? text : `${text} n${rejection.from} has answered, but not voted for it.`,
     RULES.majority,
   );
 };
@@ -299,7 +299,7 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
   if (state.role !== 'leader') return undefined;
   for (const peer of trace.world.node(node).peers) {
     const [old, index] = [before.matchIndex?.[peer] ?? 0, state.matchIndex?.[peer] ?? 0];
-    if (index > 0 && isVictory(step)) {
+    if (index > 0 && isElectionWin(step)) {
       const since = index === old ? ' That value is left from an earlier term in which it led.' : '';
       return createFinding(
         step,

@@ -34,15 +34,19 @@ function createCandidate(program: Program): { node: Probe; toSecond?: string; to
  * Returns whether an event postpones the next election, or undefined if the experiment failed. The node is run with and without the
  * event, so the answer is the same for a timer that is set again, for a counter of ticks, and for a flag.
  * @param prepare creates the node
- * @param disturb delivers the event, and returns whether the node took it as the experiment intends
+ * @param deliverEvent delivers the event, and returns whether the node took it as the experiment intends
  */
-function isElectionPostponed(prepare: () => Probe, disturb: (node: Probe) => boolean): boolean | undefined {
+function isElectionPostponed(
+  prepare: () => Probe,
+  deliverEvent: (node: Probe) => boolean,
+): boolean | undefined {
   const control = prepare();
   const startMs = control.nowMs;
   if (!control.waitForSend()) return undefined;
   const timeoutMs = control.nowMs - startMs;
   const node = prepare();
-  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !disturb(node) || !node.waitForSend()) return undefined;
+  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !deliverEvent(node) || !node.waitForSend())
+    return undefined;
   return node.nowMs > control.nowMs;
 }
 
@@ -53,18 +57,18 @@ function keepsTimerOnGrantedVote(program: Program): boolean {
   return isElectionPostponed(() => new Probe(program, 1), grant) === false;
 }
 
-function resetsTimerOnRefusedVote(program: Program): boolean {
+function resetsTimerOnRejectedVote(program: Program): boolean {
   const [first, second] = [createRequest(program, 2, 1), createRequest(program, 3, 1)];
   const prepare = (): Probe => {
     const node = new Probe(program, 1);
     node.receive(2, first);
     return node;
   };
-  const refuse = (node: Probe): boolean => {
+  const rejectVote = (node: Probe): boolean => {
     node.receive(3, second);
     return node.state?.votedFor === 2;
   };
-  return isElectionPostponed(prepare, refuse) === true;
+  return isElectionPostponed(prepare, rejectVote) === true;
 }
 
 function resetsTimerOnHigherTerm(program: Program): boolean {
@@ -110,7 +114,7 @@ function staysCandidate(program: Program): boolean {
 /** Returns the notes on a program. The result does not depend on a seed. */
 export function findNotes(program: Program): Note[] {
   const notes: Note[] = [];
-  if (resetsTimerOnRefusedVote(program)) {
+  if (resetsTimerOnRejectedVote(program)) {
     notes.push({
       text: 'A node restarts its election timer when it refuses a vote. A candidate that cannot win can so delay one that can.',
       reread: RULES.electionTimer,

@@ -13,18 +13,18 @@ export class Probe {
   nowMs = 0;
   readonly #program: Program;
   readonly #id: number;
-  readonly #dice: number;
+  readonly #randomValue: number;
   readonly #timers = new Map<string, number>();
   /** The last message that the node sent to each peer, until that message is taken. */
   readonly #outbox = new Map<number, string>();
 
   /**
-   * @param dice determines the node's random numbers. Every event gets the same value, so that all election timeouts are equal.
+   * @param randomValue determines the node's random numbers. Every event gets the same value, so that all election timeouts are equal.
    */
-  constructor(program: Program, id: number, dice = 0.5) {
+  constructor(program: Program, id: number, randomValue = 0.5) {
     this.#program = program;
     this.#id = id;
-    this.#dice = dice;
+    this.#randomValue = randomValue;
     this.#handle({ kind: 'start', peers: [1, 2, 3].filter((peer) => peer !== id), saved: undefined });
   }
 
@@ -59,7 +59,7 @@ export class Probe {
   }
 
   #handle(event: NodeEvent): void {
-    const reaction = this.#program.handle(this.#id, event, this.#dice, FIRST_SLOT + this.#id);
+    const reaction = this.#program.handle(this.#id, event, this.#randomValue, FIRST_SLOT + this.#id);
     this.state = reaction.kind === 'ok' ? reaction.state : undefined;
     for (const effect of reaction.effects) {
       if (effect.kind === 'send') this.#outbox.set(effect.to, effect.json);
@@ -80,8 +80,8 @@ const measured = new WeakMap<Program, Timeouts | undefined>();
 /** Measures how long new nodes wait before they send their first message. Returns undefined if they never send one. */
 export function measureTimeouts(program: Program): Timeouts | undefined {
   if (!measured.has(program)) {
-    const waits = [0, 0.2, 0.4, 0.6, 0.8, 0.999].flatMap((dice, i) => {
-      const probe = new Probe(program, 1 + (i % 3), dice);
+    const waits = [0, 0.2, 0.4, 0.6, 0.8, 0.999].flatMap((randomValue, i) => {
+      const probe = new Probe(program, 1 + (i % 3), randomValue);
       return probe.waitForSend() ? [probe.nowMs] : [];
     });
     const range = { shortestMs: Math.min(...waits), longestMs: Math.max(...waits) };

@@ -60,10 +60,10 @@ export type Reaction =
 export interface Program {
   /**
    * @param node the id that the node is given, from 1
-   * @param dice a number in [0, 1) that determines all random numbers of this call
+   * @param randomValue a number in [0, 1) that determines all random numbers of this call
    * @param slot the object that handles the event. It is the node's id, except for a copy that is rebuilt from saved state.
    */
-  handle(node: number, event: NodeEvent, dice: number, slot?: number): Reaction;
+  handle(node: number, event: NodeEvent, randomValue: number, slot?: number): Reaction;
   /** Lets the program leave out `print` effects while nobody reads them. Formatting them can take most of its time. */
   setMuted?(isMuted: boolean): void;
 }
@@ -80,7 +80,7 @@ export interface SentMessage {
 }
 
 /** One step of a failing run. */
-export interface StoryStep {
+export interface FailureStep {
   readonly node: number;
   readonly input:
     | { readonly kind: 'timer'; readonly name: string }
@@ -109,8 +109,8 @@ export interface Failure {
   readonly nodes: readonly number[];
   readonly index?: number;
   /** The state of each node after its constructor, with what the constructor sent and printed. */
-  readonly start: readonly Pick<StoryStep, 'node' | 'state' | 'sent' | 'printed'>[];
-  readonly steps: readonly StoryStep[];
+  readonly start: readonly Pick<FailureStep, 'node' | 'state' | 'sent' | 'printed'>[];
+  readonly steps: readonly FailureStep[];
   readonly end: readonly {
     readonly node: number;
     readonly state: NodeState;

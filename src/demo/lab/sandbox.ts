@@ -14,7 +14,7 @@ const PRINTS_PER_EVENT_MAX = 20;
 const TIMER_NAME_CHARACTERS_MAX = 200;
 const JSON_CHARACTERS_MAX = 1 << 18;
 /** This many random numbers of an event lie in the same tenth of the range as the first. */
-const SIMILAR_DRAWS = 8;
+const SIMILAR_NUMBERS_COUNT = 8;
 
 const TIMER_REMEDY =
   'Call io.setTimer(name, ms), and do the work in onTimer(name). io.clearTimer(name) stops a timer.';
@@ -44,14 +44,14 @@ export class Sandbox {
   /** The first mistake of the current event. It is kept here because the learner's code may catch what is thrown. */
   mistake: Mistake | undefined;
   isMuted = false;
-  #dice = 0;
+  #randomValue = 0;
   #draws = 0;
   #prints = 0;
 
-  beginEvent(dice: number): void {
+  beginEvent(randomValue: number): void {
     this.effects = [];
     this.mistake = undefined;
-    this.#dice = dice;
+    this.#randomValue = randomValue;
     this.#draws = 0;
     this.#prints = 0;
   }
@@ -66,7 +66,7 @@ export class Sandbox {
   createGlobals(): Record<string, unknown> {
     const print = (...values: unknown[]): void => this.#print(values);
     const globals: Record<string, unknown> = {
-      Math: Object.create(Math, { random: { value: () => this.#drawRandom() } }),
+      Math: Object.create(Math, { random: { value: () => this.#generateRandom() } }),
       console: new Proxy(
         {},
         {
@@ -78,15 +78,15 @@ export class Sandbox {
       ),
     };
     for (const [name, remedy] of Object.entries(FORBIDDEN)) {
-      const refuse = (what: string): never =>
-        this.#refuse(`The lab cannot run ${what}, because every run must be repeatable.`, remedy);
+      const reject = (what: string): never =>
+        this.#reject(`The lab cannot run ${what}, because every run must be repeatable.`, remedy);
       globals[name] = new Proxy(Object, {
-        apply: () => refuse(name),
-        construct: () => refuse(name),
+        apply: () => reject(name),
+        construct: () => reject(name),
         get(_, key) {
           // People guard their debug output with an environment variable, and test for dates when they copy values.
           if (name === 'process' && key === 'env') return {};
-          return key === Symbol.hasInstance ? () => false : refuse(`${name}.${String(key)}`);
+          return key === Symbol.hasInstance ? () => false : reject(`${name}.${String(key)}`);
         },
       });
     }
@@ -98,20 +98,20 @@ export class Sandbox {
     return {
       id,
       peers: [...peers],
-      random: () => this.#drawRandom(),
+      random: () => this.#generateRandom(),
       send: (to: unknown, message: unknown) => {
         if (to === id)
-          this.#refuse(
+          this.#reject(
             `n${id} sends a message to itself.`,
             'Send only to io.peers. A node counts its own vote and its own log without a message.',
           );
         if (typeof to !== 'number' || !peers.includes(to))
-          this.#refuse(
+          this.#reject(
             `n${id} sends to ${formatValue(to)}, which is not the id of a node.`,
             `Call io.send(to, message) with one of the numbers in io.peers: ${peers.join(', ')}.`,
           );
         if (!isObject(message))
-          this.#refuse(
+          this.#reject(
             `The message is ${formatValue(message)}.`,
             "Send an object such as { type: 'RequestVote', term }.",
           );
@@ -126,12 +126,12 @@ export class Sandbox {
       },
       setTimer: (name: unknown, delayMs: unknown) => {
         if (typeof name !== 'string' || typeof delayMs !== 'number' || !Number.isFinite(delayMs))
-          this.#refuse(
+          this.#reject(
             `io.setTimer needs a string and a number, but got ${formatValue(name)} and ${formatValue(delayMs)}.`,
             TIMER_REMEDY,
           );
         if (name.length > TIMER_NAME_CHARACTERS_MAX)
-          this.#refuse(
+          this.#reject(
             `A timer has the name ${formatValue(name)}.`,
             `Use at most ${TIMER_NAME_CHARACTERS_MAX} characters.`,
           );
@@ -142,13 +142,13 @@ export class Sandbox {
         this.#record({ kind: 'persist', json: this.#serialize(state, 'The persisted state') }),
       apply: (command: unknown) => {
         if (typeof command === 'number' || (isObject(command) && 'term' in command))
-          this.#refuse(`io.apply got ${formatValue(command)}.`, 'Pass only the command of the entry.');
+          this.#reject(`io.apply got ${formatValue(command)}.`, 'Pass only the command of the entry.');
         this.#record({ kind: 'apply', command: readCommand(command) });
       },
     };
   }
 
-  #refuse(message: string, remedy: string): never {
+  #reject(message: string, remedy: string): never {
     this.fail(createConventionError(message, remedy));
   }
 
@@ -175,36 +175,36 @@ export class Sandbox {
   }
 
   /**
-   * The search chooses `dice` to give a node a short or a long timeout. The next few numbers stay close to that value, because a
+   * The search chooses `randomValue` to give a node a short or a long timeout. The next few numbers stay close to that value, because a
    * node may restart its timer twice in one event. Later numbers cover the whole range, for code that retries until it gets a
    * suitable number.
    */
-  #drawRandom(): number {
+  #generateRandom(): number {
     const draw = this.#draws++;
-    if (draw === 0) return this.#dice;
-    const scattered = (this.#dice * 9973 + draw * Math.SQRT2) % 1;
-    return draw < SIMILAR_DRAWS ? (Math.floor(this.#dice * 10) + scattered) / 10 : scattered;
+    if (draw === 0) return this.#randomValue;
+    const scattered = (this.#randomValue * 9973 + draw * Math.SQRT2) % 1;
+    return draw < SIMILAR_NUMBERS_COUNT ? (Math.floor(this.#randomValue * 10) + scattered) / 10 : scattered;
   }
 
   /** Encodes a value as JSON, and rejects values that JSON would silently lose. */
   #serialize(value: unknown, subject: string): string {
-    const refuse = (problem: string): never =>
-      this.#refuse(
+    const reject = (problem: string): never =>
+      this.#reject(
         `${subject} is not plain data: ${problem}.`,
         'Use only numbers, strings, booleans, null, arrays and objects, without cycles.',
       );
     const checkMember = (key: string, member: unknown): unknown =>
       member instanceof Map || member instanceof Set || typeof member === 'function'
-        ? refuse(`${key || 'it'} is ${formatValue(member)}`)
+        ? reject(`${key || 'it'} is ${formatValue(member)}`)
         : member;
     let json: string | undefined;
     try {
       json = JSON.stringify(value);
     } catch (error) {
       if (!(error instanceof TypeError)) throw error;
-      refuse('it contains itself or a bigint');
+      reject('it contains itself or a bigint');
     }
-    if (json === undefined) return refuse(`it is ${formatValue(value)}`);
+    if (json === undefined) return reject(`it is ${formatValue(value)}`);
     // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks suspicious.
     if (
       json.includes('{}') ||

@@ -13,8 +13,8 @@ import type { Step } from './world.ts';
 /** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
 const FAILED_RUNS_MAX = 5;
 /** Every run whose number is a multiple of this ends with a fault-free phase. */
-const CALM_INTERVAL = 5;
-const REIGNS_MAX = 6;
+const FAULT_FREE_INTERVAL = 5;
+const LEADER_PERIODS_MAX = 6;
 /** Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this factor. */
 const UNPERSISTED_RUNS_FACTOR = 2;
 
@@ -47,8 +47,10 @@ function playNumberedRun(
     const random = new Random(`${setup.seed}/adversary`);
     if (number === 0) return { seed: random.uint32(), down: [] };
     const adversary = new Adversary(world, random, persistence);
-    adversary.attack(1 + (number % REIGNS_MAX));
-    return number % CALM_INTERVAL === 0 ? adversary.planCalm() : adversary.planCalmOfUnlikeLogs();
+    adversary.attack(1 + (number % LEADER_PERIODS_MAX));
+    return number % FAULT_FREE_INTERVAL === 0
+      ? adversary.planFaultFreePhase()
+      : adversary.planPhaseWithDivergedLogs();
   });
 }
 
@@ -56,8 +58,8 @@ function playNumberedRun(
  * Returns the length by which runs are compared. A liveness failure gets a penalty, because a safety failure points at the
  * mistake more exactly.
  */
-function measure({ actions, calm }: FailedRun): number {
-  return actions.length + (calm !== undefined && actions.length > 0 ? 10 : 0);
+function measure({ actions, faultFreePlan }: FailedRun): number {
+  return actions.length + (faultFreePlan !== undefined && actions.length > 0 ? 10 : 0);
 }
 
 function findShortest(runs: readonly FailedRun[]): FailedRun {
@@ -71,7 +73,7 @@ function listSent({ sent }: Step): readonly SentMessage[] {
   return sent.map(({ id, from, to, type, json }) => ({ id, from, to, type, json }));
 }
 
-function describeFailure({ world, violation, calm }: FailedRun): Failure {
+function describeFailure({ world, violation, faultFreePlan }: FailedRun): Failure {
   const nowMs = world.steps.at(-1)?.atMs;
   return {
     stage: world.stage,
@@ -101,7 +103,7 @@ function describeFailure({ world, violation, calm }: FailedRun): Failure {
     end: world.nodes.map(({ id, state, timers, clockMs }) => ({
       node: id,
       state,
-      isDown: calm?.down.includes(id) ?? false,
+      isDown: faultFreePlan?.down.includes(id) ?? false,
       timers: Array.from(timers, ([name, dueMs]) => ({
         name,
         remainingMs: Math.max(0, Math.round(dueMs - (nowMs ?? clockMs))),

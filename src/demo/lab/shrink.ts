@@ -3,11 +3,11 @@ import { Random } from '../../lib/random.ts';
 import { checkLiveness } from './liveness.ts';
 import type { Program, Stage } from './protocol.ts';
 import { Violation } from './safety.ts';
-import { type Action, type CalmPlan, type Message, World } from './world.ts';
+import { type Action, type FaultFreePlan, type Message, World } from './world.ts';
 
 /** The limits on the replays that shrink one run. A run with a fault-free phase takes far longer, so it gets fewer. */
 const REPLAYS_MAX = 4000;
-const CALM_REPLAYS_MAX = 100;
+const FAULT_FREE_REPLAYS_MAX = 100;
 const PAIRS_LENGTH_MAX = 40;
 
 export interface Setup {
@@ -17,12 +17,12 @@ export interface Setup {
   readonly seed: string;
 }
 
-/** A run that violated a property. It can be replayed from `setup`, `actions` and `calm`. */
+/** A run that violated a property. It can be replayed from `setup`, `actions` and `faultFreePlan`. */
 export interface FailedRun {
   readonly setup: Setup;
   /** The actions before the fault-free phase. */
   readonly actions: readonly Action[];
-  readonly calm: CalmPlan | undefined;
+  readonly faultFreePlan: FaultFreePlan | undefined;
   readonly world: World;
   readonly violation: Violation;
 }
@@ -31,18 +31,21 @@ export interface FailedRun {
  * Starts a cluster and plays a run on it. The result is undefined if all properties held.
  * @param play executes the actions, and returns the plan of the fault-free phase that should follow, if any
  */
-export function playRun(setup: Setup, play: (world: World) => CalmPlan | undefined): FailedRun | undefined {
+export function playRun(
+  setup: Setup,
+  play: (world: World) => FaultFreePlan | undefined,
+): FailedRun | undefined {
   const world = new World(setup.program, setup.size, setup.stage);
-  let calm: CalmPlan | undefined;
+  let faultFreePlan: FaultFreePlan | undefined;
   try {
     world.start(new Random(setup.seed));
-    calm = play(world);
-    if (calm !== undefined) checkLiveness(world, calm);
+    faultFreePlan = play(world);
+    if (faultFreePlan !== undefined) checkLiveness(world, faultFreePlan);
     return undefined;
   } catch (error) {
     if (!(error instanceof Violation)) throw error;
     const actions = world.steps.map(({ action }) => action).filter(({ atMs }) => atMs === undefined);
-    return { setup, actions, calm, world, violation: error };
+    return { setup, actions, faultFreePlan, world, violation: error };
   }
 }
 
@@ -61,45 +64,49 @@ function findMessage({ sent }: World, wanted: Message): Message | undefined {
 }
 
 /** Repeats actions, and skips those that have become impossible. */
-function replay(setup: Setup, actions: readonly Action[], calm: CalmPlan | undefined): FailedRun | undefined {
+function replay(
+  setup: Setup,
+  actions: readonly Action[],
+  faultFreePlan: FaultFreePlan | undefined,
+): FailedRun | undefined {
   return playRun(setup, (world) => {
-    for (const { id, node, move, dice } of actions) {
+    for (const { id, node, move, randomValue } of actions) {
       if (move.kind === 'message') {
         const message = findMessage(world, move.message);
-        if (message !== undefined) world.take({ id, node, move: { kind: 'message', message }, dice });
+        if (message !== undefined) world.take({ id, node, move: { kind: 'message', message }, randomValue });
       } else if (move.kind !== 'command' || world.node(node).state.role === 'leader') {
-        world.take({ id, node, move, dice });
+        world.take({ id, node, move, randomValue });
       }
     }
-    return calm;
+    return faultFreePlan;
   });
 }
 
 /** Repeats a run of a muted program, in order to record what the nodes print. */
 export function replayWithPrints(run: FailedRun): FailedRun {
   run.setup.program.setMuted?.(false);
-  const repeated = replay(run.setup, run.actions, run.calm);
+  const repeated = replay(run.setup, run.actions, run.faultFreePlan);
   return repeated?.violation.property === run.violation.property ? repeated : run;
 }
 
 /** Returns a run that breaks the same property with as few actions as could be found. */
 export function shrink(run: FailedRun): FailedRun {
   let best = run;
-  const tryRun = (actions: readonly Action[], calm: CalmPlan | undefined): void => {
-    const result = replay(run.setup, actions, calm);
+  const tryRun = (actions: readonly Action[], faultFreePlan: FaultFreePlan | undefined): void => {
+    const result = replay(run.setup, actions, faultFreePlan);
     if (result?.violation.property === run.violation.property) best = result;
   };
   // A safety violation in the fault-free phase is converted to ordinary actions, so that it is shrunk and reported like any
   // other.
-  if (run.calm !== undefined)
+  if (run.faultFreePlan !== undefined)
     tryRun(
       run.world.steps.map(({ action }) => action),
       undefined,
     );
 
-  let replaysLeft = best.calm === undefined ? REPLAYS_MAX : CALM_REPLAYS_MAX;
+  let replaysLeft = best.faultFreePlan === undefined ? REPLAYS_MAX : FAULT_FREE_REPLAYS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
-    if (replaysLeft-- > 0) tryRun(actions, best.calm);
+    if (replaysLeft-- > 0) tryRun(actions, best.faultFreePlan);
   };
   for (let length = Infinity; best.actions.length < length;) {
     length = best.actions.length;
@@ -118,6 +125,6 @@ export function shrink(run: FailedRun): FailedRun {
       }
     }
   }
-  if (best.calm !== undefined) tryRun(best.actions, { ...best.calm, down: [] });
+  if (best.faultFreePlan !== undefined) tryRun(best.actions, { ...best.faultFreePlan, down: [] });
   return best;
 }

@@ -19,13 +19,13 @@ import {
   hasEntry,
   isCampaign,
   isUpToDate,
-  isVictory,
+  isElectionWin,
   listEarlierSteps,
   readField,
 } from './trace.ts';
 import type { WorldNode } from './world.ts';
 
-const listCalmSteps = ({ steps }: Trace): TracedStep[] => steps.filter(({ atMs }) => atMs !== undefined);
+const listFaultFreeSteps = ({ steps }: Trace): TracedStep[] => steps.filter(({ atMs }) => atMs !== undefined);
 const countMsBetween = (first: TracedStep, second: TracedStep): number =>
   Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
 
@@ -33,12 +33,12 @@ const countMsBetween = (first: TracedStep, second: TracedStep): number =>
  * Whether a timeout made a node attempt an election by sending to its peers. With pre-vote, the node is not yet a candidate at
  * that point.
  */
-function isBid({ input, state, sent }: TracedStep): boolean {
+function isElectionAttempt({ input, state, sent }: TracedStep): boolean {
   return input.kind === 'timer' && state.role !== 'leader' && sent.length > 1;
 }
 
 /** A node gets a request for its vote that it should grant, and does not. */
-const detectRefusedVote: Detector = (step, trace) => {
+const detectRejectedVote: Detector = (step, trace) => {
   const { node, before, state, received } = step;
   if (received?.purpose !== 'vote request') return undefined;
   const { from, sender } = received;
@@ -86,10 +86,10 @@ const detectEmptyCampaign: Detector = (step) => {
 
 /** A candidate has received the votes of a majority, and never leads that term. */
 function findUncountedVotes(trace: Trace): Finding | undefined {
-  const calm = listCalmSteps(trace);
-  const wonTerms = new Set(calm.filter(isVictory).map(({ state }) => state.currentTerm));
+  const faultFreeSteps = listFaultFreeSteps(trace);
+  const wonTerms = new Set(faultFreeSteps.filter(isElectionWin).map(({ state }) => state.currentTerm));
   const votersByCampaign = new Map<string, Set<number>>();
-  for (const step of calm) {
+  for (const step of faultFreeSteps) {
     const { node, state, received } = step;
     const term = state.currentTerm;
     if (state.role !== 'candidate' || wonTerms.has(term) || received?.purpose !== 'vote response') continue;
@@ -134,7 +134,7 @@ function findMissingTimer(trace: Trace, nodes: readonly WorldNode[]): Finding | 
 
 /** The election timeouts give no candidate enough time to win. */
 function findBadTimeouts(trace: Trace): Finding | undefined {
-  const campaigns = listCalmSteps(trace).filter(isBid);
+  const campaigns = listFaultFreeSteps(trace).filter(isElectionAttempt);
   const own = campaigns.filter(({ node }) => node === campaigns.at(-1)?.node);
   const gaps = own
     .slice(1)
@@ -155,23 +155,23 @@ function findBadTimeouts(trace: Trace): Finding | undefined {
 
 /** The node with the most up-to-date log could win, but does not start an election. */
 function findIdleNode(trace: Trace, running: readonly WorldNode[]): Finding | undefined {
-  const calm = listCalmSteps(trace);
+  const faultFreeSteps = listFaultFreeSteps(trace);
   const best = running.find((node) => running.every((peer) => isUpToDate(node.state, peer.state)));
-  const own = calm.slice(calm.length >> 1).filter(({ node }) => node === best?.id);
-  if (best === undefined || best.state.role === 'leader' || own.some(isBid)) return undefined;
-  const refusal = calm.find(
+  const own = faultFreeSteps.slice(faultFreeSteps.length >> 1).filter(({ node }) => node === best?.id);
+  if (best === undefined || best.state.role === 'leader' || own.some(isElectionAttempt)) return undefined;
+  const rejection = faultFreeSteps.find(
     ({ node, state, received }) =>
       node === best.id && received?.purpose === 'vote request' && state.votedFor !== received.from,
   );
   if (
-    refusal !== undefined &&
-    (refusal.effects.some(({ kind }) => kind === 'setTimer') || calm.some(isCampaign))
+    rejection !== undefined &&
+    (rejection.effects.some(({ kind }) => kind === 'setTimer') || faultFreeSteps.some(isCampaign))
   ) {
-    const isRestarted = refusal.effects.some(({ kind }) => kind === 'setTimer');
+    const isRestarted = rejection.effects.some(({ kind }) => kind === 'setTimer');
     const text = `n${best.id} could win with its log, but starts no election${isRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ' while it refuses the others its vote'}.`;
-    return createFinding(refusal, text, RULES.electionTimer);
+    return createFinding(rejection, text, RULES.electionTimer);
   }
-  const timeout = calm.find(({ node, input }) => node === best.id && input.kind === 'timer');
+  const timeout = faultFreeSteps.find(({ node, input }) => node === best.id && input.kind === 'timer');
   const text =
     timeout === undefined
       ? `No timer of n${best.id} fires in all that time.`
@@ -180,18 +180,18 @@ function findIdleNode(trace: Trace, running: readonly WorldNode[]): Finding | un
 }
 
 /** Describes the first attempt at an election, if nothing more exact is known. */
-function findFruitlessBid(trace: Trace): Finding | undefined {
-  const calm = listCalmSteps(trace);
-  const bid = calm.find(isBid);
+function findFailedElection(trace: Trace): Finding | undefined {
+  const faultFreeSteps = listFaultFreeSteps(trace);
+  const bid = faultFreeSteps.find(isElectionAttempt);
   if (bid === undefined) return undefined;
-  const answers = calm.filter(
+  const receivedResponses = faultFreeSteps.filter(
     ({ node, received }) => node === bid.node && received?.origin.received?.origin === bid,
   );
-  const last = answers.at(-1);
+  const last = receivedResponses.at(-1);
   const outcome =
     last === undefined
       ? 'None of them responds'
-      : `After ${answers.length} responses it is a ${last.state.role} in term ${last.state.currentTerm}`;
+      : `After ${receivedResponses.length} responses it is a ${last.state.role} in term ${last.state.currentTerm}`;
   const text = `n${bid.node} times out and turns to its peers. ${outcome}, and later attempts fail too.`;
   return createFinding(
     bid,
@@ -212,10 +212,10 @@ const detectNeedlessElection: Detector = (step, trace) => {
       input.kind === 'timer' ? RULES.electionTimer : RULES.higherTerm,
     );
   }
-  if (input.kind !== 'timer' || !isBid(step)) return undefined;
+  if (input.kind !== 'timer' || !isElectionAttempt(step)) return undefined;
   const earlier = listEarlierSteps(trace, step).filter(({ atMs }) => atMs !== undefined);
   const victory = earlier.findLast(
-    (each) => isVictory(each) && each.state.currentTerm === before.currentTerm,
+    (each) => isElectionWin(each) && each.state.currentTerm === before.currentTerm,
   );
   if (victory === undefined || countMsBetween(victory, step) <= 2 * LATENCY_MS) return undefined;
   const leader = victory.node;
@@ -264,19 +264,19 @@ const detectStubbornCandidate: Detector = (step) => {
 
 /** Explains why the leaders of the fault-free phase lost their leadership. */
 export function explainLostLeader(trace: Trace): Finding | undefined {
-  return detect(trace, [detectNeedlessElection, detectStubbornCandidate], listCalmSteps(trace));
+  return detect(trace, [detectNeedlessElection, detectStubbornCandidate], listFaultFreeSteps(trace));
 }
 
 /** Explains why the running nodes have no leader. */
 export function explainNoLeader(trace: Trace, running: readonly WorldNode[]): Finding | undefined {
   return (
     findUncountedVotes(trace) ??
-    detect(trace, [detectRefusedVote, detectEmptyCampaign], listCalmSteps(trace)) ??
+    detect(trace, [detectRejectedVote, detectEmptyCampaign], listFaultFreeSteps(trace)) ??
     findMissingTimer(trace, running) ??
     explainLostLeader(trace) ??
     findBadTimeouts(trace) ??
     findIdleNode(trace, running) ??
-    findFruitlessBid(trace)
+    findFailedElection(trace)
   );
 }
 
@@ -340,12 +340,12 @@ function explainLag(leader: WorldNode, node: WorldNode, requests: readonly Trace
   });
   const offer = offers.at(-1);
   if (offer !== undefined && offers.length > 2) {
-    const isRefused = readField(offer.sent[0], 'success') === false;
+    const isRejected = readField(offer.sent[0], 'success') === false;
     const text = `${logs} n${node.id} gets the entry that follows again and again, and does not store it.`;
     return createFinding(
       offer,
       text,
-      ...(isRefused ? [RULES.consistency, RULES.replicate] : [RULES.conflict, RULES.append]),
+      ...(isRejected ? [RULES.consistency, RULES.replicate] : [RULES.conflict, RULES.append]),
     );
   }
   const last = requests.at(-1)?.received;
@@ -359,7 +359,7 @@ function explainLag(leader: WorldNode, node: WorldNode, requests: readonly Trace
 
 /** Explains a message storm by the kind of step that sends most of the requests. */
 export function explainStorm(trace: Trace): Finding | undefined {
-  const sending = listCalmSteps(trace).filter(({ sent }) => sent.length > 0);
+  const sending = listFaultFreeSteps(trace).filter(({ sent }) => sent.length > 0);
   const onTimer = sending.filter(({ received }) => received === undefined);
   const onResponse = sending.filter(({ received }) => received?.purpose.endsWith('request') === false);
   const step = (onResponse.length > onTimer.length ? onResponse : onTimer).at(-1);

@@ -72,7 +72,7 @@ export function isCampaign({ input, before, state }: Step): boolean {
 }
 
 /** Tells whether the node became the leader in this step. */
-export function isVictory({ before, state }: Step): boolean {
+export function isElectionWin({ before, state }: Step): boolean {
   return state.role === 'leader' && before.role !== 'leader';
 }
 
@@ -81,8 +81,8 @@ function inferPurpose(step: TracedStep, { to }: Message): Purpose {
   if (received?.from === to && received.purpose === 'vote request') return 'vote response';
   if (received?.from === to && received.purpose === 'append request') return 'append response';
   if (isCampaign(step)) return 'vote request';
-  const isAnswer = received?.purpose === 'other' && !isVictory(step);
-  return step.state.role === 'leader' && !isAnswer ? 'append request' : 'other';
+  const isResponse = received?.purpose === 'other' && !isElectionWin(step);
+  return step.state.role === 'leader' && !isResponse ? 'append request' : 'other';
 }
 
 /** Links each step of a run to the message that it delivered, and each message to the step that sent it. */

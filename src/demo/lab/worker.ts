@@ -46,18 +46,18 @@ export function runWorker(path: string, seed: number): void {
   };
   const loaded = loadProgram(path, {
     onFile: (file) => report({ kind: 'file', path: file }),
-    onTurn(loop) {
+    onIteration(loop) {
       const nowMs = performance.now();
       if (nowMs > (isEventSlow ? nextPulseMs : eventStartMs + SLOW_EVENT_MS)) sendPulse(nowMs, loop);
     },
   });
   const program: Program = {
     setMuted: (isMuted) => loaded.setMuted?.(isMuted),
-    handle(node, event, dice, slot) {
+    handle(node, event, randomValue, slot) {
       const isFirst = eventStartMs === 0;
       eventStartMs = performance.now();
       if (!isFirst && (isEventSlow || eventStartMs > nextPulseMs)) sendPulse(eventStartMs, undefined);
-      const reaction = loaded.handle(node, event, dice, slot);
+      const reaction = loaded.handle(node, event, randomValue, slot);
       if (reaction.kind === 'error' && isEventSlow) {
         slowErrorsMs += performance.now() - eventStartMs;
         if (slowErrorsMs > SLOW_ERRORS_MS_MAX) report({ kind: 'slowError', error: reaction.error });

@@ -5,7 +5,7 @@
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
-import type { Effect, NodeEvent, NodeState, Program, SentMessage, Stage, StoryStep } from './protocol.ts';
+import type { Effect, NodeEvent, NodeState, Program, SentMessage, Stage, FailureStep } from './protocol.ts';
 import { SafetyChecker, Violation } from './safety.ts';
 
 /** At most this many timers fire in one step while a node only counts ticks. */
@@ -50,16 +50,16 @@ export interface Action {
   readonly id: number;
   readonly node: number;
   readonly move: Move;
-  readonly dice: number;
+  readonly randomValue: number;
   /** The time, if all nodes share a clock. Then a `timer` move fires exactly one timer. */
   readonly atMs?: number;
 }
 
 /** An action and its effects. */
-export interface Step extends StoryStep {
+export interface Step extends FailureStep {
   readonly action: Action;
   readonly before: NodeState;
-  input: StoryStep['input'];
+  input: FailureStep['input'];
   state: NodeState;
   readonly effects: Effect[];
   readonly sent: Message[];
@@ -82,7 +82,7 @@ export interface WorldNode {
 }
 
 /** Describes the fault-free phase at the end of a run, in which liveness is checked. */
-export interface CalmPlan {
+export interface FaultFreePlan {
   readonly seed: number;
   /** The ids of the nodes that stay down. These nodes are a minority. */
   readonly down: readonly number[];
@@ -135,7 +135,12 @@ export class World {
   /** Runs the constructors of all nodes. */
   start(random: Random): void {
     for (const node of this.nodes) {
-      const action: Action = { id: -node.id, node: node.id, move: { kind: 'restart' }, dice: random.ratio() };
+      const action: Action = {
+        id: -node.id,
+        node: node.id,
+        move: { kind: 'restart' },
+        randomValue: random.ratio(),
+      };
       this.#boot(node, this.#record(this.starts, action, { kind: 'restart', isTorn: false }));
     }
   }
@@ -225,8 +230,8 @@ export class World {
   }
 
   #handle(node: WorldNode, step: Step, event: NodeEvent): Step {
-    const reaction = this.program.handle(node.id, event, step.action.dice);
-    for (const effect of reaction.effects) this.#carryOut(node, step, effect);
+    const reaction = this.program.handle(node.id, event, step.action.randomValue);
+    for (const effect of reaction.effects) this.#applyEffect(node, step, effect);
     if (reaction.kind === 'error') {
       const { error } = reaction;
       throw new Violation('No exception', `n${node.id} stops with an error.`, [node.id], { error });
@@ -246,7 +251,7 @@ export class World {
     return step;
   }
 
-  #carryOut(node: WorldNode, step: Step, effect: Effect): void {
+  #applyEffect(node: WorldNode, step: Step, effect: Effect): void {
     step.effects.push(effect);
     switch (effect.kind) {
       case 'send':

@@ -4,7 +4,7 @@ import { unreachable } from '../../lib/assert.ts';
 import { listChanges } from '../lab/diagram.ts';
 import type { LinkedFailure } from '../lab/failure-link.ts';
 
-import type { CodeError, SentMessage, StoryStep } from '../lab/protocol.ts';
+import type { CodeError, SentMessage, FailureStep } from '../lab/protocol.ts';
 import { formatMessage } from '../lab/report-text.ts';
 import { formatServers } from '../lessons/story-steps.ts';
 
@@ -129,7 +129,7 @@ function StepDetails({ failure, position, last }: LabPanelProps): ReactNode {
   );
 }
 
-function describeInput({ node, input }: StoryStep, message: SentMessage | undefined): string {
+function describeInput({ node, input }: FailureStep, message: SentMessage | undefined): string {
   switch (input.kind) {
     case 'timer':
       return `The timer "${input.name}" of n${node} fires.`;
@@ -146,7 +146,7 @@ function describeInput({ node, input }: StoryStep, message: SentMessage | undefi
   }
 }
 
-function describeOutput({ sent, applied }: StoryStep): string {
+function describeOutput({ sent, applied }: FailureStep): string {
   const sentences = [...new Set(sent.map(({ type }) => type))].map((type) => {
     const receivers = sent.filter((message) => message.type === type).map(({ to }) => to);
     return `It sends ${type} to ${formatServers(receivers)}.`;

@@ -270,12 +270,12 @@ const CODE_BUGS: readonly Bug[] = [
 
 export const BUGS: readonly Bug[] = [...ELECTION_BUGS, ...LOG_BUGS, ...PERSISTENCE_BUGS, ...CODE_BUGS];
 
-export interface Departure extends Fixture {
+export interface Deviation extends Fixture {
   readonly note: RegExp;
 }
 
 /** These nodes deviate from Figure 2, but are safe, and make progress under fair timeouts. They pass with a note. */
-export const DEPARTURES: readonly Departure[] = [
+export const DEVIATIONS: readonly Deviation[] = [
   {
     name: 'candidate ignores the leader of its term',
     note: /stays a candidate/,

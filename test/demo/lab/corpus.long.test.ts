@@ -1,6 +1,6 @@
 /** The lab's verdicts on bugs and on correct solutions. Without `EVERYTHING=1`, only a sample of the slow ones is tried. */
 import { expect, test } from 'vitest';
-import { BUGS, DEPARTURES } from './bugs.ts';
+import { BUGS, DEVIATIONS } from './bugs.ts';
 import { type Fixture, SOLUTIONS } from './fixtures.ts';
 import { checkFixture, isFound, isNoted, summarize } from './verdicts.ts';
 
@@ -25,25 +25,25 @@ const SAMPLE: ReadonlySet<string> = new Set([
   'role objects',
 ]);
 
-const isTried = ({ name }: Fixture): boolean => process.env['EVERYTHING'] === '1' || SAMPLE.has(name);
+const isSelected = ({ name }: Fixture): boolean => process.env['EVERYTHING'] === '1' || SAMPLE.has(name);
 
 test('the sample names only fixtures that exist', () => {
-  expect([...BUGS, ...DEPARTURES, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(
+  expect([...BUGS, ...DEVIATIONS, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(
     SAMPLE.size,
   );
 });
 
-test.for(BUGS.filter(isTried))('the bug $name is found by stage $stage', async (bug) => {
+test.for(BUGS.filter(isSelected))('the bug $name is found by stage $stage', async (bug) => {
   const result = await checkFixture(bug, 1);
   expect(isFound(bug, result), summarize(result)).toBe(true);
 });
 
-test.for(DEPARTURES.filter(isTried))('$name passes with a note', async (departure) => {
-  const result = await checkFixture(departure, 1);
-  expect(isNoted(departure, result), summarize(result)).toBe(true);
+test.for(DEVIATIONS.filter(isSelected))('$name passes with a note', async (deviation) => {
+  const result = await checkFixture(deviation, 1);
+  expect(isNoted(deviation, result), summarize(result)).toBe(true);
 });
 
-test.for(SOLUTIONS.filter(isTried))('the solution $name passes all four stages', async (solution) => {
+test.for(SOLUTIONS.filter(isSelected))('the solution $name passes all four stages', async (solution) => {
   const { outcome, passed } = await checkFixture(solution, 1);
   expect(outcome).toEqual({ kind: 'passed' });
   expect(passed.map(({ stage }) => stage)).toEqual([1, 2, 3, 4]);

@@ -12,7 +12,7 @@ import { type Edit, SOLUTIONS, withFixture } from './fixtures.ts';
 
 const TIMEOUT = '150 + 150 * this.io.random()';
 const FOLLOW = "this.role = 'follower'; this.resetTimer();";
-const RESET_ON_REFUSAL: Edit = [
+const RESET_ON_REJECTION: Edit = [
   'if (voteGranted) {',
   "if (this.role !== 'leader') this.resetTimer(); if (voteGranted) {",
 ];
@@ -46,7 +46,8 @@ test.for<[string, Edit, RegExp, string]>([
   const diagnosis = await withFixture({ name: '', edits: [edit] }, (path) => {
     const world = createWorld(path);
     // The fault-free phase begins with a split vote, so that every node has voted and a second election is needed.
-    for (const { id } of world.nodes) world.take({ id, node: id, move: { kind: 'timer' }, dice: id / 4 });
+    for (const { id } of world.nodes)
+      world.take({ id, node: id, move: { kind: 'timer' }, randomValue: id / 4 });
     try {
       checkLiveness(world, { seed: 1, down: [] });
     } catch (error) {
@@ -76,7 +77,7 @@ test('waits longer for a node with slow timers', async () => {
 });
 
 test.for<[RegExp, string, Edit]>([
-  [/when it refuses a vote/, 'reference.ts', RESET_ON_REFUSAL],
+  [/when it refuses a vote/, 'reference.ts', RESET_ON_REJECTION],
   [
     /learns of a later term/,
     'reference.ts',

@@ -2,12 +2,12 @@
 import { expect, test } from 'vitest';
 import { createFailureAddress, parseFailureAddress } from '../../../src/demo/lab/failure-link.ts';
 import { createTrace } from '../../../src/demo/lab/failure-trace.ts';
-import type { Failure, NodeState, StoryStep } from '../../../src/demo/lab/protocol.ts';
+import type { Failure, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { packBytes } from '../../../src/sim/time-travel/run-text.ts';
 
 const STATE: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
-const TICK: StoryStep = {
+const TICK: FailureStep = {
   node: 1,
   input: { kind: 'timer', name: 'tick' },
   state: STATE,

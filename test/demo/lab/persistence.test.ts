@@ -103,12 +103,13 @@ test('a crash between two sends keeps the second message from being sent', () =>
   withFixture({ name: 'edited', edits: [FORGETS_CANDIDACY, SAVES_AFTER_EACH_REQUEST] }, (path) => {
     const world = new World(loadProgram(path), 3, 4);
     world.start(new Random(1));
-    const timeout = world.take({ id: 0, node: 1, move: { kind: 'timer' }, dice: 0 }) ?? expect.unreachable();
+    const timeout =
+      world.take({ id: 0, node: 1, move: { kind: 'timer' }, randomValue: 0 }) ?? expect.unreachable();
     expect(new PersistenceChecker().findLoss(world, timeout)).toMatchObject({
       message: { to: 2 },
       fields: ['currentTerm', 'votedFor'],
     });
-    const restart = world.take({ id: 1, node: 1, move: { kind: 'restart', sendCount: 1 }, dice: 0 });
+    const restart = world.take({ id: 1, node: 1, move: { kind: 'restart', sendCount: 1 }, randomValue: 0 });
     expect(restart).toMatchObject({ input: { isTorn: true }, state: { currentTerm: 0, votedFor: null } });
     expect([world.sent, timeout.sent]).toMatchObject([[{ to: 2 }], [{ to: 2 }]]);
   }));

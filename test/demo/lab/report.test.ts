@@ -1,17 +1,17 @@
 /** The text of a report: what it shows of a run, and that nothing in the learner's code can break its layout or the terminal. */
 import { expect, test } from 'vitest';
-import type { Failure, LabResult, NodeState, StoryStep } from '../../../src/demo/lab/protocol.ts';
+import type { Failure, LabResult, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
 import { formatReport } from '../../../src/demo/lab/report.ts';
 import { measure } from '../../../src/demo/tui/text.ts';
 
 const FOLLOWER: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
-const receive = (id: number): StoryStep['input'] => ({ kind: 'message', id, isRepeated: false });
+const receive = (id: number): FailureStep['input'] => ({ kind: 'message', id, isRepeated: false });
 
 /** Returns the three steps in which `node` is elected by n3. */
-function createElection(node: number, term: number): readonly [StoryStep, StoryStep, StoryStep] {
+function createElection(node: number, term: number): readonly [FailureStep, FailureStep, FailureStep] {
   const state = { ...FOLLOWER, currentTerm: term, votedFor: node };
   const quiet = { sent: [], applied: [], printed: [] };
-  const send = (id: number, from: number, to: number, type: string): StoryStep['sent'] => [
+  const send = (id: number, from: number, to: number, type: string): FailureStep['sent'] => [
     { id, from, to, type, json: JSON.stringify({ type, term }) },
   ];
   const [request, response] = [2 * term, 2 * term + 1];
@@ -29,11 +29,11 @@ function createElection(node: number, term: number): readonly [StoryStep, StoryS
   ];
 }
 
-function createElections(count: number): readonly StoryStep[] {
+function createElections(count: number): readonly FailureStep[] {
   return Array.from({ length: count }, (_, i) => createElection(1 + (i % 2), i + 1)).flat();
 }
 
-function createResult(steps: readonly StoryStep[], more: Partial<Failure> = {}, size = 3): LabResult {
+function createResult(steps: readonly FailureStep[], more: Partial<Failure> = {}, size = 3): LabResult {
   const ids = Array.from({ length: size }, (_, i) => i + 1);
   const failure: Failure = {
     stage: 2,
@@ -63,7 +63,7 @@ function format(result: LabResult, width = 80): string {
 test('a failure shows its steps with what they printed, the final state, the cause and the rule', () => {
   const [timer, request, response] = createElection(1, 40);
   const log = [{ term: 40, command: 'a' }];
-  const steps: readonly StoryStep[] = [
+  const steps: readonly FailureStep[] = [
     timer,
     { ...request, printed: ['I vote'] },
     response,
@@ -148,7 +148,7 @@ test.each([80, 100])(
       location,
       fields: { [evil]: evil },
     } as const;
-    const steps: readonly StoryStep[] = [
+    const steps: readonly FailureStep[] = [
       { ...step, input: { kind: 'timer', name: evil } },
       { ...step, node: 5, input: { kind: 'message', id: 1, isRepeated: false } },
     ];

@@ -2,7 +2,7 @@
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, LabResult } from '../../../src/demo/lab/protocol.ts';
 import { checkProgram } from '../../../src/demo/lab/search.ts';
-import type { Bug, Departure } from './bugs.ts';
+import type { Bug, Deviation } from './bugs.ts';
 import { type Fixture, withFixture } from './fixtures.ts';
 
 /** Checks a fixture as the worker of `oxide-kv lab` does, but in this process, whose processor time can be measured. */
@@ -33,6 +33,6 @@ export function isFound(bug: Bug, result: LabResult): boolean {
   );
 }
 
-export function isNoted({ note }: Departure, { outcome, notes }: LabResult): boolean {
+export function isNoted({ note }: Deviation, { outcome, notes }: LabResult): boolean {
   return outcome.kind === 'passed' && notes.some(({ text }) => note.test(text));
 }
