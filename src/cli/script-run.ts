@@ -5,7 +5,7 @@ import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../cluster/view.ts';
 import { getErrorMessage } from '../lib/errors.ts';
 import { parseScript, runScript, ScriptFailure, type ScriptLine } from '../sim/script/script.ts';
-import { jsonLine, plainLine } from '../demo/tui/plain.ts';
+import { formatJsonLine, formatPlainLine } from '../demo/tui/plain.ts';
 import type { Context } from './command.ts';
 import { readAll } from './context.ts';
 import { CommandError, UsageError } from './failure.ts';
@@ -73,7 +73,7 @@ function print(what: ScriptLine | ClusterEvent, json: boolean, { out }: Context)
     if (!json) out.line(what.text);
     else if (what.action !== undefined) out.json({ line: what.number, command: what.text });
   } else if (shouldPrintEvent(what)) {
-    if (json) out.write(`${jsonLine(what)}\n`);
-    else if (what.level <= LEVEL) out.line(`  ${plainLine(what)}`);
+    if (json) out.write(`${formatJsonLine(what)}\n`);
+    else if (what.level <= LEVEL) out.line(`  ${formatPlainLine(what)}`);
   }
 }

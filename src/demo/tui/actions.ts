@@ -4,7 +4,7 @@ import type { NodeSummary, Snapshot } from './snapshot.ts';
 /** An action may depend on the snapshot of the screen and on the selected node. */
 export type Target = Snapshot & { readonly node: NodeSummary };
 
-export interface Action {
+export interface KeyAction {
   readonly key: string;
   readonly label: string;
   readonly help: string;
@@ -15,7 +15,7 @@ export interface Action {
 export const LOAD_RATES = [2, 20, 0] as const;
 
 /** The faults that are always listed on the screen. */
-export const HOTKEYS: readonly Action[] = [
+export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', 'crash $node'),
   defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
     const down = [node, ...nodes].find(
@@ -38,7 +38,7 @@ export const HOTKEYS: readonly Action[] = [
 ];
 
 /** These keys are available only on a simulated cluster. */
-export const TIME_KEYS: readonly Action[] = [
+export const TIME_KEYS: readonly KeyAction[] = [
   defineAction(' ', 'pause', 'stop or start time', 'run'),
   defineAction('.', 'step', 'go to the next event', 'next'),
   defineAction(',', 'rewind', 'go back one event', 'back'),
@@ -48,9 +48,9 @@ export const TIME_KEYS: readonly Action[] = [
   defineAction('y', 'share', 'keep this run for a replay', 'share'),
 ];
 
-export const MENU: readonly Action[] = [
-  defineAction('s', 'Slow links', 'its messages take 200 ms', onLinks('slow', '200ms')),
-  defineAction('l', 'Lossy links', 'half of its messages are lost', onLinks('lossy', '50%')),
+export const MENU: readonly KeyAction[] = [
+  defineAction('s', 'Slow links', 'its messages take 200 ms', createLinkFault('slow', '200ms')),
+  defineAction('l', 'Lossy links', 'half of its messages are lost', createLinkFault('lossy', '50%')),
   defineAction('f', 'Full disk', 'it cannot append to its log', 'disk $node full'),
   defineAction('x', 'Failing disk', 'its next write fails, and it stops', 'disk $node failing'),
   defineAction('d', 'Repair the disk', 'writes succeed again', 'disk $node healthy'),
@@ -68,14 +68,14 @@ function defineAction(
   key: string,
   label: string,
   help: string,
-  commands: string | Action['toCommands'],
-): Action {
+  commands: string | KeyAction['toCommands'],
+): KeyAction {
   if (typeof commands !== 'string') return { key, label, help, toCommands: commands };
   return { key, label, help, toCommands: ({ node }) => [commands.replace('$node', `n${node.id}`)] };
 }
 
 /** Applies a fault to all links from the selected node. */
-function onLinks(fault: string, amount: string): Action['toCommands'] {
+function createLinkFault(fault: string, amount: string): KeyAction['toCommands'] {
   return ({ node, nodes }) =>
     nodes.filter(({ id }) => id !== node.id).map(({ id }) => `${fault} n${node.id}>n${id} ${amount}`);
 }

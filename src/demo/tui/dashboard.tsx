@@ -28,7 +28,7 @@ export interface DashboardOptions {
  *
  * @returns a text to print on the restored terminal, such as the command that replays the run; it may be empty
  */
-export async function runDashboard(options: DashboardOptions): Promise<{ farewell: string }> {
+export async function runDashboard(options: DashboardOptions): Promise<{ exitMessage: string }> {
   const { cluster, stopped, isReplay = false } = options;
   const session = new Session(cluster, () => app.unmount());
   if (!isReplay) void session.run(`load ${LOAD_RATES[0]}`);
@@ -42,7 +42,7 @@ export async function runDashboard(options: DashboardOptions): Promise<{ farewel
   });
   try {
     await Promise.race([app.waitUntilExit(), stopped]);
-    return { farewell: session.farewell };
+    return { exitMessage: session.exitMessage };
   } finally {
     app.unmount();
     await session.close();

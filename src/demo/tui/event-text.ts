@@ -14,7 +14,7 @@ export interface EventText {
 
 type Detail<Kind extends EventDetail['kind']> = Extract<EventDetail, { readonly kind: Kind }>;
 
-const REFUSALS: Readonly<Record<VoteRejection, string>> = {
+const REJECTIONS: Readonly<Record<VoteRejection, string>> = {
   alreadyVoted: 'already voted',
   logBehind: 'log not up-to-date',
   leaderAlive: 'the leader is alive',
@@ -38,7 +38,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
       return describeRoleChange(detail);
     case 'vote':
       if (detail.isPreVote || detail.rejection === undefined) return undefined;
-      return plain(`refuses n${detail.candidate} its vote: ${REFUSALS[detail.rejection]}`);
+      return plain(`refuses n${detail.candidate} its vote: ${REJECTIONS[detail.rejection]}`);
     case 'noQuorum':
       return describeNoQuorum(detail);
     case 'truncate':

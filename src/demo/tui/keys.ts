@@ -4,7 +4,7 @@
  */
 import type { Key as InkKey } from 'ink';
 import { at } from '../../lib/assert.ts';
-import { type Action, HOTKEYS, MENU, type Target, TIME_KEYS } from './actions.ts';
+import { type KeyAction, HOTKEYS, MENU, type Target, TIME_KEYS } from './actions.ts';
 import type { Controls, Snapshot } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 
@@ -99,7 +99,7 @@ function handleHotkey(key: string, target: Target): KeyResult | undefined {
   return { commands: key === ' ' && target.summary.time.isRunning ? ['stop'] : timeKey.toCommands(target) };
 }
 
-function startAction({ toCommands }: Action, target: Target): KeyResult {
+function startAction({ toCommands }: KeyAction, target: Target): KeyResult {
   const commands = toCommands(target);
   if (commands.length === 0) return warn('A single node has no links. Press m, then a, to add a member.');
   // The selection stays on a node that the action names, so that the next key can undo the action.

@@ -10,26 +10,26 @@ import { Tour } from './tour.ts';
 const PENDING_MAX = 20;
 
 /** The action with its response, which may be empty, or the reason why the command has failed. */
-export type Outcome = { readonly act: Action; readonly answer: string } | { readonly failure: string };
+export type Outcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
 
 export class Operator {
-  readonly stage: Executor;
+  readonly executor: Executor;
   readonly tour: Tour;
   #pendingCount = 0;
 
   constructor(cluster: ShownCluster) {
-    this.stage = new Executor(cluster);
-    this.tour = new Tour(this.stage);
+    this.executor = new Executor(cluster);
+    this.tour = new Tour(this.executor);
   }
 
   /** Executes a command, and never rejects. `onWait` is called first if the response has to wait for a commit. */
-  async run(command: string, onWait: (act: Action) => void): Promise<Outcome> {
+  async run(command: string, onWait: (action: Action) => void): Promise<Outcome> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.why };
     const { action: act } = parsed;
     if (act.kind === 'tour') {
       this.tour.open();
-      return { act, answer: '' };
+      return { action: act, response: '' };
     }
     if (act.kind === 'request' || act.kind === 'change') {
       if (this.#pendingCount >= PENDING_MAX)
@@ -38,7 +38,7 @@ export class Operator {
     }
     this.#pendingCount += 1;
     try {
-      return { act, answer: (await this.stage.perform(act)).text };
+      return { action: act, response: (await this.executor.perform(act)).text };
     } catch (error) {
       const isUnknown = act.kind === 'request' && act.request.kind !== 'get' && !hadNoEffect(error);
       return {

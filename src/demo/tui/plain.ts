@@ -48,7 +48,7 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
   };
   return cluster.onEvent((event) => {
     if (event.level > level || !shouldPrintEvent(event)) return;
-    const line = json ? jsonLine(event) : plainLine(event);
+    const line = json ? formatJsonLine(event) : formatPlainLine(event);
     if (!isBlocked) send(line);
     else if (waiting.length < WAITING_MAX) waiting.push(line);
     else droppedCount += 1;
@@ -56,7 +56,7 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
 }
 
 /** Formats an event as a line without control characters, such as `12.480 n3 commit 8: acknowledged by n3 n4 n5`. */
-export function plainLine(event: ClusterEvent): string {
+export function formatPlainLine(event: ClusterEvent): string {
   return `${(event.atMs / 1000).toFixed(3)} ${formatSubject(event)} ${sanitize(formatEvent(event))}`;
 }
 
@@ -67,7 +67,7 @@ function formatSubject(event: ClusterEvent): string {
 }
 
 /** Formats an event as JSON that contains only ASCII, so that no data is lost and no byte can control a terminal. */
-export function jsonLine(event: ClusterEvent): string {
+export function formatJsonLine(event: ClusterEvent): string {
   return JSON.stringify(event).replace(
     /[\u007f-\uffff]/g,
     (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`,

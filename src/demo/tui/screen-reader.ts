@@ -31,7 +31,7 @@ export interface ScreenReaderOptions {
 /** Reports events and runs commands until the user types `quit`, the input ends, or `stopped` resolves. */
 export async function runScreenReader({ cluster, input, say, stopped }: ScreenReaderOptions): Promise<void> {
   const operator = new Operator(cluster);
-  const { stage, tour } = operator;
+  const { executor, tour } = operator;
   let lastPage: string | undefined;
   let isClosed = false;
 
@@ -50,9 +50,9 @@ export async function runScreenReader({ cluster, input, say, stopped }: ScreenRe
         say('Time is paused, so there is no answer until you type run.');
     });
     if ('failure' in outcome) saySentence(outcome.failure);
-    else if (outcome.act.kind === 'share') say(`oxide-kv replay "${outcome.answer}"`);
-    else if (outcome.act.kind !== 'tour')
-      saySentence(`${formatAction(outcome.act)}: ${outcome.answer || 'done'}`);
+    else if (outcome.action.kind === 'share') say(`oxide-kv replay "${outcome.response}"`);
+    else if (outcome.action.kind !== 'tour')
+      saySentence(`${formatAction(outcome.action)}: ${outcome.response || 'done'}`);
   };
 
   const kind = cluster.time === undefined ? 'real' : 'simulated';
@@ -69,7 +69,7 @@ export async function runScreenReader({ cluster, input, say, stopped }: ScreenRe
     if (line === 'tour') lastPage = undefined;
     if (line === '') tour.turnPage();
     else if (line === 'end tour') tour.leave();
-    else if (line === 'status') describeStatus(stage).forEach(saySentence);
+    else if (line === 'status') describeStatus(executor).forEach(saySentence);
     else if (line === 'help' || line === '?') listCommands(cluster).forEach(saySentence);
     else void run(line);
     sayNewPage();
@@ -79,7 +79,7 @@ export async function runScreenReader({ cluster, input, say, stopped }: ScreenRe
   input.pause();
   stopViews();
   stopEvents();
-  await stage.close();
+  await executor.close();
 }
 
 /** Calls back for each line, and resolves at `quit` or at the end of the input. */

@@ -20,7 +20,7 @@ const BRANCHING_EVENTS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin'])
 /** One run of the dashboard. It does not stop the cluster. */
 export class Session {
   /** The command that replays the run, once the user has shared it. */
-  farewell = '';
+  exitMessage = '';
   readonly #cluster: ShownCluster;
   readonly #operator: Operator;
   readonly #keyspace: Keyspace;
@@ -39,7 +39,7 @@ export class Session {
     this.#keyspace = new Keyspace(cluster);
     this.#onQuit = onQuit;
     // A replay has played its commands already, and may have left a load running.
-    if (cluster.time !== undefined) this.#operator.stage.resume();
+    if (cluster.time !== undefined) this.#operator.executor.resume();
     const timer = setInterval(() => void this.#tick(timer), PUBLISH_EVERY_MS);
     this.#cleanups = [
       () => clearInterval(timer),
@@ -76,21 +76,25 @@ export class Session {
 
   /** Carries out a command, and reports its result among the events. Never rejects. */
   async run(command: string): Promise<void> {
-    const outcome = await this.#operator.run(command, (act) => {
-      if (act.kind === 'request' && act.request.kind !== 'get') this.#lastWrittenKey = act.request.key;
+    const outcome = await this.#operator.run(command, (action) => {
+      if (action.kind === 'request' && action.request.kind !== 'get')
+        this.#lastWrittenKey = action.request.key;
       this.#notify(`${command} …`, 'muted');
     });
     if ('failure' in outcome) {
       const remedy = this.#cluster.view().leader === 0 ? ' (No leader: press r to restart, h to heal.)' : '';
       this.#notify(outcome.failure + remedy, 'bad');
-    } else if (outcome.act.kind === 'share') {
-      this.farewell = `To replay this run:\noxide-kv replay "${outcome.answer}"`;
+    } else if (outcome.action.kind === 'share') {
+      this.exitMessage = `To replay this run:\noxide-kv replay "${outcome.response}"`;
       this.#notify('The command that replays the run up to now is printed when you quit.', 'good');
-    } else if ((outcome.answer !== '' && outcome.act.kind !== 'undo') || outcome.act.kind === 'workload') {
+    } else if (
+      (outcome.response !== '' && outcome.action.kind !== 'undo') ||
+      outcome.action.kind === 'workload'
+    ) {
       // The cluster reports faults and changes as events of its own. Only responses and changes of the write load are added here.
-      const text = outcome.answer === '' ? command : `${command} → ${outcome.answer}`;
+      const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'action' });
-      if (outcome.act.kind === 'request' || outcome.act.kind === 'change') this.#notify(text, 'good');
+      if (outcome.action.kind === 'request' || outcome.action.kind === 'change') this.#notify(text, 'good');
     }
     await this.#publishNow();
   }
@@ -105,7 +109,7 @@ export class Session {
   async close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
     this.#listener = undefined;
-    await this.#operator.stage.close();
+    await this.#operator.executor.close();
   }
 
   #notify(text: string, tone: Tone): void {
@@ -161,7 +165,7 @@ export class Session {
     return {
       controls,
       selected,
-      summary: summarizeCluster(view, this.#operator.stage),
+      summary: summarizeCluster(view, this.#operator.executor),
       nodes,
       keyspace: this.#keyspace.current,
       events: this.#timeline.listEvents(view.atMs),

@@ -84,18 +84,18 @@ export interface EventLine extends EventText {
 }
 
 /** Summarizes a cluster, and what the executor's clients have seen of it. */
-export function summarizeCluster(view: ShownView, stage: Executor): Summary {
+export function summarizeCluster(view: ShownView, executor: Executor): Summary {
   const { leader, term, runningCount, quorum, time, atMs } = view;
   return {
-    ...stage.summary,
+    ...executor.summary,
     leader,
     term,
     runningCount,
     quorum,
     clientAddress:
       view.nodes.find(({ state, isIsolated }) => state === 'running' && !isIsolated)?.client ?? '',
-    loadRate: stage.workload.rate,
-    baseDelayMs: stage.cluster.baseDelayMs,
+    loadRate: executor.workload.rate,
+    baseDelayMs: executor.cluster.baseDelayMs,
     transport: view.transport,
     time: time && { atMs, isRunning: time.isRunning, isPast: time.isPast, speed: time.speed },
   };

@@ -6,7 +6,7 @@ import { findNode, findTerm } from './queries.ts';
 
 export interface TourInput {
   readonly view: ShownView;
-  readonly stage: Executor;
+  readonly executor: Executor;
 }
 
 /** An instruction to the user or, without a command, a note on what the tour waits for. */
@@ -55,7 +55,7 @@ export function askOnNode(text: string, command: string, id: number, key: string
 
 /** Asks the user to repair the first fault of a link or a voter; undefined if there is none. */
 export function checkFaults(
-  { view, stage }: TourInput,
+  { view, executor }: TourInput,
   mayBeDown: readonly NodeView[] = [],
 ): Prompt | undefined {
   if (view.links.length > 0)
@@ -64,7 +64,7 @@ export function checkFaults(
       command: 'heal',
       keys: 'h',
     };
-  const wiped = stage.cluster.nodes.find(
+  const wiped = executor.cluster.nodes.find(
     ({ id, isWiped }) => isWiped && findNode(view, id)?.memberRole === 'voter',
   );
   for (const { id, state, hardware } of listVoters(view).filter((node) => node.id !== wiped?.id)) {

@@ -71,8 +71,8 @@ function explainLeader({ view }: TourInput): Progress {
   };
 }
 
-function askToWrite({ stage }: TourInput): Prompt {
-  if (stage.workload.rate > WRITES_PER_SECOND_MAX)
+function askToWrite({ executor }: TourInput): Prompt {
+  if (executor.workload.rate > WRITES_PER_SECOND_MAX)
     return { text: 'At this load a single write is hard to follow. Lower it first.', command: 'load 2' };
   return { text: 'Write the value 1 to the key x, and watch the logs.', command: 'set x 1' };
 }
@@ -154,10 +154,10 @@ function watchRestart(before: ShownView, input: TourInput): Progress {
   };
 }
 
-function askToPartition({ view, stage }: TourInput): Prompt {
+function askToPartition({ view, executor }: TourInput): Prompt {
   // The leader steps down within about an election timeout. Only writes in that time become uncommitted entries.
   const timeoutMs = at(listFollowers(view), 0).status?.local.timerTotalMs ?? 0;
-  if (stage.workload.rate < 20 && stage.workload.rate * timeoutMs < 3000) {
+  if (executor.workload.rate < 20 && executor.workload.rate * timeoutMs < 3000) {
     const text =
       'Next you will cut off the leader. Raise the load first, so that writes still reach it afterwards.';
     return { text, command: 'load 20', keys: 'w until the load is 20 writes a second' };

@@ -17,7 +17,7 @@ export interface TourPage extends Prompt {
 
 /** Each step asks the user for an action, waits until the cluster shows its effect, and then explains what happened. */
 export class Tour {
-  readonly #stage: Executor;
+  readonly #executor: Executor;
   /** The index of the present step; undefined while the tour is closed. */
   #step: number | undefined;
   /** The last view before the user's action; undefined while the cluster is not ready for it. */
@@ -25,8 +25,8 @@ export class Tour {
   /** The pages of the explanation that are still to be read. They do not change when the cluster does. */
   #pages: readonly string[] = [];
 
-  constructor(stage: Executor) {
-    this.#stage = stage;
+  constructor(executor: Executor) {
+    this.#executor = executor;
   }
 
   /** Starts the tour on a cluster in any state, unless it is running. */
@@ -49,7 +49,7 @@ export class Tour {
   /** Follows the cluster and returns the present page. Call it several times a second: a view has only the newest entries. */
   observe(): TourPage | undefined {
     if (this.#step === undefined) return undefined;
-    const view = this.#stage.cluster.view();
+    const view = this.#executor.cluster.view();
     // A simulated run can be rewound to before the action, or to before the fault that this step repairs.
     if (this.#pages.length === 0 && view.atMs < (this.#before?.atMs ?? 0)) {
       if (isRepair(this.#step)) this.#step -= 1;
@@ -69,7 +69,7 @@ export class Tour {
 
   #advance(index: number, view: ShownView): Progress {
     const step = at(STEPS, index);
-    const input = { view, stage: this.#stage };
+    const input = { view, stage: this.#executor };
     if ('repair' in step) return step.repair(this.#before ?? view, input);
     const progress = this.#before && step.watch(this.#before, input);
     if (progress !== undefined) {

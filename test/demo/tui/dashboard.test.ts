@@ -190,7 +190,7 @@ describe('the keys', () => {
     await vi.waitFor(async () => expect(await draw(LARGE)).toContain('HEALTHY'));
     expect(await draw(LARGE)).not.toContain('wins term 2');
     await type('y', 0);
-    await vi.waitFor(() => expect(session.farewell).toContain('oxide-kv replay "'));
+    await vi.waitFor(() => expect(session.exitMessage).toContain('oxide-kv replay "'));
   });
 });
 

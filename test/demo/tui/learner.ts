@@ -11,15 +11,15 @@ const TURNS_MAX = 600;
 
 /** A user at a simulated cluster. The tour sees a view every 100 ms, as it does on a real cluster. */
 export class Learner {
-  readonly stage: Executor;
+  readonly executor: Executor;
   /** The explanations that were read, by step. */
   readonly read: string[] = [];
   readonly typed: string[] = [];
   readonly tour: Tour;
 
-  constructor(stage: Executor) {
-    this.stage = stage;
-    this.tour = new Tour(stage);
+  constructor(executor: Executor) {
+    this.executor = executor;
+    this.tour = new Tour(executor);
   }
 
   get page(): TourPage {
@@ -32,7 +32,7 @@ export class Learner {
   }
 
   get leader(): number {
-    return this.stage.cluster.view().leader;
+    return this.executor.cluster.view().leader;
   }
 
   /** Begins a command, and lets time pass. A change of members is awaited. */
@@ -42,20 +42,20 @@ export class Learner {
     this.typed.push(command);
     const ended: unknown[] = [];
     const end = (result: unknown): number => ended.push(result);
-    void (await this.stage.begin(parsed.action)).result.then(end, end);
+    void (await this.executor.begin(parsed.action)).result.then(end, end);
     do await this.wait();
     while (ended.length === 0 && parsed.action.kind === 'change');
   }
 
   async wait(ms = 100): Promise<void> {
     for (let passedMs = 0; passedMs < ms; passedMs += 100) {
-      await this.stage.time.runFor(100, () => false);
+      await this.executor.time.runFor(100, () => false);
       this.tour.observe();
     }
   }
 
   /** Does what the page says. */
-  async obey(): Promise<void> {
+  async followPage(): Promise<void> {
     const { step, page } = this;
     const { next, text, command } = page;
     expect(wrapPage(page, 79).length, text).toBeLessThanOrEqual(5);
@@ -71,17 +71,21 @@ export class Learner {
     for (let turn = 0; this.step < untilStep; turn++) {
       if (turn === TURNS_MAX)
         throw new Error(`Stuck at ${JSON.stringify(this.page)} after ${this.typed.join(', ')}`);
-      await this.obey();
+      await this.followPage();
     }
   }
 }
 
 /** Starts a cluster that stops with the test, types the commands, and then starts the tour. */
-export async function sitDown(nodes: number, seed: number, ...commands: readonly string[]): Promise<Learner> {
+export async function startLearner(
+  nodes: number,
+  seed: number,
+  ...commands: readonly string[]
+): Promise<Learner> {
   const cluster = await VirtualCluster.start({ nodes, seed });
   const learner = new Learner(new Executor(cluster));
   onTestFinished(async () => {
-    await learner.stage.close();
+    await learner.executor.close();
     await cluster.stop();
   });
   await learner.wait(1000);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { jsonLine, plainLine, runPlain, type LineOutput } from '../../../src/demo/tui/plain.ts';
+import { formatJsonLine, formatPlainLine, runPlain, type LineOutput } from '../../../src/demo/tui/plain.ts';
 import { FakeCluster } from '../../support/fake-cluster.ts';
 
 class Lines implements LineOutput {
@@ -74,21 +74,21 @@ describe('runPlain()', () => {
   });
 });
 
-describe('plainLine() and jsonLine()', () => {
+describe('formatPlainLine() and formatJsonLine()', () => {
   it.each([
     ['user', '0.001 user crash n1'],
     ['ports', '0.001 - crash n1'],
   ])('name the user as the subject of an event that the user caused: %s', (kind, line) => {
     expect(
-      plainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1', detail: { kind: 'notice' } }),
+      formatPlainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1', detail: { kind: 'notice' } }),
     ).toBe(line);
   });
 
   it('emit no character that could control a terminal', () => {
     const text = 'a\u001b[8mb\u009dc\u0007\b\r\u202e\u200bd';
     const event = { atMs: 1, node: 0, level: 0, kind: 'user', detail: { kind: 'notice' }, text } as const;
-    expect(plainLine(event)).toBe('0.001 user a␛[8mb⟨U+009D⟩c␇␈␍⟨U+202E⟩⟨U+200B⟩d');
+    expect(formatPlainLine(event)).toBe('0.001 user a␛[8mb⟨U+009D⟩c␇␈␍⟨U+202E⟩⟨U+200B⟩d');
     // oxlint-disable-next-line no-control-regex -- matching control characters is the purpose
-    expect(jsonLine(event)).not.toMatch(/[\u0000-\u001f\u007f-\uffff]/);
+    expect(formatJsonLine(event)).not.toMatch(/[\u0000-\u001f\u007f-\uffff]/);
   });
 });

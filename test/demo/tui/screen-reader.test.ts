@@ -8,7 +8,7 @@ interface Listener {
   readonly input: PassThrough;
   readonly ended: Promise<void>;
   /** Types a line, and waits for a matching response. Returns everything that was printed in the meantime. */
-  readonly ask: (line: string, answer: RegExp) => Promise<string>;
+  readonly ask: (line: string, response: RegExp) => Promise<string>;
 }
 
 async function listen(): Promise<Listener> {
@@ -22,10 +22,10 @@ async function listen(): Promise<Listener> {
     await ended;
     await cluster.stop();
   });
-  const ask = async (line: string, answer: RegExp): Promise<string> => {
+  const ask = async (line: string, response: RegExp): Promise<string> => {
     heard = '';
     input.write(`${line}\r\n`);
-    await expect.poll(() => heard, { timeout: 20_000, interval: 5 }).toMatch(answer);
+    await expect.poll(() => heard, { timeout: 20_000, interval: 5 }).toMatch(response);
     return heard;
   };
   return { input, ended, ask };
@@ -69,8 +69,8 @@ test.each([
   ['the end of the input', (input: PassThrough): unknown => input.end()],
   ['a failed input', (input: PassThrough): unknown => input.emit('error', new Error('EIO'))],
   ['an endless line', (input: PassThrough): unknown => input.write('x'.repeat(10_000))],
-])('ends at %s', async (_name, act) => {
+])('ends at %s', async (_name, action) => {
   const { input, ended } = await listen();
-  act(input);
+  action(input);
   await expect(ended).resolves.toBeUndefined();
 });

@@ -9,15 +9,15 @@ test.concurrent.for(['channel', 'tcp'] as const)(
   { timeout: 180_000 },
   async (transport, { expect, onTestFinished }) => {
     const cluster = await startSlowCluster({ nodes: 3, transport });
-    const stage = new Executor(cluster);
+    const executor = new Executor(cluster);
     onTestFinished(async () => {
-      await stage.close();
+      await executor.close();
       await cluster.stop();
     });
     const type = async (command: string): Promise<string> => {
       const parsed = parseCommand(command);
       if (parsed.kind === 'error') throw new Error(parsed.why);
-      return (await stage.perform(parsed.action)).text;
+      return (await executor.perform(parsed.action)).text;
     };
     for (const command of ['set x 1', 'slow n1>n2 40ms', 'heal', 'reset', 'add', 'transfer n4'])
       await type(command);

@@ -1,13 +1,13 @@
 /** The steps of the tour against a simulated cluster: they explain what happened, and nothing else. */
 import { expect, test, vi } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { sitDown } from './learner.ts';
+import { startLearner } from './learner.ts';
 
 test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
   'explains what happens to $nodes nodes with seed $seed',
   async ({ nodes, seed }) => {
-    const learner = await sitDown(nodes, seed, 'load 2');
-    const { cluster } = learner.stage;
+    const learner = await startLearner(nodes, seed, 'load 2');
+    const { cluster } = learner.executor;
     const first = learner.leader;
     await learner.follow(2);
     expect(learner.read[0]).toContain(`n${first} is the leader`);
@@ -32,7 +32,7 @@ test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
 );
 
 test('claims no uncommitted or overwritten entries without a load', async () => {
-  const learner = await sitDown(5, 1);
+  const learner = await startLearner(5, 1);
   await learner.follow(4);
   await learner.type(`isolate n${learner.leader}`);
   await learner.follow();
@@ -41,7 +41,7 @@ test('claims no uncommitted or overwritten entries without a load', async () => 
 });
 
 test('does not mistake a write to another key or the crash of a follower for the action that it asked for', async () => {
-  const learner = await sitDown(5, 1);
+  const learner = await startLearner(5, 1);
   await learner.follow(1);
   await learner.type('set y 1');
   await learner.wait(500);
@@ -54,7 +54,7 @@ test('does not mistake a write to another key or the crash of a follower for the
 });
 
 test('does not attribute the restart of a leader in a minority to check-quorum', async () => {
-  const learner = await sitDown(5, 1);
+  const learner = await startLearner(5, 1);
   await learner.follow(4);
   const { leader } = learner;
   for (const verb of ['isolate', 'crash', 'restart']) await learner.type(`${verb} n${leader}`);
@@ -63,14 +63,14 @@ test('does not attribute the restart of a leader in a minority to check-quorum',
 });
 
 test('says that an even split has no majority', async () => {
-  const learner = await sitDown(4, 1);
+  const learner = await startLearner(4, 1);
   await learner.follow(4);
   await learner.type('partition n1 n2 | n3 n4');
   expect(learner.page.text).toContain('No side has a majority of 3');
 });
 
 test('explains a repair that the user made while still reading', async () => {
-  const learner = await sitDown(5, 1);
+  const learner = await startLearner(5, 1);
   await learner.follow(2);
   const { leader } = learner;
   await learner.type(`crash n${leader}`);
@@ -82,32 +82,32 @@ test('explains a repair that the user made while still reading', async () => {
 });
 
 test('asks to run while time is paused', async () => {
-  const learner = await sitDown(3, 1);
+  const learner = await startLearner(3, 1);
   await learner.follow(2);
-  await learner.stage.perform({ kind: 'crash', node: learner.leader });
+  await learner.executor.perform({ kind: 'crash', node: learner.leader });
   expect(learner.page.command).toBe('run');
 });
 
 test('skips a repair together with its fault, and returns to a fault that was rewound', async () => {
-  const learner = await sitDown(3, 1);
+  const learner = await startLearner(3, 1);
   await learner.follow(2);
   learner.tour.turnPage();
   expect(learner.page.title).toContain('Partition');
   await learner.follow(5);
-  await learner.stage.undo();
+  await learner.executor.undo();
   expect(learner.page.title).toContain('Partition');
 });
 
 test.each([1, 2])('asks the user to add nodes to a cluster of %i', async (nodes) => {
-  const learner = await sitDown(nodes, 1);
+  const learner = await startLearner(nodes, 1);
   expect(learner.page.text).toContain(`needs at least 3 voting nodes, and this cluster has ${nodes}`);
   await learner.follow();
   expect(learner.read.filter(Boolean)).toHaveLength(8);
 });
 
 test('waits for a third voter while an added node starts', async () => {
-  const learner = await sitDown(2, 1);
-  const view = learner.stage.cluster.view();
+  const learner = await startLearner(2, 1);
+  const view = learner.executor.cluster.view();
   const added = {
     ...at(view.nodes, 0),
     id: 3,
@@ -116,7 +116,7 @@ test('waits for a third voter while an added node starts', async () => {
     status: undefined,
   } as const;
   const spy = vi
-    .spyOn(learner.stage.cluster, 'view')
+    .spyOn(learner.executor.cluster, 'view')
     .mockReturnValue({ ...view, nodes: [...view.nodes, added] });
   expect(learner.page.text).toContain('Waiting for a change of members');
   spy.mockRestore();

@@ -1,12 +1,12 @@
 /** The lines at the bottom: a notice, the hotkeys, and the other keys or the line that is being typed. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { type Action, HOTKEYS, TIME_KEYS } from '../actions.ts';
+import { type KeyAction, HOTKEYS, TIME_KEYS } from '../actions.ts';
 import type { Controls } from '../snapshot.ts';
 import { makePrintable, measure, wrap } from '../text.ts';
 import { Accent, Lines, Muted, type RowProps, Span, Spread } from './theme.tsx';
 
-type Hint = Pick<Action, 'key' | 'label'>;
+type Hint = Pick<KeyAction, 'key' | 'label'>;
 
 const OTHER_KEYS: readonly Hint[] = [
   { key: '←→', label: 'node' },

@@ -28,10 +28,10 @@ export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasC
         <Span>
           <Span bold>oxide-kv </Span>
           <Span tone={HEALTH_TONES[health]} inverse bold>{` ${health} `}</Span>
-          <Figure name="leader" value={formatNode(leader)} />
-          <Figure name="term" value={term} />
-          <Figure name="up" value={`${runningCount}/${nodes.length}`} />
-          {(isWide || time === undefined) && <Figure name="quorum" value={quorum} />}
+          <Metric name="leader" value={formatNode(leader)} />
+          <Metric name="term" value={term} />
+          <Metric name="up" value={`${runningCount}/${nodes.length}`} />
+          {(isWide || time === undefined) && <Metric name="quorum" value={quorum} />}
         </Span>
         {time === undefined ? (
           <Muted>{describeRealCluster(summary, isWide)}</Muted>
@@ -48,13 +48,13 @@ export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasC
           </Span>
           {!hasChart && <Sparkline snapshot={snapshot} width={isWide ? 16 : 6} />}
         </Box>
-        {clientAddress !== '' && <Figure name={isWide ? 'client port' : 'client'} value={clientAddress} />}
+        {clientAddress !== '' && <Metric name={isWide ? 'client port' : 'client'} value={clientAddress} />}
       </Spread>
     </Box>
   );
 }
 
-function Figure({ name, value }: { readonly name: string; readonly value: string | number }): ReactNode {
+function Metric({ name, value }: { readonly name: string; readonly value: string | number }): ReactNode {
   return (
     <Span>
       <Muted>{`  ${name} `}</Muted>
