@@ -15,7 +15,7 @@ import type { Player, PlayerView } from './player.ts';
 import { recordProgress } from './progress.ts';
 import { Evidence, SpaceTime } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
-import { type Action, isAllowed, listMessageActions, listServerActions } from './tools.ts';
+import { type ToolAction, isAllowed, listMessageActions, listServerActions } from './tools.ts';
 
 export function App({ player }: { readonly player: Player }): ReactNode {
   const view = useSyncExternalStore(player.subscribe, () => player.view);
@@ -61,7 +61,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   );
   return (
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved}>
-      <title>{`${scene.position.title} · Oxide-KV`}</title>
+      <title>{`${scene.lesson.title} · Oxide-KV`}</title>
       <Header {...shared} />
       <LessonPanel key={scene.address} {...shared} story={story} />
       {story === undefined ? (
@@ -87,7 +87,7 @@ function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isSh
   const [choice, setChoice] = useState({ situation, isShown: false });
   const isWanted = choice.situation === situation ? choice.isShown : violation !== undefined;
   const isVisible = isWanted && !isPlaying && trace.length > 0;
-  const broken = scene?.position.broken;
+  const broken = scene?.lesson.broken;
   const story = useMemo(
     () => (isVisible ? buildStory(trace, violation, broken) : undefined),
     [isVisible, trace, violation, broken],
@@ -126,7 +126,7 @@ function Picture(props: PanelProps & { frameIndex: number; toggle: ReactNode }):
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const messages = frame.pending.map(({ message }) => message);
   const message = messages.find(({ id }) => selection?.kind === 'message' && id === selection.id);
-  const actions: readonly Action[] = [
+  const actions: readonly ToolAction[] = [
     ...(server === undefined ? [] : listServerActions(scene, frame, server, view.moveCount)),
     ...(message === undefined ? [] : listMessageActions(frame, message.id)),
   ].filter(({ command }) => isAllowed(scene, view.isSolved, command));
@@ -150,7 +150,7 @@ function Picture(props: PanelProps & { frameIndex: number; toggle: ReactNode }):
           <Inspector
             frame={frame}
             selection={selection}
-            reception={message && explainReception(message, frame, scene.position)}
+            reception={message && explainReception(message, frame, scene.lesson)}
             actions={actions}
             onCommand={(command) => void player.move(command)}
           />

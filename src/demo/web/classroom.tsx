@@ -15,8 +15,8 @@ const LOST = 'The server does not respond. Is "oxide-kv learn" still running?';
 const DENIED = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
 
 /** The steps of the tour and the levels, each with its name in links and its number in its lesson. */
-const STEPS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, positions]) =>
-  positions.map((position, i) => ({ ...position, kind, number: i + 1 })),
+const STEPS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, lessons]) =>
+  lessons.map((lesson, i) => ({ ...lesson, kind, number: i + 1 })),
 );
 type Step = (typeof STEPS)[number];
 

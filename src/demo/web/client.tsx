@@ -20,8 +20,8 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
   const response = last?.kind === 'response' ? last : undefined;
   // The trace has only the responses of servers. The client may have timed out before the response was sent.
   const hasTimedOut = (response?.atMs ?? nowMs) >= request.atMs + REQUEST_TIMEOUT_MS;
-  const answer = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');
-  const label = `The client sent ${request.text} to n${request.server}: ${answer}`;
+  const responseText = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');
+  const label = `The client sent ${request.text} to n${request.server}: ${responseText}`;
   return (
     <At point={[71, 30]} role="img" aria-label={label}>
       <title>{label}</title>
@@ -29,7 +29,7 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
       <text y={-15}>{`client → n${request.server}`}</text>
       <text className="request">{shorten(request.text)}</text>
       <text y={15} className={hasTimedOut ? 'unknown' : response?.outcome}>
-        {shorten(answer)}
+        {shorten(responseText)}
       </text>
     </At>
   );

@@ -8,7 +8,7 @@ export interface Ring {
   /** The radius of one server. */
   readonly radius: number;
   /** The centre of each server, by its id. */
-  readonly places: ReadonlyMap<number, Point>;
+  readonly centers: ReadonlyMap<number, Point>;
 }
 
 /** The area that a text covers. Messages are kept out of it. */
@@ -23,7 +23,7 @@ export interface PlacedMessage extends PendingMessage {
   /** The direction towards the receiver. */
   readonly degrees: number;
   /** The positions of the entries that are drawn behind the message, relative to the message. */
-  readonly cargo: readonly Point[];
+  readonly entryOffsets: readonly Point[];
   /** The ids of further messages on a crowded link, for which this message stands. */
   readonly hiddenIds: readonly number[];
   /** The position of the label that counts the hidden messages. */
@@ -36,7 +36,7 @@ export const LINE_HEIGHT = 15;
 const MESSAGES_PER_LINK_MAX = 4;
 
 /** The alternative positions of a message, nearest first, as offsets along its link and to the right of it. */
-const DETOURS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77, -22, -44, -66]
+const ALTERNATIVE_OFFSETS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77, -22, -44, -66]
   .flatMap((aside) => Array.from({ length: 81 }, (_, i): Point => [(i - 40) * 4, aside]))
   .toSorted((a, b) => Math.abs(a[0]) + 4 * Math.abs(a[1]) - Math.abs(b[0]) - 4 * Math.abs(b[1]));
 
@@ -55,7 +55,7 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
     id,
     [width / 2 + rx * Math.sin(i * step), top + height / 2 + ry * (shift - Math.cos(i * step))],
   ]);
-  return { width, height: top + height, radius, places: new Map(places) };
+  return { width, height: top + height, radius, centers: new Map(places) };
 }
 
 /** Measures the line from one server to another. */
@@ -64,16 +64,16 @@ export function measureLink(
   from: number,
   to: number,
 ): { centre: Point; length: number; degrees: number } {
-  const [[x, y], [u, v]] = [ring.places.get(from) ?? [0, 0], ring.places.get(to) ?? [0, 0]];
+  const [[x, y], [u, v]] = [ring.centers.get(from) ?? [0, 0], ring.centers.get(to) ?? [0, 0]];
   const degrees = (Math.atan2(v - y, u - x) * 180) / Math.PI;
   return { centre: [(x + u) / 2, (y + v) / 2], length: Math.hypot(u - x, v - y), degrees };
 }
 
 /** Places the label of a server on the outer side of the ring, as far as the picture allows. */
 export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount: number): Area {
-  const [x, y] = ring.places.get(id) ?? [0, 0];
+  const [x, y] = ring.centers.get(id) ?? [0, 0];
   const halfHeight = (lineCount * LINE_HEIGHT) / 2;
-  const lean = ring.places.size > 6 ? (x - ring.width / 2) / 6 : 0;
+  const lean = ring.centers.size > 6 ? (x - ring.width / 2) / 6 : 0;
   const centre: Point = [
     Math.max(halfWidth, Math.min(ring.width - halfWidth, x + lean)),
     y + (y > ring.height * 0.56 ? 1 : -1) * (ring.radius + 14 + halfHeight),
@@ -93,7 +93,7 @@ export function placeMessages(
   selectedId: number | undefined,
 ): readonly PlacedMessage[] {
   const taken: Point[] = [];
-  const servers = [...ring.places.values()];
+  const servers = [...ring.centers.values()];
   const isFree = ([x, y]: Point): boolean =>
     servers.every(([u, v]) => Math.hypot(x - u, y - v) > ring.radius + 8) &&
     labels.every(
@@ -101,8 +101,8 @@ export function placeMessages(
         Math.abs(x - u) > halfWidth + 6 || Math.abs(y - v) > halfHeight + 9,
     ) &&
     taken.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= PITCH ** 2);
-  return thinOut(pending, selectedId).flatMap((each) => {
-    const [from, to] = [ring.places.get(each.message.from), ring.places.get(each.message.to)];
+  return limitMessagesPerLink(pending, selectedId).flatMap((each) => {
+    const [from, to] = [ring.centers.get(each.message.from), ring.centers.get(each.message.to)];
     if (from === undefined || to === undefined || from === to) return [];
     const { length, degrees } = measureLink(ring, each.message.from, each.message.to);
     const [dx, dy] = [(to[0] - from[0]) / length, (to[1] - from[1]) / length];
@@ -117,18 +117,28 @@ export function placeMessages(
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
     // The first position keeps the arrowhead free, and the others are those of the message, its entries and its "+N".
-    const cars = [
+    const parts = [
       -0.45,
       ...Array.from({ length: cargoCount + (each.hiddenIds.length > 0 ? 2 : 1) }, (_, car) => car),
     ];
     const fits = (detour: Point): boolean =>
       wanted + detour[0] >= first &&
       wanted + detour[0] <= last &&
-      cars.every((car) => isFree(locate(detour, car)));
-    const detour = DETOURS.find(fits) ?? [0, 0];
-    taken.push(...cars.map((car) => locate(detour, car)));
-    const cargo = cars.slice(2, 2 + cargoCount).map((car): Point => [-dx * car * PITCH, -dy * car * PITCH]);
-    return [{ ...each, point: locate(detour), degrees, cargo, countPoint: locate(detour, cargoCount + 1) }];
+      parts.every((car) => isFree(locate(detour, car)));
+    const detour = ALTERNATIVE_OFFSETS.find(fits) ?? [0, 0];
+    taken.push(...parts.map((car) => locate(detour, car)));
+    const entryOffsets = parts
+      .slice(2, 2 + cargoCount)
+      .map((car): Point => [-dx * car * PITCH, -dy * car * PITCH]);
+    return [
+      {
+        ...each,
+        point: locate(detour),
+        degrees,
+        cargo: entryOffsets,
+        countPoint: locate(detour, cargoCount + 1),
+      },
+    ];
   });
 }
 
@@ -144,7 +154,7 @@ function measureProgress({ message, status }: PendingMessage, nowMs: number | un
  * replaced by the selected message if that is hidden. Held messages come first in the result, so that moving messages do not push
  * them around.
  */
-function thinOut(
+function limitMessagesPerLink(
   pending: readonly PendingMessage[],
   selectedId: number | undefined,
 ): readonly (PendingMessage & Pick<PlacedMessage, 'hiddenIds'>)[] {

@@ -158,7 +158,7 @@ function layOutLabel(server: ServerState, ring: Ring): { word: string; notes: st
 function Server(props: Selector & { server: ServerState; ring: Ring; nowMs: number }): ReactNode {
   const { server, ring, nowMs } = props;
   const { id, status, currentTerm, electionTimer: timer } = server;
-  const [x, y] = ring.places.get(id) ?? [0, 0];
+  const [x, y] = ring.centers.get(id) ?? [0, 0];
   const { word, notes, area } = layOutLabel(server, ring);
   const badge = chooseBadge(server);
   const left =
@@ -196,9 +196,9 @@ function Server(props: Selector & { server: ServerState; ring: Ring; nowMs: numb
 
 /** Draws a message on the right side of its link, pointing at its receiver, with its entries behind it. */
 function InFlight(props: Selector & { placed: PlacedMessage }): ReactNode {
-  const { message, status, point, cargo, degrees, hiddenIds, countPoint } = props.placed;
+  const { message, status, point, entryOffsets, degrees, hiddenIds, countPoint } = props.placed;
   const { id, name, from, to, term, rpc, kind, entries } = message;
-  const tail = PITCH * cargo.length;
+  const tail = PITCH * entryOffsets.length;
   const nose = rpc === 'heartbeat' && kind === 'request' ? 8.5 : 11.5;
   return (
     <g className={`message is-${status}`}>
@@ -211,11 +211,11 @@ function InFlight(props: Selector & { placed: PlacedMessage }): ReactNode {
           {status === 'held' && <Stroke d={`M${nose + 7} -6v12`} stroke="var(--ink)" strokeWidth={2} />}
           {status === 'lost' && <Sign name="crash" at={[nose + 4, 0]} paint="var(--bad)" size={14} />}
         </g>
-        {cargo.map((offset, i) => (
+        {entryOffsets.map((offset, i) => (
           <At key={i} point={offset} term={entries[i]?.term ?? 0}>
             <Box width={18} height={18} rx={5} className="cargo" />
             <text className="in-color">
-              {i === cargo.length - 1 && entries.length > cargo.length ? '⋯' : entries[i]?.term}
+              {i === entryOffsets.length - 1 && entries.length > entryOffsets.length ? '⋯' : entries[i]?.term}
             </text>
           </At>
         ))}

@@ -105,13 +105,13 @@ function LevelList({ scene, solved }: PanelProps): ReactNode {
   ));
 }
 
-function Safety({ scene: { position }, view: { violation } }: PanelProps): ReactNode {
-  const rule = position.broken === undefined ? undefined : describeRule(position.broken);
+function Safety({ scene: { lesson }, view: { violation } }: PanelProps): ReactNode {
+  const rule = lesson.broken === undefined ? undefined : describeRule(lesson.broken);
   const texts = [
     violation && `**${violation.property} is violated.** ${violation.text}`,
     'The servers run the code of the real store. Their clocks, disks and network are simulated in your browser. After every step, the page checks the five properties of Figure 3 of the Raft paper, and the responses to clients.',
     rule && `**Rule off: ${rule.name}** (${rule.section}). ${rule.text}`,
-    position.extensions?.length === 0 ? '' : 'Extensions of Raft are on. The glossary explains them.',
+    lesson.extensions?.length === 0 ? '' : 'Extensions of Raft are on. The glossary explains them.',
     ...PROPERTIES.map(describeProperty).map(({ name, section, text }) => `**${name}** (${section}). ${text}`),
   ];
   return <Paragraphs texts={texts} />;

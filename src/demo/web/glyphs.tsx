@@ -1,5 +1,5 @@
 /**
- * The shapes that all pictures share. A colour always means a term: `termStyle` sets the CSS variable `--c`, and the shapes
+ * The shapes that all pictures share. A colour always means a term: `createTermStyle` sets the CSS variable `--c`, and the shapes
  * inside that element paint with it.
  */
 import { type CSSProperties, type ReactNode, type SVGProps, useSyncExternalStore } from 'react';
@@ -12,7 +12,7 @@ export type Selection = { readonly kind: 'server' | 'message'; readonly id: numb
 export type Point = readonly [x: number, y: number];
 
 /** Returns the style that gives an element and its children the colour of a term. Six colours repeat, and term 0 is grey. */
-export function termStyle(term: number): CSSProperties & { readonly '--c': string } {
+export function createTermStyle(term: number): CSSProperties & { readonly '--c': string } {
   return { '--c': term > 0 ? `var(--t${((term - 1) % 6) + 1})` : 'var(--muted)' };
 }
 
@@ -81,7 +81,7 @@ export function Box(props: SVGProps<SVGRectElement> & { width: number; height: n
 /** Moves its children to a point, and gives them the colour of a term. */
 export function At(props: SVGProps<SVGGElement> & { point: Point; term?: number }): ReactNode {
   const { point, term = 0, ...rest } = props;
-  return <g transform={`translate(${point[0]} ${point[1]})`} style={termStyle(term)} {...rest} />;
+  return <g transform={`translate(${point[0]} ${point[1]})`} style={createTermStyle(term)} {...rest} />;
 }
 
 /** A log entry in an SVG picture: its term and its command. It is filled once it is committed. */
@@ -138,7 +138,7 @@ export function Glyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
 /** A small picture in a line of text. Its children draw around the origin, within 11 units. */
 export function Sample({ term = 0, children }: { term?: number; children: ReactNode }): ReactNode {
   return (
-    <svg className="sample" viewBox="-11 -11 22 22" aria-hidden="true" style={termStyle(term)}>
+    <svg className="sample" viewBox="-11 -11 22 22" aria-hidden="true" style={createTermStyle(term)}>
       {children}
     </svg>
   );
@@ -146,5 +146,5 @@ export function Sample({ term = 0, children }: { term?: number; children: ReactN
 
 /** The words "term N" in the colour of that term. */
 export function Term({ term }: { readonly term: number }): ReactNode {
-  return <span className="term" style={termStyle(term)}>{`term ${term}`}</span>;
+  return <span className="term" style={createTermStyle(term)}>{`term ${term}`}</span>;
 }

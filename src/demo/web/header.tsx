@@ -9,7 +9,7 @@ import { Icon } from './glyphs.tsx';
 
 export function Header({ scene, view: { violation }, onDialog }: PanelProps): ReactNode {
   const number = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
-  const { broken, extensions = EXTENSIONS } = scene.position;
+  const { broken, extensions = EXTENSIONS } = scene.lesson;
   const showSafety = (): void => onDialog('safety');
   const rule = broken === undefined ? undefined : describeRule(broken);
   const verdict = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;

@@ -5,34 +5,34 @@ import { describeRole } from './cluster.tsx';
 import { Glyph, Icon, Sample, type Selection, Term } from './glyphs.tsx';
 import { findLogEnd } from './log-columns.ts';
 import { Prose } from './prose.tsx';
-import type { Action } from './tools.ts';
+import type { ToolAction } from './tools.ts';
 
 export interface InspectorProps {
   readonly frame: Frame;
   readonly selection: Selection;
   /** What the receiver will do with the selected message. */
   readonly reception?: Reception | undefined;
-  readonly actions?: readonly Action[];
+  readonly actions?: readonly ToolAction[];
   readonly onCommand?: (command: string) => void;
   /** Whether the servers run a learner's code. Then nothing is said about what they will do, and `lastApplied` is unknown. */
-  readonly isForeign?: boolean;
+  readonly isLearnerCode?: boolean;
 }
 
 /** Shows the selection, and the actions that are possible on it. */
 export function Inspector(props: InspectorProps): ReactNode {
-  const { frame, selection, reception, actions = [], onCommand, isForeign = false } = props;
+  const { frame, selection, reception, actions = [], onCommand, isLearnerCode = false } = props;
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const pending = frame.pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   );
   return (
     <>
-      {server !== undefined && <ServerDetails {...{ server, frame, isForeign }} />}
+      {server !== undefined && <ServerDetails {...{ server, frame, isLearnerCode }} />}
       {pending !== undefined && <MessageDetails pending={pending} reception={reception} />}
       {server === undefined && pending === undefined && (
         <p className="muted">
           {selection?.kind === 'message' && 'That message is no longer on its way. '}
-          Select a server or a message to see its fields{isForeign ? '' : ' and to act on it'}.
+          Select a server or a message to see its fields{isLearnerCode ? '' : ' and to act on it'}.
         </p>
       )}
       <div className="actions inspector-actions">
@@ -59,8 +59,8 @@ function Fields({ fields }: { fields: readonly (readonly [name: string, value: R
   );
 }
 
-function ServerDetails(props: { server: ServerState; frame: Frame; isForeign: boolean }): ReactNode {
-  const { server, frame, isForeign } = props;
+function ServerDetails(props: { server: ServerState; frame: Frame; isLearnerCode: boolean }): ReactNode {
+  const { server, frame, isLearnerCode: isForeign } = props;
   const { id, status, currentTerm, votedFor, commitIndex, lastApplied, snapshot, faults } = server;
   const end = findLogEnd(server);
   const state = {

@@ -121,7 +121,7 @@ function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggl
           <Logs {...{ trace, frameIndex, selection, onSelect }} />
         </section>
         <section aria-label="Selection">
-          <Inspector frame={frame} selection={selection} isForeign />
+          <Inspector frame={frame} selection={selection} isLearnerCode />
         </section>
       </aside>
     </>

@@ -26,19 +26,19 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
     if (isWide && !hasStory && (notice !== '' || hintCount > 0 || isSolved))
       feedback.current?.scrollIntoView({ block: 'nearest' });
   }, [notice, hintCount, isSolved, hasStory]);
-  const { kind, position } = scene;
-  const { question, hints, why } = position;
+  const { kind, lesson } = scene;
+  const { question, hints, why } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint =
     isDone || (notice !== '' && notice !== PAUSED) ? undefined : hints[Math.min(hintCount, hints.length) - 1];
-  const text = isDone && why !== '' ? why : position.text;
+  const text = isDone && why !== '' ? why : lesson.text;
   const isAsked = isSolved ? view.answer !== undefined : !hasStory && !isDone;
   const hasTools = !hasStory && (kind === 'free' || (kind === 'level' && !isDone));
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
       <hgroup>
         <p className="eyebrow">{describeScene(scene, story)}</p>
-        <h1>{story?.title ?? position.title}</h1>
+        <h1>{story?.title ?? lesson.title}</h1>
       </hgroup>
       <div key={String(hasStory)} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
         {hasStory ? (
@@ -48,7 +48,7 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
             <Paragraphs texts={text.split('\n\n')} />
           </div>
         )}
-        {!hasStory && isLevel(position) && !scene.isRuleRestored && <Goal {...props} level={position} />}
+        {!hasStory && isLevel(lesson) && !scene.isRuleRestored && <Goal {...props} level={lesson} />}
         {question !== undefined && isAsked && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedback}>
           {!hasStory && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, response]} />}
@@ -67,13 +67,13 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
   );
 }
 
-function describeScene({ kind, position }: Scene, story: Story | undefined): string {
+function describeScene({ kind, lesson }: Scene, story: Story | undefined): string {
   if (story !== undefined)
     return story.property === undefined
       ? 'Space-time diagram'
       : `Safety check failed · Raft ${story.property.section}`;
-  if (isLevel(position)) return [position.chapter, position.rule.split(':')[0]].filter(Boolean).join(' · ');
-  if (kind === 'tour') return `Tour · ${TOUR.indexOf(position) + 1} of ${TOUR.length}`;
+  if (isLevel(lesson)) return [lesson.chapter, lesson.rule.split(':')[0]].filter(Boolean).join(' · ');
+  if (kind === 'tour') return `Tour · ${TOUR.indexOf(lesson) + 1} of ${TOUR.length}`;
   return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';
 }
 
@@ -147,7 +147,7 @@ type Choice = readonly [label: string, target: string | (() => unknown)];
 /** Returns the buttons of a scene, the main one first. */
 function listChoices({ player, view, scene, onDialog }: PanelProps): readonly Choice[] {
   const { isSolved, isPlaying, hintCount, moveCount } = view;
-  const { kind, name, position } = scene;
+  const { kind, name, lesson } = scene;
   const names = (kind === 'tour' ? TOUR : LEVELS).map((each) => each.name);
   const index = names.indexOf(name);
   const [previous, next] = index === -1 ? [] : [names[index - 1], names[index + 1]];
@@ -163,21 +163,21 @@ function listChoices({ player, view, scene, onDialog }: PanelProps): readonly Ch
     if (isSolved) {
       const onward: Choice =
         next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE_PLAY_NAME] : ['Next', next];
-      return [onward, ...back, ...(position.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
+      return [onward, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
     }
-    if (position.question !== undefined && view.answer === undefined)
+    if (lesson.question !== undefined && view.answer === undefined)
       return [['Skip', next ?? FREE_PLAY_NAME], ...back];
-    const command = !isPlaying && moveCount === 0 ? position.solution.find(isAction) : undefined;
+    const command = !isPlaying && moveCount === 0 ? lesson.solution.find(isAction) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }
   const onward: Choice = next === undefined ? free : ['Next level', next];
   if (scene.isRuleRestored === true) return [onward, play, reset];
   if (!isSolved) {
-    const hasMoves = hintCount >= position.hints.length && position.solution.length > 0;
+    const hasMoves = hintCount >= lesson.hints.length && lesson.solution.length > 0;
     const hint: Choice = [hasMoves ? 'Reveal' : 'Hint', () => player.hint()];
     return [play, hint, undo, reset, share];
   }
-  if (position.broken === undefined) return [onward, reset, share];
+  if (lesson.broken === undefined) return [onward, reset, share];
   return [['Replay with the rule on', () => player.replayWithRuleOn()], onward, reset, share];
 }
 

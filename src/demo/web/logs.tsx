@@ -3,7 +3,7 @@ import { type ReactNode, useMemo, useState } from 'react';
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { findEntry } from '../lessons/run-history.ts';
 import { chooseBadge, describeRole, findLeader } from './cluster.tsx';
-import { Icon, type Selection, Term, termStyle, useIsPhone } from './glyphs.tsx';
+import { Icon, type Selection, Term, createTermStyle, useIsPhone } from './glyphs.tsx';
 import {
   chooseColumns,
   type Column,
@@ -195,7 +195,7 @@ function Entry({ entry, look, remark }: { entry: LogEntry; look: string; remark:
   return (
     <Tag
       className={`cell ${look}`}
-      style={termStyle(term)}
+      style={createTermStyle(term)}
       title={`Index ${index}, term ${term}: ${command}. ${remark}`}
     >
       <b>{term}</b>

@@ -87,7 +87,7 @@ export class Player {
   #loading = new AbortController();
   #pauses: ReturnType<typeof watchForPause> | undefined;
   /** The steps of a tour page that are still to be played, and when the first of them began. */
-  #script: { readonly acts: readonly Action[]; readonly sinceMs: number } | undefined;
+  #script: { readonly actions: readonly Action[]; readonly sinceMs: number } | undefined;
   #idleMs = 0;
 
   /** Calls the listener after each change of {@link view}. Returns a function that stops that. */
@@ -102,7 +102,7 @@ export class Player {
     return this.#enqueue(async () => {
       try {
         const { scene, shared } = await parseAddress(fragment);
-        const isPlaying = mayAutoplay && shared === undefined && scene.position.isRunning === true;
+        const isPlaying = mayAutoplay && shared === undefined && scene.lesson.isRunning === true;
         const isOwnRun = shared === undefined;
         await this.#load(scene, shared ?? UNPLAYED, { hintCount: 0, answer: undefined, isPlaying, isOwnRun });
       } catch (error) {
@@ -123,7 +123,7 @@ export class Player {
   /** Carries out a command at the moment that is shown. In the past, this discards what followed. */
   move(command: string): Promise<void> {
     return this.#withRun(async (present, scene) => {
-      const act = parseMove(command);
+      const action = parseMove(command);
       const { nowMs, isPlaying } = this.view;
       if (!isAllowed(scene, this.view.isSolved, command))
         throw new OxideError('bad_request', 'That command is not among the tools here');
@@ -135,7 +135,7 @@ export class Player {
       if (moves.length >= MOVES_MAX) throw new OxideError('too_large', 'This run is full. Reset it to go on');
       const run = nowMs < present.nowMs ? await this.#load(scene, { moves, endMs: nowMs }) : present;
       this.#update({ response: '' });
-      await this.#perform(run, act);
+      await this.#perform(run, action);
       this.#showPresent(run, { isPlaying, notice: isPlaying ? '' : PAUSED });
     });
   }
@@ -151,10 +151,10 @@ export class Player {
 
   /** Records a prediction. A page of the tour then plays its solution, which shows the answer. */
   predict(answer: string | undefined): Promise<void> {
-    return this.#withRun((run, { kind, position }) => {
+    return this.#withRun((run, { kind, lesson }) => {
       if (this.view.answer !== undefined || this.view.isSolved || this.#script !== undefined) return;
       if (kind !== 'tour') return this.#update({ answer });
-      this.#script = { acts: position.solution.map(parseAction), sinceMs: run.nowMs };
+      this.#script = { actions: lesson.solution.map(parseAction), sinceMs: run.nowMs };
       this.#showPresent(run, { answer, isPlaying: true });
     });
   }
@@ -162,18 +162,18 @@ export class Player {
   /** Shows the next hint. After the last one it starts again and plays the solution, one more move each time. */
   hint(): Promise<void> {
     return this.#withRun(async (_, scene) => {
-      const { hints, solution } = scene.position;
+      const { hints, solution } = scene.lesson;
       const hintCount = this.view.hintCount + 1;
       if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount, notice: '' });
       const run = await this.#load((await parseAddress(scene.address)).scene, UNPLAYED, { hintCount });
       const isOver = (): boolean => this.#meetsGoals(run, scene);
-      for (const act of [...solution, 'run 3s'].map(parseAction)) {
-        if (isOver() || (act.kind !== 'runFor' && run.moves.length >= hintCount - hints.length)) break;
-        if (act.kind !== 'runFor') await this.#perform(run, act);
+      for (const action of [...solution, 'run 3s'].map(parseAction)) {
+        if (isOver() || (action.kind !== 'runFor' && run.moves.length >= hintCount - hints.length)) break;
+        if (action.kind !== 'runFor') await this.#perform(run, action);
         else
           await run.advance(
-            act.ms,
-            () => isOver() || (act.until !== undefined && run.stage.holds(act.until)),
+            action.ms,
+            () => isOver() || (action.until !== undefined && run.executor.holds(action.until)),
           );
       }
       const moves = run.moves.map(({ text }) => `\`${text}\``).join(', ');
@@ -183,23 +183,23 @@ export class Player {
 
   /** Repeats the moves with the level's rule on, and shows the first moment at which that makes a difference. */
   replayWithRuleOn(): Promise<void> {
-    return this.#withRun(async ({ moves, nowMs, stage }, scene) => {
-      if (!isLevel(scene.position)) return;
-      const objection = await findRuleEffect(scene.position, moves, stage);
-      const endMs = Math.max(nowMs, objection?.atMs ?? 0) + SETTLE_MS;
-      const notice = `**With the rule on:** ${objection?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
+    return this.#withRun(async ({ moves, nowMs, executor }, scene) => {
+      if (!isLevel(scene.lesson)) return;
+      const ruleEffect = await findRuleEffect(scene.lesson, moves, executor);
+      const endMs = Math.max(nowMs, ruleEffect?.atMs ?? 0) + SETTLE_MS;
+      const notice = `**With the rule on:** ${ruleEffect?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
       await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
       // A move made at a pause follows its event by SETTLE_MS, and would hide what the notice describes.
-      if (objection !== undefined)
-        this.#update({ nowMs: Math.min(this.view.endMs, objection.atMs + SETTLE_MS / 2) });
+      if (ruleEffect !== undefined)
+        this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + SETTLE_MS / 2) });
     });
   }
 
   /** Returns the fragment of a link that opens this scene with this run, or undefined if there is none. */
   async share(): Promise<string | undefined> {
     let fragment: string | undefined;
-    await this.#withRun(async ({ stage }, { address, recording }) => {
-      const text = await stage.time.share();
+    await this.#withRun(async ({ executor }, { address, recording }) => {
+      const text = await executor.time.share();
       fragment = recording === undefined ? `${address}${RUN_SEPARATOR}${text}` : text;
     });
     return fragment;
@@ -232,7 +232,7 @@ export class Player {
     return this.#withRun(async (run, scene) => {
       const { nowMs, endMs } = this.view;
       const findStopMs = (): number | undefined => {
-        const trace = run.stage.time.trace();
+        const trace = run.executor.time.trace();
         for (let i = findFrameIndex(trace, nowMs); i >= 0 && i < trace.length; i += direction) {
           const frame = at(trace, i);
           const isBeyond = direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * SETTLE_MS;
@@ -277,8 +277,8 @@ export class Player {
     if (nowMs + STEP_MS_MAX >= RUN_MS_MAX)
       return this.#update({ isPlaying: false, notice: 'This run is full. Reset it to go on.' });
     if (scene.kind === 'tour' && !isSolved) return await this.#advanceScript(run, scene, ms);
-    if (isLevel(scene.position) && !isSolved)
-      this.#pauses ??= watchForPause(scene.position, run.stage, run.moves);
+    if (isLevel(scene.lesson) && !isSolved)
+      this.#pauses ??= watchForPause(scene.lesson, run.executor, run.moves);
     let reason: string | undefined;
     await run.advance(ms, () => {
       reason ??= this.#pauses?.();
@@ -290,44 +290,44 @@ export class Player {
     );
   }
 
-  async #advanceScript(run: Run, { position }: Scene, ms: number): Promise<void> {
-    if (this.#script === undefined && position.question !== undefined)
+  async #advanceScript(run: Run, { lesson }: Scene, ms: number): Promise<void> {
+    if (this.#script === undefined && lesson.question !== undefined)
       return this.#update({ isPlaying: false, notice: 'Choose an answer first.' });
-    this.#script ??= { acts: position.solution.map(parseAction), sinceMs: run.nowMs };
-    const [act, ...acts] = this.#script.acts;
-    if (act?.kind === 'runFor') {
-      const leftMs = this.#script.sinceMs + act.ms - run.nowMs;
+    this.#script ??= { actions: lesson.solution.map(parseAction), sinceMs: run.nowMs };
+    const [action, ...actions] = this.#script.actions;
+    if (action?.kind === 'runFor') {
+      const leftMs = this.#script.sinceMs + action.ms - run.nowMs;
       const isDone = await run.advance(
         Math.min(ms, leftMs),
-        () => act.until !== undefined && run.stage.holds(act.until),
+        () => action.until !== undefined && run.executor.holds(action.until),
       );
       if (!isDone && leftMs > ms) return this.#showPresent(run);
-    } else if (act !== undefined) await this.#perform(run, act);
-    this.#script = { acts, sinceMs: run.nowMs };
+    } else if (action !== undefined) await this.#perform(run, action);
+    this.#script = { actions, sinceMs: run.nowMs };
     this.#showPresent(run);
   }
 
-  async #perform(run: Run, act: Action): Promise<void> {
-    const { answered } = await run.move(act);
+  async #perform(run: Run, action: Action): Promise<void> {
+    const { result } = await run.move(action);
     this.#pauses = undefined;
-    if (act.kind !== 'request' && act.kind !== 'change') return;
+    if (action.kind !== 'request' && action.kind !== 'change') return;
     const report = (outcome: string): void => {
-      if (this.#run === run) this.#update({ response: `\`${formatAction(act)}\` → ${outcome}` });
+      if (this.#run === run) this.#update({ response: `\`${formatAction(action)}\` → ${outcome}` });
     };
-    report(act.kind === 'request' ? 'sent, no response yet' : 'waiting');
-    void describeOutcome(answered).then((end) =>
+    report(action.kind === 'request' ? 'sent, no response yet' : 'waiting');
+    void describeOutcome(result).then((end) =>
       report(end.startsWith('unknown') ? 'no response, so it may or may not take effect' : end),
     );
   }
 
   /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
-  #comment({ stage, moves }: Run, { position }: Scene, reason: string): string {
-    if (!isLevel(position) || this.view.isSolved || moves.length === 0) return reason;
-    return commentOnPause(position, stage, moves, reason);
+  #comment({ executor, moves }: Run, { lesson }: Scene, reason: string): string {
+    if (!isLevel(lesson) || this.view.isSolved || moves.length === 0) return reason;
+    return commentOnPause(lesson, executor, moves, reason);
   }
 
-  #meetsGoals({ stage }: Run, { position }: Scene): boolean {
-    return position.goals.length > 0 && parseGoals(position).every((goal) => stage.holds(goal));
+  #meetsGoals({ executor }: Run, { lesson }: Scene): boolean {
+    return lesson.goals.length > 0 && parseGoals(lesson).every((goal) => executor.holds(goal));
   }
 
   /** Publishes the newest state of the run. Time stops when the scene is solved or a safety property is violated. */
@@ -335,14 +335,15 @@ export class Player {
     const view = { ...this.view, ...changes };
     const { scene } = view;
     if (scene === undefined) return;
-    const { solution, question } = scene.position;
-    const isTourDone = this.#script?.acts.length === 0 || (solution.length === 0 && question === undefined);
+    const { solution, question } = scene.lesson;
+    const isTourDone =
+      this.#script?.actions.length === 0 || (solution.length === 0 && question === undefined);
     const isSolved = view.isSolved || (scene.kind === 'tour' ? isTourDone : this.#meetsGoals(run, scene));
-    const violation = run.stage.time.violation();
+    const violation = run.executor.time.violation();
     const hasEnded = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
     const isPlaying = view.isPlaying && !hasEnded;
     if (!isPlaying) this.#pauses = undefined;
-    const times = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.stage.time.trace() };
+    const times = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };
     const notice = hasEnded && changes.scene === undefined ? '' : view.notice;
     this.#update({ ...view, ...times, violation, isSolved, isPlaying, notice, moveCount: run.moves.length });
   }
@@ -362,7 +363,8 @@ export class Player {
     this.#run = run;
     this.noteInput();
     // In the tour, only the script of the page makes moves, so a run that has advanced has already finished that script.
-    this.#script = scene.kind === 'tour' && played.endMs > run.startMs ? { acts: [], sinceMs: 0 } : undefined;
+    this.#script =
+      scene.kind === 'tour' && played.endMs > run.startMs ? { actions: [], sinceMs: 0 } : undefined;
     this.#showPresent(run, { ...FRESH, scene, violation: undefined, ...changes });
     return run;
   }

@@ -15,14 +15,14 @@ export function remember(name: 'progress' | 'learner' | 'teacher', value?: strin
 }
 
 /** Adds the result of one lesson to the stored progress, and returns all progress. Damaged storage counts as no progress. */
-export function recordProgress(place: string, isSolved: boolean, answer: string | undefined): Report {
+export function recordProgress(lessonName: string, isSolved: boolean, answer: string | undefined): Report {
   const stored = parseReport(new URLSearchParams(remember('progress')));
   const solved = new Set(stored?.solved);
   const answers = new Map(stored?.answers);
-  if (isSolved) solved.add(place);
+  if (isSolved) solved.add(lessonName);
   // Only the first prediction counts, since afterwards the right one is known.
-  if (answer !== undefined && !answers.has(place)) answers.set(place, answer);
-  const report = { place, solved: [...solved], answers };
+  if (answer !== undefined && !answers.has(lessonName)) answers.set(lessonName, answer);
+  const report = { place: lessonName, solved: [...solved], answers };
   remember('progress', encodeReport(report));
   return report;
 }

@@ -1,6 +1,6 @@
 /** Draws the little markup that the texts of lessons have. Texts may come from a link, so they never become HTML. */
 import type { ReactNode } from 'react';
-import { termStyle } from './glyphs.tsx';
+import { createTermStyle } from './glyphs.tsx';
 
 const MARKUP = /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b)/;
 
@@ -16,7 +16,7 @@ export function formatText(text: string): ReactNode {
     if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
     if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
     return (
-      <span key={i} className="term" style={termStyle(Number(part.slice('term '.length)))}>
+      <span key={i} className="term" style={createTermStyle(Number(part.slice('term '.length)))}>
         {part}
       </span>
     );

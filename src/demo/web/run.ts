@@ -28,7 +28,7 @@ export function parseMove(text: string): Action {
 }
 
 export class Run {
-  readonly stage: Executor;
+  readonly executor: Executor;
   /** The moves that took effect, oldest first. */
   moves: readonly TimedCommand[] = [];
   /** The time at which the prelude ended. The learner can look at earlier moments, but not act in them. */
@@ -37,7 +37,7 @@ export class Run {
 
   private constructor(cluster: VirtualCluster) {
     this.#cluster = cluster;
-    this.stage = new Executor(cluster);
+    this.executor = new Executor(cluster);
   }
 
   /**
@@ -50,7 +50,7 @@ export class Run {
     signal: AbortSignal,
     onPrelude: (trace: Trace) => void,
   ): Promise<Run> {
-    const beginning = { engine: 'memory', ...scene.position } as const;
+    const beginning = { engine: 'memory', ...scene.lesson } as const;
     // Both a prelude and a recording start the servers themselves, so `isForReplay` saves starting them twice.
     const run = new Run(
       await VirtualCluster.start({
@@ -76,43 +76,43 @@ export class Run {
   }
 
   get nowMs(): number {
-    return this.stage.time.nowMs();
+    return this.executor.time.nowMs();
   }
 
   /**
    * Executes a move. Its response may arrive later.
    * @throws OxideError if the move is impossible
    */
-  async move(act: Action): Promise<{ readonly answered: ReturnType<Executor['perform']> }> {
-    const { result: answered } = await this.stage.begin(act);
-    await waitForNextLine(act, answered);
-    this.moves = [...this.moves, ...this.stage.time.commands().slice(-1)];
-    return { answered };
+  async move(action: Action): Promise<{ readonly result: ReturnType<Executor['perform']> }> {
+    const { result: answered } = await this.executor.begin(action);
+    await waitForNextLine(action, answered);
+    this.moves = [...this.moves, ...this.executor.time.commands().slice(-1)];
+    return { result: answered };
   }
 
   /** Lets time pass for `ms`, or until `isDone` holds. Returns whether it does. */
   async advance(ms: number, isDone: () => boolean = () => false): Promise<boolean> {
-    const hasStopped = await this.stage.time.runFor(ms, isDone);
-    if (hasStopped) await this.stage.time.runFor(SETTLE_MS, () => false);
+    const hasStopped = await this.executor.time.runFor(ms, isDone);
+    if (hasStopped) await this.executor.time.runFor(SETTLE_MS, () => false);
     return hasStopped;
   }
 
   async close(): Promise<void> {
-    await this.stage.close();
+    await this.executor.close();
     await this.#cluster.stop();
   }
 
   async #replay(
-    { position, recording }: Scene,
+    { lesson, recording }: Scene,
     played: Playthrough,
     signal: AbortSignal,
     onPrelude: (trace: Trace) => void,
   ): Promise<void> {
     if (recording === undefined) {
-      await startLesson(position, this.stage, (act, stage) => {
+      await startLesson(lesson, this.executor, (action, executor) => {
         signal.throwIfAborted();
-        onPrelude(stage.time.trace());
-        return performAction(act, stage);
+        onPrelude(executor.time.trace());
+        return performAction(action, executor);
       });
       this.startMs = this.nowMs;
     } else {
@@ -127,10 +127,10 @@ export class Run {
       signal.throwIfAborted();
     };
     for (const { atMs, text } of played.moves) {
-      const act = parseMove(text);
+      const action = parseMove(text);
       await advanceTo(atMs);
       // A link also contains the moves that were rejected, and a move may be impossible once a rule is on again.
-      await this.move(act).catch((error: unknown) => {
+      await this.move(action).catch((error: unknown) => {
         if (!(error instanceof OxideError)) throw error;
       });
     }

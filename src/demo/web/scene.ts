@@ -17,7 +17,7 @@ export interface Scene {
   readonly address: string;
   /** Whether this is the replay of a solved level, with its rule on again. */
   readonly isRuleRestored?: true;
-  readonly position: LessonSetup;
+  readonly lesson: LessonSetup;
   /** A run that belongs to no lesson, such as one from the dashboard. It takes the place of the prelude. */
   readonly recording?: SharedRun;
 }
@@ -68,23 +68,23 @@ export async function parseAddress(fragment: string): Promise<{ scene: Scene; sh
     return { scene: run.broken === undefined ? switchRuleOn(scene) : scene, shared: { moves, endMs } };
   const { extensions: _, ...freePlay } = FREE_PLAY;
   const { position: _end, ...beginning } = run;
-  const position = { ...freePlay, ...beginning, title: 'A shared run' };
-  return { scene: { ...scene, address: fragment, position, recording: run }, shared: { moves: [], endMs } };
+  const lesson = { ...freePlay, ...beginning, title: 'A shared run' };
+  return { scene: { ...scene, address: fragment, lesson, recording: run }, shared: { moves: [], endMs } };
 }
 
 /** Returns the same scene with all rules of Raft on. */
 export function switchRuleOn(scene: Scene): Scene {
-  const { broken, ...position } = scene.position;
-  return broken === undefined ? scene : { ...scene, position, isRuleRestored: true };
+  const { broken, ...lesson } = scene.lesson;
+  return broken === undefined ? scene : { ...scene, lesson, isRuleRestored: true };
 }
 
 async function findScene(address: string): Promise<Scene> {
-  if (address === FREE_PLAY_NAME) return { kind: 'free', name: FREE_PLAY_NAME, address, position: FREE_PLAY };
+  if (address === FREE_PLAY_NAME) return { kind: 'free', name: FREE_PLAY_NAME, address, lesson: FREE_PLAY };
   if (isLevelAddress(address))
-    return { kind: 'level', name: LINKED_LEVEL_NAME, address, position: await parseLevelAddress(address) };
-  const position = address === '' ? OPENING : LESSONS_BY_NAME.get(address);
-  if (position === undefined)
+    return { kind: 'level', name: LINKED_LEVEL_NAME, address, lesson: await parseLevelAddress(address) };
+  const lesson = address === '' ? OPENING : LESSONS_BY_NAME.get(address);
+  if (lesson === undefined)
     throw new OxideError('bad_request', `There is no page or level "${address.slice(0, 40)}"`);
-  const kind = isLevel(position) ? 'level' : position === OPENING ? 'opening' : 'tour';
-  return { kind, name: position.name, address: position.name, position };
+  const kind = isLevel(lesson) ? 'level' : lesson === OPENING ? 'opening' : 'tour';
+  return { kind, name: lesson.name, address: lesson.name, lesson };
 }

@@ -4,7 +4,7 @@ import type { Message } from '../../sim/time-travel/trace.ts';
 import { findEntry, findServer } from '../lessons/run-history.ts';
 import { formatServers } from '../lessons/story-steps.ts';
 import { STEP_LETTERS, type Story } from '../lessons/story.ts';
-import { At, Box, EntryBox, Glyph, type Point, Sign, termStyle } from './glyphs.tsx';
+import { At, Box, EntryBox, Glyph, type Point, Sign, createTermStyle } from './glyphs.tsx';
 import { type Band, type Layout, formatTerms, measureCommand, shortenCommand } from './space-time-layout.ts';
 
 /** What all parts of the diagram share. */
@@ -123,7 +123,7 @@ function LaneBand(props: {
   const half = isPhone ? Math.max(12, terms.length * 4 + 2) : 12;
   const className = `${isPhone ? '' : 'start'} ${isLeader ? 'on-fill' : 'in-color'}`;
   return (
-    <g style={termStyle(isRange ? 0 : band.term)}>
+    <g style={createTermStyle(isRange ? 0 : band.term)}>
       <Area
         from={place(id, start + 1, -half)}
         to={place(id, end - 1, half)}
@@ -149,7 +149,7 @@ export function Arrows({ place, ids, pitch, arrows }: Canvas): ReactNode {
     const share = 1 - (pitch / 2 - 11) / (Math.abs(lanes) * pitch - 26);
     const middle: Point = [x + (toX - x) * share, y + (toY - y) * share];
     return (
-      <g key={i} style={termStyle(message.term)}>
+      <g key={i} style={createTermStyle(message.term)}>
         <title>{`${message.name}, n${message.from} → n${message.to}, term ${message.term}`}</title>
         <Line
           from={[x, y]}

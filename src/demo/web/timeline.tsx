@@ -1,7 +1,7 @@
 /** The timeline of a run: its terms and events, and the controls of time. */
 import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
-import { Icon, type IconName, termStyle, useIsPhone } from './glyphs.tsx';
+import { Icon, type IconName, createTermStyle, useIsPhone } from './glyphs.tsx';
 
 export interface TimelineProps {
   readonly trace: Trace;
@@ -88,7 +88,7 @@ function Track(props: TimelineProps): ReactNode {
         <div
           key={term}
           className="band"
-          style={{ ...termStyle(term), ...place(atMs, terms[i + 1]?.atMs ?? endMs) }}
+          style={{ ...createTermStyle(term), ...place(atMs, terms[i + 1]?.atMs ?? endMs) }}
         >
           <span>
             <span>term </span>

@@ -1,7 +1,7 @@
 /** The tools that need no selected server or message: requests, partitions, one-way links and typed commands. */
 import { type ReactNode, useState } from 'react';
 import type { PanelProps } from './dialogs.tsx';
-import { type Action, createPartition, isAllowed, listClusterActions, listLinkActions } from './tools.ts';
+import { type ToolAction, createPartition, isAllowed, listClusterActions, listLinkActions } from './tools.ts';
 
 /** Draws those tools that the scene allows. */
 export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
@@ -11,8 +11,8 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
   const chosen = clicked.filter((id) => ids.includes(id));
   const toggle = (id: number): void =>
     setClicked(chosen.includes(id) ? chosen.filter((each) => each !== id) : [...chosen, id]);
-  const allows = ({ command }: Action): boolean => isAllowed(scene, view.isSolved, command);
-  const drawButtons = (actions: readonly Action[], isReady = true): ReactNode =>
+  const allows = ({ command }: ToolAction): boolean => isAllowed(scene, view.isSolved, command);
+  const drawButtons = (actions: readonly ToolAction[], isReady = true): ReactNode =>
     actions.filter(allows).map(({ label, command }) => (
       <button key={label} title={command} disabled={!isReady} onClick={() => void player.move(command)}>
         {label}

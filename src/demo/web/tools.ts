@@ -8,7 +8,7 @@ import { isLevel } from '../lessons/level.ts';
 import type { Scene } from './scene.ts';
 
 /** A button that carries out a command. */
-export interface Action {
+export interface ToolAction {
   readonly label: string;
   readonly command: string;
   /** The keyboard shortcut of the button. */
@@ -16,22 +16,22 @@ export interface Action {
 }
 
 /** Whether a scene allows a command. A level offers only its tools, and the tour none until its page is done. */
-export function isAllowed({ kind, position }: Scene, isSolved: boolean, command: string): boolean {
-  if (isLevel(position)) return position.tools.some((tool) => matchesCommand(tool, command));
+export function isAllowed({ kind, lesson }: Scene, isSolved: boolean, command: string): boolean {
+  if (isLevel(lesson)) return lesson.tools.some((tool) => matchesCommand(tool, command));
   return kind !== 'tour' || isSolved;
 }
 
 /** Returns the commands that a level mentions, sorted so that their order does not give the solution away. */
-function listKnownCommands({ position }: Scene): readonly string[] {
-  if (!isLevel(position)) return [];
-  const lines = [...position.solution, ...position.tries.flatMap(({ actions }) => actions)];
+function listKnownCommands({ lesson }: Scene): readonly string[] {
+  if (!isLevel(lesson)) return [];
+  const lines = [...lesson.solution, ...lesson.tries.flatMap(({ actions }) => actions)];
   return [...new Set(lines.map((line) => formatAction(parseAction(line))))].toSorted();
 }
 
 /** Returns the level's own writes and reads. Elsewhere every write has a new value, so that entries can be told apart. */
-function listRequests(scene: Scene, moveCount: number): readonly Action[] {
+function listRequests(scene: Scene, moveCount: number): readonly ToolAction[] {
   const known = listKnownCommands(scene).filter((command) => parseAction(command).kind === 'request');
-  const defaults = [`set x ${moveCount + 1}`, 'get x', ...(isLevel(scene.position) ? ['del x'] : [])];
+  const defaults = [`set x ${moveCount + 1}`, 'get x', ...(isLevel(scene.lesson) ? ['del x'] : [])];
   const missing = defaults.filter((command) => !known.some((each) => each.startsWith(command.slice(0, 4))));
   const commands = [...new Set([...known.map((command) => command.replace(/ via n\d$/, '')), ...missing])];
   const [write, read] = ['set', 'get'].map((name) => commands.find((each) => each.startsWith(name)));
@@ -48,7 +48,7 @@ export function listServerActions(
   frame: Frame,
   server: ServerState,
   moveCount: number,
-): readonly Action[] {
+): readonly ToolAction[] {
   const { id, status, role, membership } = server;
   const cuts = frame.links.filter(({ from, to, fault }) => fault === 'cut' && (from === id || to === id));
   const isIsolated = cuts.length > 0 && cuts.length === 2 * (frame.servers.length - 1);
@@ -69,7 +69,7 @@ export function listServerActions(
     [scene.kind === 'level', 'Replace'],
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
   ];
-  const hardware = (isLevel(scene.position) ? scene.position.tools : [])
+  const hardware = (isLevel(scene.lesson) ? scene.lesson.tools : [])
     .filter(({ form }) => /^(?:disk|clock) /.test(form))
     .map(({ form }) => ({ label: form.replace(' n1', ''), command: form.replace('n1', `n${id}`) }));
   const requests = listRequests(scene, moveCount).filter(({ key }) => isUp && (hasAll || key === 'w'));
@@ -88,7 +88,7 @@ function dropOrdinal(text = ''): string {
 }
 
 /** Returns what can be done to a pending message, and to all messages of its type on its link. */
-export function listMessageActions({ pending }: Frame, id: number): readonly Action[] {
+export function listMessageActions({ pending }: Frame, id: number): readonly ToolAction[] {
   const { selector, status } = pending.find(({ message }) => message.id === id) ?? {};
   if (selector === undefined) return [];
   const all = dropOrdinal(selector);
@@ -107,12 +107,12 @@ export function listMessageActions({ pending }: Frame, id: number): readonly Act
 }
 
 /** Returns the actions that need no selection. A request among them finds the leader by itself, and is retried. */
-export function listClusterActions(scene: Scene, moveCount: number): readonly Action[] {
+export function listClusterActions(scene: Scene, moveCount: number): readonly ToolAction[] {
   // These commands select messages that may not have been sent yet, or several types at once.
   const broad = listKnownCommands(scene).filter((command) => {
-    const act = parseAction(command);
-    if (act.kind !== 'message' || act.action === 'release') return false;
-    return act.action === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
+    const action = parseAction(command);
+    if (action.kind !== 'message' || action.action === 'release') return false;
+    return action.action === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
   });
   return [
     ...listRequests(scene, moveCount),
@@ -127,7 +127,7 @@ export function listClusterActions(scene: Scene, moveCount: number): readonly Ac
 }
 
 /** Returns the faults of the one-way link between two servers. */
-export function listLinkActions(from: number, to: number): readonly Action[] {
+export function listLinkActions(from: number, to: number): readonly ToolAction[] {
   const link = `n${from}>n${to}`;
   return [
     { label: 'Cut', command: `cut ${link}` },

@@ -1,7 +1,7 @@
 /** The votes of an election in which several candidates compete (§5.2). */
 import type { ReactNode } from 'react';
 import type { ServerState, Trace } from '../../sim/time-travel/trace.ts';
-import { Term, termStyle } from './glyphs.tsx';
+import { Term, createTermStyle } from './glyphs.tsx';
 
 /** The servers that have voted for one candidate in one term. Their replies may still be on the way. */
 export interface Ballot {
@@ -47,7 +47,7 @@ export function Votes(props: { ballots: readonly Ballot[]; servers: readonly Ser
       <table className="votes" aria-label="Votes per term and candidate">
         <tbody>
           {ballots.map(({ term, candidate, voters }, row) => (
-            <tr key={`${term}/${candidate}`} style={termStyle(term)}>
+            <tr key={`${term}/${candidate}`} style={createTermStyle(term)}>
               <td>{term !== ballots[row - 1]?.term && <Term term={term} />}</td>
               <th scope="row">{`n${candidate}`}</th>
               {seats.map((_, seat) => (

@@ -24,11 +24,11 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
   'the page draws the real logs in %s',
   async (_, level) => {
     const calls = vi.spyOn(InProcessHost.prototype, 'call');
-    const stage = await startExecutor();
+    const executor = await startExecutor();
     onTestFinished(async () => {
       vi.restoreAllMocks();
-      await stage.close();
-      await stage.cluster.stop();
+      await executor.close();
+      await executor.cluster.stop();
     });
     let drawn:
       | { servers: Frame['servers']; full: ReturnType<typeof drawLogs>; folded: ReturnType<typeof drawLogs> }
@@ -36,7 +36,7 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
     const compared = new Set<string>();
     const compare = (): void => {
       const host = calls.mock.contexts.at(-1);
-      const trace = stage.time.trace();
+      const trace = executor.time.trace();
       const frame = trace.at(-1);
       if (frame === undefined || !(host instanceof InProcessHost)) return;
       const { servers, atMs } = frame;
@@ -69,16 +69,16 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
       }
     };
     // The clock asks after every step whether it should stop.
-    const runFor = stage.time.runFor.bind(stage.time);
-    vi.spyOn(stage.time, 'runFor').mockImplementation((ms, isDone) =>
+    const runFor = executor.time.runFor.bind(executor.time);
+    vi.spyOn(executor.time, 'runFor').mockImplementation((ms, isDone) =>
       runFor(ms, () => {
         compare();
         return isDone();
       }),
     );
-    await playLevel(level, level.solution, stage);
+    await playLevel(level, level.solution, executor);
     compare();
-    expect([...(drawn?.full.keys() ?? [])]).toEqual(stage.cluster.view().nodes.map(({ id }) => id));
+    expect([...(drawn?.full.keys() ?? [])]).toEqual(executor.cluster.view().nodes.map(({ id }) => id));
     expect(compared.size).toBeGreaterThan(1);
   },
 );

@@ -77,12 +77,12 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
   },
 );
 
-test.each(TOUR)('the tour plays "$title" to its end', async (position) => {
-  const player = await openPlayer(position.name);
+test.each(TOUR)('the tour plays "$title" to its end', async (lesson) => {
+  const player = await openPlayer(lesson.name);
   player.setSpeed(0.1);
   const { endMs } = player.view;
-  if (!player.view.isSolved) await player.predict(position.question?.right);
+  if (!player.view.isSolved) await player.predict(lesson.question?.right);
   while (player.view.isPlaying) await player.tick(100);
   expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
-  if (position.solution.some((line) => !isAction(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
+  if (lesson.solution.some((line) => !isAction(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
 });

@@ -69,9 +69,9 @@ describe('a level', () => {
     expect(player.view.scene?.isRuleRestored).toBe(true);
     await player.reset();
     expect(player.view.scene).not.toHaveProperty('isRuleRestored');
-    expect(player.view.scene?.position.broken).toBe(BROKEN.broken);
+    expect(player.view.scene?.lesson.broken).toBe(BROKEN.broken);
     await player.open('free');
-    expect(player.view.scene?.position).not.toHaveProperty('broken');
+    expect(player.view.scene?.lesson).not.toHaveProperty('broken');
   });
 });
 

@@ -22,6 +22,6 @@ export async function playUntilPaused(player: Player): Promise<void> {
 
 /** Asks for hints until they have played the whole solution. */
 export async function revealSolution(player: Player): Promise<void> {
-  const { hints = [], solution = [] } = player.view.scene?.position ?? {};
+  const { hints = [], solution = [] } = player.view.scene?.lesson ?? {};
   while (!player.view.isSolved && player.view.hintCount < hints.length + solution.length) await player.hint();
 }
