@@ -240,7 +240,7 @@ async function probeAll(directory: string, lockFiles: readonly LockFile[]): Prom
   return await Promise.all(
     lockFiles.map(async (lockFile) => ({
       ...lockFile,
-      answer: await probe(`${directory}/${lockFile.name}`),
+      probeResult: await probe(`${directory}/${lockFile.name}`),
     })),
   );
 }

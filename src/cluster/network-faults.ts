@@ -136,7 +136,7 @@ export class NetworkFaults {
           this.#isolated.has(from) ||
           this.#isolated.has(to);
         const faults = { blocked: isApart || blocked, loss, delayMs };
-        this.#table?.set(from, to, { ...faults, sampleDelayMs: this.#baseDelayMs + delayMs });
+        this.#table?.set(from, to, { ...faults, delayMs: this.#baseDelayMs + delayMs });
         if (faults.blocked || loss > 0 || delayMs > 0) faultyLinks.push({ from, to, ...faults });
       }
     }

@@ -28,12 +28,12 @@ export class LinkTable {
   set(
     from: NodeId,
     to: NodeId,
-    faults: { readonly blocked: boolean; readonly loss: number; readonly sampleDelayMs: number },
+    faults: { readonly blocked: boolean; readonly loss: number; readonly delayMs: number },
   ): void {
-    assert(faults.loss >= 0 && faults.loss <= 1 && faults.sampleDelayMs >= 0, 'Link faults out of range');
+    assert(faults.loss >= 0 && faults.loss <= 1 && faults.delayMs >= 0, 'Link faults out of range');
     const cell = getCellIndex(from, to);
     Atomics.store(this.#cells, cell + LOSS_PER_MILLION, Math.round(faults.loss * MILLION));
-    Atomics.store(this.#cells, cell + DELAY_MS, Math.round(faults.sampleDelayMs));
+    Atomics.store(this.#cells, cell + DELAY_MS, Math.round(faults.delayMs));
     Atomics.store(this.#cells, cell + BLOCKED, faults.blocked ? 1 : 0);
   }
 

@@ -196,7 +196,7 @@ function buildBuckets(
     meta: () => meta,
   };
   const names = ['alarm', 'auth', 'authRoles', 'authUsers', 'cluster', 'key', 'lease', 'members'];
-  return [...names, 'members_removed', 'meta'].map((name) => ({ name, rows: rows[name] ?? (() => []) }));
+  return [...names, 'members_removed', 'meta'].map((name) => ({ name, keyValues: rows[name] ?? (() => []) }));
 }
 
 function* mapIterable<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIterator<U> {

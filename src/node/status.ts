@@ -44,7 +44,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     version: VERSION,
     cluster: options.cluster,
     raft: raft.status,
-    members: listMembers(node),
+    members: describeMembers(node),
     leader: peers.getLeaderHint(raft.leader),
     client: peers.getClientAddress(raft.status.id),
     keys: machine.store.count,
@@ -112,7 +112,7 @@ function readRecentKeys(node: StatusContext): Required<NodeStatus>['local']['rec
   }
 }
 
-function listMembers({ raft, peers }: StatusContext): readonly MemberStatus[] {
+function describeMembers({ raft, peers }: StatusContext): readonly MemberStatus[] {
   const { config } = raft.log;
   return listMembers(config).map((id) => ({
     id,

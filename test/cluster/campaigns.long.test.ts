@@ -19,7 +19,7 @@ async function runTorture(
 ): Promise<TortureResult> {
   print(`torture ${mode}, seed ${seed}`);
   const shape = { nodes: 3, clients: 8, snapshotEntries: 500, dataDir: '', history: '' };
-  const listener = { tell: print, status: () => undefined };
+  const listener = { log: print, status: () => undefined };
   const result = await torture({ mode, seed, ...shape, ...length }, listener);
   print(JSON.stringify(result));
   expect(result.violations).toEqual([]);

@@ -21,7 +21,7 @@ test('SocketTransport dials a peer at once when the peer has dialled it', async 
       self,
       run: self,
       isKnown: () => true,
-      refused,
+      rejectDuplicate: refused,
       host: HOST,
       port: basePort + self - 1,
       peers,

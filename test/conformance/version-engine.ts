@@ -13,7 +13,7 @@ import {
   VersionWriter,
   collectResults,
   readHistory,
-  formatVersion,
+  describeVersion,
   finishWork,
 } from '../support/version-model.ts';
 import { describeEngineEquivalence } from './same-answers.ts';
@@ -125,7 +125,7 @@ export function versionEngineConformance(
       ];
       checkBeforeAndAfterFlush(() => {
         for (const [revision, version] of seen)
-          expect(formatVersion(engine.get('a', revision)), `at ${revision}`).toBe(formatVersion(version));
+          expect(describeVersion(engine.get('a', revision)), `at ${revision}`).toBe(describeVersion(version));
         expect(engine.get('b', NOW)).toBeUndefined();
         expect(engine.get('', NOW)).toBeUndefined();
         expect(engine.get('A'.repeat(70_000), NOW)).toBeUndefined();
@@ -172,8 +172,8 @@ export function versionEngineConformance(
         expect(
           [0, 1, 2, 3, 4, 5, 6, 7, NOW].map((revision) => keys(engine.scan(ALL_KEYS, revision)).join('')),
         ).toEqual(['', 'a', 'ab', 'b', 'bc', 'abc', 'ab', 'ab', 'ab']);
-        expect(Array.from(engine.scan(ALL_KEYS, 5), formatVersion)).toEqual(
-          ['a', 'b', 'c'].map((key) => formatVersion(engine.get(key, 5))),
+        expect(Array.from(engine.scan(ALL_KEYS, 5), describeVersion)).toEqual(
+          ['a', 'b', 'c'].map((key) => describeVersion(engine.get(key, 5))),
         );
       });
     });
@@ -191,8 +191,8 @@ export function versionEngineConformance(
         expect(formatChanges(engine, 3, 3)).toBe('');
         expect(formatChanges(engine, 4, 2)).toBe('');
         expect(formatChanges(engine, 5, NOW)).toBe('');
-        expect([...engine.changes({ start: 'a', end: 'b' }, 0, 4)].map(formatVersion)).toEqual([
-          formatVersion(engine.get('a', 2)),
+        expect([...engine.changes({ start: 'a', end: 'b' }, 0, 4)].map(describeVersion)).toEqual([
+          describeVersion(engine.get('a', 2)),
         ]);
       });
     });
@@ -234,7 +234,7 @@ export function versionEngineConformance(
         from.scan(range, 700),
         from.changes(range, 700, revision),
       ];
-      const expected = open(all).map((versions) => Array.from(versions, formatVersion));
+      const expected = open(all).map((versions) => Array.from(versions, describeVersion));
       const found: string[][] = expected.map(() => []);
       const held = open(engine);
       for (let isOpen = true; isOpen;) {
@@ -246,7 +246,7 @@ export function versionEngineConformance(
         for (const [i, iterator] of held.entries()) {
           const next = iterator.next();
           if (next.done === true) continue;
-          found[i]?.push(formatVersion(next.value));
+          found[i]?.push(describeVersion(next.value));
           isOpen = true;
         }
       }
@@ -279,7 +279,10 @@ export function versionEngineConformance(
         if (step.done === true) {
           const history = step.value;
           expect(
-            Array.from(history.versions(), (version) => `of ${history.keys} keys: ${formatVersion(version)}`),
+            Array.from(
+              history.versions(),
+              (version) => `of ${history.keys} keys: ${describeVersion(version)}`,
+            ),
           ).toEqual(expected);
           history.versions().return?.();
           history.close();
@@ -311,7 +314,7 @@ export function versionEngineConformance(
       const changes = engine.changes(ALL_KEYS, 1, 3);
       engine.compact(3);
       checkBeforeAndAfterFlush(() => {});
-      expect(Array.from(scan, formatVersion)[0]).toMatch(/^61@1\./);
+      expect(Array.from(scan, describeVersion)[0]).toMatch(/^61@1\./);
       expect(Array.from(changes, (version) => version.revision)).toEqual([3, 2]);
     });
 

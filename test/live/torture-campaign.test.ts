@@ -142,7 +142,7 @@ async function runTorture(
 ): Promise<{ result: TortureResult; said: string }> {
   const said: string[] = [];
   const shape = { mode: 'processes', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
-  const listener = { tell: (line: string) => void said.push(line), status: () => undefined };
+  const listener = { log: (line: string) => void said.push(line), status: () => undefined };
   const options = { ...shape, seconds: 10, cycles: flaw === 'none' ? 3 : 30, seed: 1, history };
   const result = await torture(options, listener, undefined, () => new FakeStore(flaw));
   for (const path of result.kept) onTestFinished(() => rmSync(path, { recursive: true, force: true }));
@@ -202,7 +202,7 @@ test('torture() stops early with a partial result when it is aborted', async () 
     dataDir: '',
     history: '',
   } as const;
-  const listener = { tell: () => interrupted.abort(), status: () => undefined };
+  const listener = { log: () => interrupted.abort(), status: () => undefined };
   const options = { ...shape, seconds: 600, cycles: 0, seed: 1 };
   const result = await torture(options, listener, interrupted.signal, () => new FakeStore('none'));
   expect(result.cycles).toBe(1);

@@ -25,8 +25,7 @@ describe('LinkTable', () => {
     const links = new LinkTable();
     const random = new Random(1);
     for (let from = 1; from <= NODES_MAX; from++) {
-      for (let to = 1; to <= NODES_MAX; to++)
-        links.set(from, to, { ...HEALTHY, sampleDelayMs: from * 100 + to });
+      for (let to = 1; to <= NODES_MAX; to++) links.set(from, to, { ...HEALTHY, delayMs: from * 100 + to });
     }
     for (let from = 1; from <= NODES_MAX; from++) {
       for (let to = 1; to <= NODES_MAX; to++)
@@ -43,7 +42,7 @@ describe('LinkTable', () => {
   test('a cut takes precedence over a delay, and a repair removes both', () => {
     const links = new LinkTable();
     const random = new Random(1);
-    links.set(1, 2, { blocked: true, loss: 0.5, sampleDelayMs: 9 });
+    links.set(1, 2, { blocked: true, loss: 0.5, delayMs: 9 });
     expect(links.sampleDelayMs(1, 2, random)).toBe(Infinity);
     links.set(1, 2, HEALTHY);
     for (let i = 0; i < 100; i++) expect(links.sampleDelayMs(1, 2, random)).toBe(0);

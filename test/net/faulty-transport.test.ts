@@ -56,7 +56,7 @@ describe('FaultyTransport', () => {
 
   test('delays a copy of the envelopes by the delay of the link', () => {
     const { links, transport, sent, timers } = new Rig();
-    links.set(1, 2, { ...HEALTHY, sampleDelayMs: 40 });
+    links.set(1, 2, { ...HEALTHY, delayMs: 40 });
     const envelopes: Envelope[] = [createNumberedEnvelope(1)];
     transport.send(2, envelopes);
     envelopes.push(createNumberedEnvelope(2));
@@ -67,7 +67,7 @@ describe('FaultyTransport', () => {
 
   test('loses a delayed frame when the link is cut or the peer reconnects meanwhile', () => {
     const { links, transport, sent, timers } = new Rig();
-    links.set(1, 2, { ...HEALTHY, sampleDelayMs: 40 });
+    links.set(1, 2, { ...HEALTHY, delayMs: 40 });
     transport.send(2, [createNumberedEnvelope(1)]);
     transport.send(2, [createNumberedEnvelope(2)]);
     links.set(1, 2, { ...HEALTHY, blocked: true });
@@ -80,7 +80,7 @@ describe('FaultyTransport', () => {
 
   test('delays a bounded number of frames', () => {
     const { links, transport, sent, timers } = new Rig();
-    links.set(1, 2, { ...HEALTHY, sampleDelayMs: 1000 });
+    links.set(1, 2, { ...HEALTHY, delayMs: 1000 });
     for (let i = 0; i < 5000; i++) transport.send(2, [createNumberedEnvelope(i)]);
     expect(timers).toHaveLength(4096);
     for (const { run } of timers.splice(0)) run();

@@ -47,12 +47,12 @@ export class TestNode {
     port: number,
     peer: { readonly id: number; readonly port: number } | undefined,
     {
-      greetingMs: handshakeMs = 5000,
+      handshakeMs = 5000,
       pingMs = 500,
       secret,
       saysHello = false,
     }: {
-      readonly greetingMs?: number;
+      readonly handshakeMs?: number;
       readonly pingMs?: number;
       readonly secret?: Uint8Array | undefined;
       /** Whether to send a `hello` on each new connection, as real nodes do. */

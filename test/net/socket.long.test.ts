@@ -160,7 +160,7 @@ describe('SocketTransport with untrusted connections', () => {
 
   test('closes a connection that sends no handshake, or an incomplete one', async () => {
     const port = await findFreePorts(1);
-    const node = await TestNode.open(1, port, undefined, { greetingMs: 50 });
+    const node = await TestNode.open(1, port, undefined, { handshakeMs: 50 });
     closers.push(() => node.transport.close());
     const silent = await call(port);
     const slow = await call(port);

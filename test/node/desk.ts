@@ -72,7 +72,7 @@ export class RequestFixture {
           state,
           opensAtMs,
           update: () => {},
-          admitted: (bytes: number) => node.backPressure.recordAdmitted(bytes),
+          recordAdmitted: (bytes: number) => node.backPressure.recordAdmitted(bytes),
         };
       },
       engine: { pressurePercent: 0 },

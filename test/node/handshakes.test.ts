@@ -291,8 +291,8 @@ describe('Handshakes', () => {
   test('reports for a while that a second process connects as a live node', () => {
     const handshakes = open(createDurableDisk());
     handshakes.receive(2, createHello(2));
-    expect(handshakes.rejectDuplicate(2, 9, 1000)).toMatchObject({ isNews: true });
-    expect(handshakes.rejectDuplicate(2, 9, 2000)).toMatchObject({ isNews: false });
+    expect(handshakes.rejectDuplicate(2, 9, 1000)).toMatchObject({ isNew: true });
+    expect(handshakes.rejectDuplicate(2, 9, 2000)).toMatchObject({ isNew: false });
     expect(handshakes.isKnown(2)).toBe(true);
     expect(handshakes.listProblems(3000)).toEqual([
       'It refuses a second n2: n2 runs twice: stop the one on a copy of the data directory, or give it an id of its own',
@@ -393,7 +393,7 @@ describe('Handshakes during membership changes', () => {
     expect(handshakes.receive(4, joining)).toEqual({
       refusal: undefined,
       isAccepted: true,
-      isNews: false,
+      isNew: false,
     });
     expect(handshakes.isKnown(4)).toBe(true);
     expect(handshakes.members).toEqual([2, 3]);
@@ -461,8 +461,8 @@ describe('Handshakes during membership changes', () => {
     expect(handshakes.isKnown(2)).toBe(false);
     expect(handshakes.members).toEqual([3]);
     const told = { kind: 'refusal', why: 'n2 is no longer a member of this cluster', index: 11, run: 7 };
-    expect(handshakes.receive(2, createHello(2))).toEqual({ refusal: told, isAccepted: true, isNews: true });
-    expect(handshakes.receive(2, createHello(2))).toEqual({ refusal: told, isAccepted: true, isNews: false });
+    expect(handshakes.receive(2, createHello(2))).toEqual({ refusal: told, isAccepted: true, isNew: true });
+    expect(handshakes.receive(2, createHello(2))).toEqual({ refusal: told, isAccepted: true, isNew: false });
   });
 
   test('tells no node that it is not a member while the configuration may be rolled back', () => {

@@ -29,7 +29,7 @@ function damage(fs: CrashFileSystem, record: number, path = FIRST): void {
   fs.poke(path, bytes);
 }
 
-const OPTIONS = { directory: 'data', duties: SAFETY_HOOKS, mayLose: (): boolean => false };
+const OPTIONS = { directory: 'data', safetyHooks: SAFETY_HOOKS, mayLose: (): boolean => false };
 
 /** Creates a disk with entries 1 to 4 of terms 1 and 2, one per write, followed by a vote in term 3. */
 function createDiskWithFourEntries(): CrashFileSystem {

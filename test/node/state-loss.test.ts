@@ -189,7 +189,7 @@ function expectNothingSetAside(fs: CrashFileSystem): void {
 
 /** From now on all nodes write checkpoints that have valid checksums and cannot be restored, as a bug would. */
 function breakCheckpoints(): void {
-  vi.spyOn(StateMachine.prototype, 'stateLines').mockReturnValue(['{"revision":0}']);
+  vi.spyOn(StateMachine.prototype, 'formatStateLines').mockReturnValue(['{"revision":0}']);
 }
 
 afterEach(() => void vi.restoreAllMocks());

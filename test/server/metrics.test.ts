@@ -16,7 +16,7 @@ beforeEach(async () => {
   trip.add(2);
   const traffic = new Map([[3, { sentBytes: 70, receivedBytes: 50, failedCount: 1 }]]);
   const figures = { syncs, applies, roundTrips: new Map([[3, trip]]), traffic, leaderChanges: 4 };
-  Object.assign(service, { figures });
+  Object.assign(service, { metrics: figures });
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
 });
 

@@ -96,13 +96,13 @@ describe('encodeBoltFile()', () => {
     const random = new Random(`${count}`);
     const rows = generateKeyValues(random, count, keyBytesMax, valueBytesMax);
     const buckets = [
-      { name: 'empty', rows: () => [] },
-      { name: 'key', rows: () => rows },
-      { name: 'last', rows: () => rows.slice(-1) },
+      { name: 'empty', keyValues: () => [] },
+      { name: 'key', keyValues: () => rows },
+      { name: 'last', keyValues: () => rows.slice(-1) },
     ];
     const file = encodeFile(buckets);
     const reader = createReader(file);
-    for (const { name, rows: expected } of buckets)
+    for (const { name, keyValues: expected } of buckets)
       expect(formatKeyValues(reader.readBucket(name))).toEqual(formatKeyValues(expected()));
     expect(formatKeyValues(reader.readBucket('another'))).toEqual([]);
     const seen = new Set([0, 1, 2]);

@@ -15,7 +15,7 @@ import {
   NOW,
   VersionWriter,
   collectResults,
-  formatVersion,
+  describeVersion,
   finishWork,
 } from '../support/version-model.ts';
 
@@ -84,7 +84,7 @@ function createFilledEngine(seed: string, count: number): { engine: MemoryEngine
 function listRetained(model: ModelEngine, horizon: number): readonly string[] {
   return listRetainedWithTombstones(model, horizon)
     .filter(({ revision, version }) => revision > horizon || version > 0)
-    .map(formatVersion);
+    .map(describeVersion);
 }
 
 /** Works like `listRetained`, but includes the tombstones that stay until their successor is below the horizon too. */
@@ -124,7 +124,9 @@ describe('MemoryEngine', () => {
       engine.compact(0);
       finishWork(engine);
       const kept = listRetainedWithTombstones(model, horizon);
-      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), formatVersion)).toEqual(kept.map(formatVersion));
+      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(
+        kept.map(describeVersion),
+      );
       const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
         0,
@@ -175,7 +177,9 @@ describe('MemoryEngine', () => {
     expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
     writer.next();
     writer.put('5', utf8('new'));
-    expect([...engine.scan(ALL_KEYS, NOW)].map(formatVersion)).toEqual([formatVersion(model.get('5', NOW))]);
+    expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([
+      describeVersion(model.get('5', NOW)),
+    ]);
   });
 
   test('frozen() yields what a compaction would keep, despite puts and drops while it is read', () => {
@@ -186,7 +190,7 @@ describe('MemoryEngine', () => {
       const writer = new VersionWriter([engine], 10_000);
       const found: string[] = [];
       for (const versions of engine.freeze()) {
-        found.push(...versions.map(formatVersion));
+        found.push(...versions.map(describeVersion));
         writer.next();
         writer.put(String(writer.revision % 150), utf8('later'));
         engine.compact(writer.revision);
@@ -204,7 +208,7 @@ describe('MemoryEngine', () => {
     const frozen = engine.freeze();
     writer.put('a', utf8('2'));
     writer.put('c', utf8('3'));
-    expect([...frozen].flat().map(formatVersion)).toEqual([formatVersion(engine.get('b', 1))]);
+    expect([...frozen].flat().map(describeVersion)).toEqual([describeVersion(engine.get('b', 1))]);
   });
 
   test('frozen() yields empty pieces while it skips many versions', () => {
@@ -230,8 +234,8 @@ describe('MemoryEngine', () => {
     expect(() => copy.put(model.all.at(-1) ?? expect.fail())).toThrow('order of their revisions');
     copy.compact(600);
     finishWork(copy);
-    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), formatVersion)).toEqual(
-      listRetainedWithTombstones(model, 600).map(formatVersion),
+    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(
+      listRetainedWithTombstones(model, 600).map(describeVersion),
     );
     expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow(
       'newest comes first',

@@ -5,7 +5,7 @@ import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
 import { parseVersion, formatVersion } from '../../src/storage/version-lines.ts';
-import { formatVersion } from '../support/version-model.ts';
+import { describeVersion } from '../support/version-model.ts';
 
 const VERSION: Version = {
   key: 'a',
@@ -36,7 +36,7 @@ describe('formatVersion() and parseVersion()', () => {
       };
       for (const version of [written, { ...written, ...TOMBSTONE, key: written.key }]) {
         const line = formatVersion(version);
-        const isSame = formatVersion(parseVersion(line, 1)) === formatVersion(version);
+        const isSame = describeVersion(parseVersion(line, 1)) === describeVersion(version);
         if (!isSame || line.includes('\n')) expect.fail(line);
       }
     }
@@ -45,7 +45,7 @@ describe('formatVersion() and parseVersion()', () => {
   test('round-trip the extreme values of all fields', () => {
     for (const lease of [-(2n ** 63n), 2n ** 63n - 1n, 1n]) {
       const version = { ...VERSION, revision: 2 ** 53 - 1, created: 2 ** 53 - 1, lease };
-      expect(formatVersion(parseVersion(formatVersion(version), 1))).toBe(formatVersion(version));
+      expect(describeVersion(parseVersion(formatVersion(version), 1))).toBe(describeVersion(version));
     }
   });
 

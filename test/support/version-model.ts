@@ -75,7 +75,7 @@ function byKey(a: Version, b: Version): number {
 }
 
 /** Formats a version as one line, which is equal for equal versions. */
-export function formatVersion(version: Version | undefined): string {
+export function describeVersion(version: Version | undefined): string {
   if (version === undefined) return 'nothing';
   const { key, revision, sub, created, value, lease } = version;
   const name = Buffer.from(key, 'latin1').toString('hex');
@@ -85,9 +85,9 @@ export function formatVersion(version: Version | undefined): string {
 /** Collects everything that can be read from an engine, from `horizon` on. */
 export function collectResults(engine: VersionEngine, horizon = 0): readonly string[] {
   return [
-    ...Array.from(engine.scan(ALL_KEYS, horizon), (version) => `at ${horizon}: ${formatVersion(version)}`),
-    ...Array.from(engine.changes(ALL_KEYS, horizon, NOW), formatVersion),
-    ...Array.from(engine.scan(ALL_KEYS, NOW), (version) => `now: ${formatVersion(version)}`),
+    ...Array.from(engine.scan(ALL_KEYS, horizon), (version) => `at ${horizon}: ${describeVersion(version)}`),
+    ...Array.from(engine.changes(ALL_KEYS, horizon, NOW), describeVersion),
+    ...Array.from(engine.scan(ALL_KEYS, NOW), (version) => `now: ${describeVersion(version)}`),
     ...readHistory(engine, horizon),
   ];
 }
@@ -98,8 +98,8 @@ export function readHistory(engine: VersionEngine, horizon: number): readonly st
   for (;;) {
     const { done, value: history } = steps.next();
     if (done !== true) continue;
-    const versions = Array.from(history.versions(), formatVersion);
-    expect(Array.from(history.versions(), formatVersion)).toEqual(versions);
+    const versions = Array.from(history.versions(), describeVersion);
+    expect(Array.from(history.versions(), describeVersion)).toEqual(versions);
     history.close();
     return versions.map((version) => `of ${history.keys} keys: ${version}`);
   }
@@ -266,7 +266,7 @@ export class RandomScenario {
     const [a, b] = [this.#a, this.#b].map(({ engine }) => {
       const version = engine.get(key, revision);
       const mayBeGone = version?.version === 0 && version.revision <= this.#horizon;
-      return formatVersion(mayBeGone ? undefined : version);
+      return describeVersion(mayBeGone ? undefined : version);
     });
     if (a !== b) expect.fail(`get(${JSON.stringify(key)}, ${revision}) is ${a}, expected ${b}`);
     return 1;
@@ -307,7 +307,7 @@ export class RandomScenario {
     for (let i = 0; i < limit; i++) {
       const x = a.next();
       const y = b.next();
-      const [left, right] = [x, y].map((it) => (it.done === true ? 'the end' : formatVersion(it.value)));
+      const [left, right] = [x, y].map((it) => (it.done === true ? 'the end' : describeVersion(it.value)));
       if (left !== right) expect.fail(`${what} gives ${left}, expected ${right}`);
       if (x.done === true) return i + 1;
     }

@@ -59,11 +59,11 @@ async function check(level: Level, json: boolean, context: Context): Promise<num
   const { out, err } = context;
   const { checkLevel } = await import('../../demo/lessons/level-check.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
-  const { Stage: Executor } = await import('../../sim/script/executor.ts');
+  const { Executor } = await import('../../sim/script/executor.ts');
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const counts = { good: 0, bad: 0 };
   const printFindings = async (cluster: ShownCluster): Promise<void> => {
-    const stage = new Stage(cluster);
+    const stage = new Executor(cluster);
     try {
       for await (const { isGood, text } of checkLevel(level, stage)) {
         counts[isGood ? 'good' : 'bad'] += 1;

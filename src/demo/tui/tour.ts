@@ -69,7 +69,7 @@ export class Tour {
 
   #advance(index: number, view: ShownView): Progress {
     const step = at(STEPS, index);
-    const input = { view, stage: this.#executor };
+    const input = { view, executor: this.#executor };
     if ('repair' in step) return step.repair(this.#before ?? view, input);
     const progress = this.#before && step.watch(this.#before, input);
     if (progress !== undefined) {

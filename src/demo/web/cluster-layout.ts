@@ -135,7 +135,7 @@ export function placeMessages(
         ...each,
         point: locate(detour),
         degrees,
-        cargo: entryOffsets,
+        entryOffsets: entryOffsets,
         countPoint: locate(detour, cargoCount + 1),
       },
     ];

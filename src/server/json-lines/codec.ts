@@ -78,7 +78,7 @@ import {
   type ParsedRequest,
   type ParsedWatch,
   createLockRequest,
-  createWriteRequest,
+  createParsedWrite,
   createGetRequest,
   createScanRequest,
   createWatchRequest,
@@ -183,13 +183,13 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
   return {
     Set: mapValidator(
       expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }),
-      (body) => createWriteRequest(toPut(body), body.session, isBase64),
+      (body) => createParsedWrite(toPut(body), body.session, isBase64),
     ),
     Get: mapValidator(expectFields({ key, serializable, ...commonOptions }), (body) =>
       createGetRequest(body, isBase64),
     ),
     Delete: mapValidator(expectFields({ key, session, ...commonOptions }), (body) =>
-      createWriteRequest(createDelete(latin1(body.key)), body.session, isBase64),
+      createParsedWrite(createDelete(latin1(body.key)), body.session, isBase64),
     ),
     Scan: mapValidator(
       expectFields({ prefix: key, after: allowMissing(key), limit, serializable, ...commonOptions }),
@@ -208,7 +208,7 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
         const { key: name, value: wanted, lease } = toPut(body);
         const expected = body.expected === null ? undefined : latin1(body.expected);
         // A failed comparison reports the current value.
-        return createWriteRequest(
+        return createParsedWrite(
           { ...createCas(name, expected, wanted, lease), prevKv: true },
           body.session,
           isBase64,
@@ -307,7 +307,7 @@ function createTxnValidator(
   });
   return mapValidator(txn, (body) => {
     const all = { compares: body.if ?? [], success: body.then, failure: body.else ?? [] };
-    return createWriteRequest({ kind: 'txn', ...all }, body.session, isBase64);
+    return createParsedWrite({ kind: 'txn', ...all }, body.session, isBase64);
   });
 }
 

@@ -13,7 +13,7 @@ import {
   createPut,
   createRangeQuery,
 } from '../../kv/operation.ts';
-import { type ParsedRequest, createWriteRequest } from './operations.ts';
+import { type ParsedRequest, createParsedWrite } from './operations.ts';
 
 const RECORD_MS = 86_400_000;
 
@@ -39,7 +39,7 @@ function decide(
     success: [...writes, ...record],
     failure: [createRangeQuery(createSingleKeyRange(key))],
   } as const;
-  return createWriteRequest(txn, undefined, false, ({ responses, succeeded, revision }) => {
+  return createParsedWrite(txn, undefined, false, ({ responses, succeeded, revision }) => {
     const [found] = responses;
     const row = !succeeded && found?.kind === 'range' ? found.rows[0] : undefined;
     if (row === undefined) return JSON.stringify(buildResponse(outcome, revision));

@@ -39,7 +39,7 @@ export interface ParsedWatch {
  *
  * @param encodeTxn encodes the result of a transaction; by default, the result of each step is listed
  */
-export function createWriteRequest(
+export function createParsedWrite(
   operation: Operation,
   session: CommandSession | undefined,
   isBase64: boolean,
@@ -77,7 +77,7 @@ export function createLockRequest(
   token: number | undefined,
   session: CommandSession | undefined,
 ): ParsedRequest {
-  return createWriteRequest(txn, session, false, ({ succeeded, revision }, index) => {
+  return createParsedWrite(txn, session, false, ({ succeeded, revision }, index) => {
     if (succeeded)
       return `{"status":"ok","index":${index},"revision":${revision},"token":${token ?? revision}}`;
     const message =

@@ -142,7 +142,7 @@ export class Faults {
     const { name, bootId, process } = supervised;
     const random = this.#random(`${name}${bootId}.${nth}`);
     const atStep = process.steps + Math.floor(STEPS_MAX ** random.ratio());
-    const planned = { life: bootId, nth, atStep, random };
+    const planned = { bootId, nth, atStep, random };
     this.#planned.set(supervised, planned);
     return planned;
   }

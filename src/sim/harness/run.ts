@@ -223,7 +223,7 @@ class Run {
   #report(who: string, what: ProcessEvent, order?: number): void {
     this.#story.add({ atMs: this.#store.time.nowMs(), who, what, order });
     const text = this.#options.isLogged === true ? formatEvent(what) : '';
-    if (text !== '') this.#store.act({ kind: 'command', text: `${who}: ${text}` });
+    if (text !== '') this.#store.perform({ kind: 'command', text: `${who}: ${text}` });
   }
 
   #createSimulation(): Simulation {
@@ -247,7 +247,7 @@ class Run {
       service: (object) => wrapService(this.#test, object),
       settle: async () => {
         this.#faults.end();
-        for (const cluster of this.#store.clusters) cluster.act({ kind: 'heal' });
+        for (const cluster of this.#store.clusters) cluster.perform({ kind: 'heal' });
         await client.get('');
       },
     };

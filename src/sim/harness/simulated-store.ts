@@ -125,9 +125,9 @@ export class SimulatedStore {
     return this.scheduler.node(node).isUp;
   }
 
-  act(act: VirtualAction): void {
+  perform(action: VirtualAction): void {
     this.#catchUp();
-    this.#run.perform(act);
+    this.#run.perform(action);
     this.#catchUp();
   }
 

@@ -9,7 +9,7 @@ const BOOT_MS = 50;
 interface Store {
   readonly leader: number;
   isUp(node: number): boolean;
-  act(act: VirtualAction): void;
+  perform(action: VirtualAction): void;
 }
 
 export class StoreNode implements SimulatedNode, Target {
@@ -35,7 +35,7 @@ export class StoreNode implements SimulatedNode, Target {
 
   restart(): void {
     this.#do('crash');
-    this.#store.act({ kind: 'start', node: this.id, bootMs: BOOT_MS });
+    this.#store.perform({ kind: 'start', node: this.id, bootMs: BOOT_MS });
   }
 
   freeze(): void {
@@ -47,23 +47,23 @@ export class StoreNode implements SimulatedNode, Target {
   }
 
   isolate(): void {
-    this.#store.act({ kind: 'isolate', node: this.id });
+    this.#store.perform({ kind: 'isolate', node: this.id });
   }
 
   rejoin(): void {
-    this.#store.act({ kind: 'rejoin', node: this.id });
+    this.#store.perform({ kind: 'rejoin', node: this.id });
   }
 
   skew(): void {
-    this.#store.act({ kind: 'clock', node: this.id, clock: this.id % 2 === 0 ? 'gaining' : 'losing' });
+    this.#store.perform({ kind: 'clock', node: this.id, clock: this.id % 2 === 0 ? 'gaining' : 'losing' });
   }
 
   adjust(): void {
-    this.#store.act({ kind: 'clock', node: this.id, clock: 'normal' });
+    this.#store.perform({ kind: 'clock', node: this.id, clock: 'normal' });
   }
 
   /** Injects a fault, unless the node is down. */
   #do(kind: 'crash' | 'freeze' | 'thaw'): void {
-    if (this.#store.isUp(this.id)) this.#store.act({ kind, node: this.id });
+    if (this.#store.isUp(this.id)) this.#store.perform({ kind, node: this.id });
   }
 }

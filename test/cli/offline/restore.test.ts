@@ -106,7 +106,7 @@ function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = NOON
   const target = {
     directory: 'data',
     nodeId: 1,
-    founders: [1],
+    initialMembers: [1],
     cluster: 'new',
     engine,
     epochMs,

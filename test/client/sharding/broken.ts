@@ -29,8 +29,8 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   ),
   rule(
     'compares only the keys that it writes: write skew',
-    'part.compares.push(isAt(key, revision));',
-    'part.compares.push(...(writes.has(key) ? [isAt(key, revision)] : []));',
+    'part.compares.push(compareModRevision(key, revision));',
+    'part.compares.push(...(writes.has(key) ? [compareModRevision(key, revision)] : []));',
     'write skew',
   ),
   rule(
@@ -41,7 +41,7 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   ),
   rule(
     'undoes the lock of somebody who is late, without writing "aborted"',
-    'await this.#operate(id.home, txnOf([isAt(record.key, record.modRevision)], [abort]));',
+    'await this.#operate(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abort]));',
     "return 'aborted';",
     'both move money',
   ),
@@ -59,7 +59,7 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   ),
   rule(
     'does not see that a key has expired under its lock',
-    'lock.revision !== undefined && lock.revision !== revisionIn(rows, lock.key)',
+    'lock.revision !== undefined && lock.revision !== findModRevision(rows, lock.key)',
     'false',
     'a key that expires',
   ),
@@ -87,13 +87,13 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   rule('sweeps records whose locks are still there', 'const locks = await all(LOCK);', 'const locks = [];'),
   rule(
     'sweeps records that are in use',
-    'txnOf([isAt(key, revision)], [deletionOf(key)])',
-    'txnOf([], [deletionOf(key)])',
+    'createTxn([compareModRevision(key, revision)], [createDelete(key)])',
+    'createTxn([], [createDelete(key)])',
     'swept meanwhile',
   ),
   rule(
     'locks keys before its record is there',
-    'const { revision } = await this.#operate(home, record).catch(withoutEffect);',
+    'const { revision } = await this.#operate(home, record).catch(rethrowAsUncommitted);',
     'const revision = 0;',
     'both move money',
   ),

@@ -86,7 +86,7 @@ describe('parseLevel()', () => {
       text: 'Make two nodes lead.',
       goals: ['two leaders'],
       hints: ['Who does not notice how time goes by?'],
-      tries: [{ acts: ['cut n1', 'run 1s'], answer: 'n1 gave up.' }],
+      tries: [{ actions: ['cut n1', 'run 1s'], feedback: 'n1 gave up.' }],
       nearMisses: [],
       extensions: [],
       lineNumbers: { before: [12], solution: [15, 16], goals: [8], tries: [10] },

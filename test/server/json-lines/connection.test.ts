@@ -319,7 +319,7 @@ test('json lines: a long reply yields the thread between its chunks, however fas
   const socket = new FastReader();
   const host = {
     service,
-    figures: new ServerMetrics(),
+    metrics: new ServerMetrics(),
     forward: false,
     handshaker: undefined,
     scheduler: new TurnScheduler(),

@@ -144,7 +144,7 @@ describe('a run as text', () => {
 
   test('is rejected if it names an unknown mutant', async () => {
     const run = await decodeRun(await encodeRun({ ...createRun(), broken: 'no-such-rule' }));
-    const options = { ...run, breaker: mutantRegistry, isToPlay: true };
+    const options = { ...run, breaker: mutantRegistry, isForReplay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });
 

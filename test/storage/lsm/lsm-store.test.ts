@@ -14,7 +14,7 @@ import {
   NOW,
   VersionWriter,
   collectResults,
-  formatVersion,
+  describeVersion,
   finishWork,
 } from '../../support/version-model.ts';
 import {
@@ -48,8 +48,8 @@ describe('LsmStore', () => {
     for (let key = 0; key < 1000; key += 7) {
       const name = `key${String(key).padStart(5, '0')}`;
       for (const revision of [300, 600, 1000, NOW])
-        expect(formatVersion(store.engine.get(name, revision))).toBe(
-          formatVersion(model.get(name, revision)),
+        expect(describeVersion(store.engine.get(name, revision))).toBe(
+          describeVersion(model.get(name, revision)),
         );
     }
   });
@@ -386,7 +386,7 @@ describe('compaction', () => {
   test('an iterator keeps the tables that it reads until it ends', () => {
     const { fs, store, writer, model, random, index } = createFilledStore();
     const revision = writer.revision;
-    const expected = Array.from(model.scan(ALL_KEYS, revision), formatVersion);
+    const expected = Array.from(model.scan(ALL_KEYS, revision), describeVersion);
     const open = store.engine.scan(ALL_KEYS, revision);
     const first = open.next();
     for (let i = 1; i < 10; i++) {
@@ -395,7 +395,7 @@ describe('compaction', () => {
       finishWork(store.engine);
     }
     const held = fs.list(DIRECTORY).length;
-    expect([formatVersion(first.value), ...Array.from(open, formatVersion)]).toEqual(expected);
+    expect([describeVersion(first.value), ...Array.from(open, describeVersion)]).toEqual(expected);
     expect(fs.list(DIRECTORY).length).toBeLessThan(held);
     store.close();
     expectFilesMatchManifest(fs);

@@ -413,7 +413,7 @@ describe('Wal and a failing disk', () => {
       expect(() => put(wal, 'does not fit')).toThrow(/Cannot write "wal\/000001.wal": ENOSPC/);
       expect([fs.peek(FIRST).length, wal.bytes, wal.hasFailed]).toEqual([bytes, bytes, false]);
     }
-    expect(() => put(wal, 'does not fit')).toThrow(expect.objectContaining({ isShortage: true }));
+    expect(() => put(wal, 'does not fit')).toThrow(expect.objectContaining({ isResourceExhausted: true }));
     wal.sync();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['synced', 'not synced']);
   });
@@ -487,7 +487,7 @@ describe('Wal and a failing disk', () => {
       put(wal, 'a');
       fs.intercept = ({ kind }) =>
         kinds.some((one) => one === kind) ? { kind: 'error', errno: 'EMFILE' } : undefined;
-      expect(() => wal.roll()).toThrow(expect.objectContaining({ isShortage: true }));
+      expect(() => wal.roll()).toThrow(expect.objectContaining({ isResourceExhausted: true }));
       // The removal of the next segment cannot be made durable, so nothing may be appended to this one.
       expect(() => put(wal, 'too early')).toThrow(/EMFILE/);
       expect(wal.hasFailed).toBe(false);
@@ -506,7 +506,7 @@ describe('Wal and a failing disk', () => {
       wal.roll();
     }
     fs.intercept = (call) => (call.kind === 'syncDirectory' ? { kind: 'error', errno: 'EMFILE' } : undefined);
-    expect(() => wal.removeBefore(3)).toThrow(expect.objectContaining({ isShortage: true }));
+    expect(() => wal.removeBefore(3)).toThrow(expect.objectContaining({ isResourceExhausted: true }));
     fs.intercept = undefined;
     wal.removeBefore(3);
     expect([wal.firstSegment, wal.hasFailed]).toEqual([3, false]);

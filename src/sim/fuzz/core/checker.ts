@@ -62,7 +62,7 @@ export class CoreChecker {
     this.#nodes = nodes;
     this.#config = at(nodes, 0).config;
     this.#seen = nodes.map(() => ({
-      life: 0,
+      bootId: 0,
       status: undefined,
       led: undefined,
       matches: new Map(),

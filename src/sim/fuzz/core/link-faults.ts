@@ -86,7 +86,7 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, InjectFault>> = {
     return `${what} on ${where} for ${forMs} ms`;
   },
   lose: (fault) => worsen(fault, 'loss', () => fault.random.ratio() * fault.random.pick([0.2, 0.5, 0.9])),
-  double: (fault) => worsen(fault, 'doubling', () => fault.random.ratio()),
+  double: (fault) => worsen(fault, 'duplication', () => fault.random.ratio()),
   delay: (fault) => worsen(fault, 'spanMs', () => fault.pickDurationMs(3)),
   hold: (fault) => {
     const { links, where } = fault.pickLinks();
@@ -125,13 +125,17 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, InjectFault>> = {
 };
 
 /** Makes some links lose, duplicate or delay more messages for a while. */
-function worsen(fault: FaultContext, what: 'loss' | 'doubling' | 'spanMs', generate: () => number): string {
+function worsen(
+  fault: FaultContext,
+  what: 'loss' | 'duplication' | 'spanMs',
+  generate: () => number,
+): string {
   const { links, where } = fault.pickLinks();
   const amount = generate();
   const forMs = fault.changeLinks(links, fault.pickDurationMs(10), (link, by) => {
     link[what] = Math.max(0, link[what] + by * amount);
   });
-  const words = { loss: 'lose', doubling: 'double', spanMs: 'delay' };
+  const words = { loss: 'lose', duplication: 'double', spanMs: 'delay' };
   const much = what === 'spanMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
   return `${words[what]} ${much} on ${where} for ${forMs} ms`;
 }

@@ -39,7 +39,7 @@ export class StabilityChecker {
       excusedMs: -Infinity,
       heardMs: -Infinity,
       heardTerm: 0,
-      mustRefuse: false,
+      mustReject: false,
       writes: [],
     }));
   }
