@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { MUTANTS } from '../src/sim/mutants/index.ts';
-import { type Catch, runMutantScript } from './support/breaking.ts';
+import { type Catch, runMutantScript } from './support/mutant-scripts.ts';
 
 const PITFALLS = 85;
 

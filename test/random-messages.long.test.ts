@@ -1,5 +1,5 @@
 /** Does the same as random.long.test.ts for untrusted messages. It is a separate file so that both run in parallel. */
-import { useMoreIterations } from './support/often.ts';
+import { useMoreIterations } from './support/iterations.ts';
 
 const FILES = [
   'net/http2/hpack',

@@ -1,5 +1,5 @@
 /** Reruns the tests that use random input or flipped bits, with more iterations than in `npm test`. See support/often.ts. */
-import { useMoreIterations } from './support/often.ts';
+import { useMoreIterations } from './support/iterations.ts';
 
 const FILES = [
   'sim/fuzz/core/real-log',

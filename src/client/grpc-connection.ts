@@ -15,7 +15,7 @@ import { MessageSplitter, parseGrpcStatus } from '../net/grpc-frames.ts';
 import type { Http2Stream } from '../net/http2/connection.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { GrpcSocket } from './grpc-socket.ts';
-import type { Attempt, TransportWatch } from './link.ts';
+import type { Attempt, TransportWatch } from './transport.ts';
 import { type ConnectionOptions, WrongProtocolError, type NodeConnection } from './node-connection.ts';
 import { StreamMultiplexer } from './multiplexer.ts';
 

@@ -5,7 +5,7 @@
 import { InFlight } from '../lib/in-flight.ts';
 import type { ClientItem, NodeItem } from '../net/client-messages.ts';
 import type { ErrorReply, Request, WatchEvent, WatchRequest } from '../net/protocol.ts';
-import type { NodeResponse, Attempt, AttemptOutcome, TransportWatch } from './link.ts';
+import type { NodeResponse, Attempt, AttemptOutcome, TransportWatch } from './transport.ts';
 
 export class StreamMultiplexer {
   readonly #post: (items: readonly ClientItem[]) => void;

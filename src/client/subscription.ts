@@ -7,7 +7,7 @@ import { OxideError } from '../lib/errors.ts';
 import type { WatchEvent, WatchRequest } from '../net/protocol.ts';
 import { createRejectionError } from '../net/rejection.ts';
 import { type Clock, pause } from './clock.ts';
-import type { ClientTransport, TransportWatch } from './link.ts';
+import type { ClientTransport, TransportWatch } from './transport.ts';
 
 /** The delay before the next attempt after a failure. */
 export const PAUSE_MS = 100;

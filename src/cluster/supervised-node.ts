@@ -13,7 +13,7 @@ import { DirectoryLock, emptyDirectory } from './directory-lock.ts';
 import type { Report } from './driver.ts';
 import type { EventReporter, PendingEvent } from './event-stream.ts';
 import { SharedHardware, checkClockState, checkDiskState } from './hardware.ts';
-import { HARDWARE_ACTION_TEXTS, NODE_ACTION_TEXTS, type NodeActionKind } from './node-news.ts';
+import { HARDWARE_ACTION_TEXTS, NODE_ACTION_TEXTS, type NodeActionKind } from './action-texts.ts';
 import type { EventDetail, EventLevel, Hardware, NodeState, NodeView } from './view.ts';
 import { WorkerHandle, type WorkerPlan } from './worker-handle.ts';
 

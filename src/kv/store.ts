@@ -2,7 +2,7 @@
 import { assert } from '../lib/assert.ts';
 import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import type { Version, VersionEngine } from '../storage/version-engine.ts';
-import { SetHash } from './row-hash.ts';
+import { SetHash } from './set-hash.ts';
 
 /** The revision of a new store. The first write gets the next revision. */
 export const FIRST_REVISION = 1;

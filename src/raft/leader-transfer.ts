@@ -6,7 +6,7 @@
 import { assert } from '../lib/assert.ts';
 import type { Core } from './core.ts';
 import type { NodeId } from './entry.ts';
-import type { ExhaustionTracker } from './leader-shortages.ts';
+import type { ExhaustionTracker } from './leader-exhaustion.ts';
 import type { LeaderRounds } from './leader-rounds.ts';
 import type { Rejection, Role, TransferProblem } from './messages.ts';
 import { listMembers, listSuccessors } from './membership.ts';

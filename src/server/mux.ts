@@ -6,7 +6,7 @@ import { Context } from './etcd/context.ts';
 import { Http1Connection } from './http1-connection.ts';
 import { Http2ClientConnection } from './http2-connection.ts';
 import { JsonConnection } from './json-lines/connection.ts';
-import { PlainTextRejection } from './plain-text-refusal.ts';
+import { PlainTextRejection } from './plain-text-rejection.ts';
 import { SecureConnection } from './secure-connection.ts';
 import { FairSocket } from './turns.ts';
 

@@ -7,8 +7,8 @@ import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { LSM_OPTIONS, type LsmOptions } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { tidyStore } from '../support/tidied.ts';
-import { type Scenario, Oracle, Violation } from './story.ts';
+import { tidyStore } from '../support/tidy-store.ts';
+import { type Scenario, Oracle, Violation } from './oracle.ts';
 import { formatContents, writeRound } from './versions.ts';
 
 const DIRECTORY = 'data/checkpoints';

@@ -8,7 +8,7 @@ import { generateCrashStates } from './crash-states.ts';
 import { RecordingFileSystem } from './effects.ts';
 import { type Image, restoreDisk, hashImage, captureImage } from './images.ts';
 import { limitCalls, formatError, restart } from './restart.ts';
-import { type LegalRange, type Scenario, Oracle, checkContents } from './story.ts';
+import { type LegalRange, type Scenario, Oracle, checkContents } from './oracle.ts';
 
 /** Limits how many crash states are tested. */
 export interface CrashLimits {

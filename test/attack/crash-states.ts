@@ -7,7 +7,7 @@ import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { Change, Effect } from './effects.ts';
 import { type Image, getDirectory } from './images.ts';
-import type { LegalRange } from './story.ts';
+import type { LegalRange } from './oracle.ts';
 
 const NOTHING = new Uint8Array(0);
 const SECTOR_BYTES = [512, 4096];

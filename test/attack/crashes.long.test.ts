@@ -1,6 +1,6 @@
 /** Runs a sample of the power cuts of `npm run tool -- attack`, with a few disk states for each effect of each scenario. */
 import { describe, expect, test } from 'vitest';
-import { BROKEN_SCENARIO } from './careless.ts';
+import { BROKEN_SCENARIO } from './broken-store.ts';
 import { CRASH_SAMPLE, attackByCrashes } from './crash-attack.ts';
 import { SCENARIOS } from './scenarios.ts';
 

@@ -3,7 +3,7 @@ import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { PeerStore } from '../../src/node/peer-store.ts';
 import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
-import { type Scenario, type Oracle, Violation } from './story.ts';
+import { type Scenario, type Oracle, Violation } from './oracle.ts';
 
 const PATH = 'srv/node';
 const LOCK = 'LOCK.7.local.0a1b2c3d.host';

@@ -2,7 +2,7 @@
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
 import { getDirectory, normalizePath } from './images.ts';
-import type { LegalRange } from './story.ts';
+import type { LegalRange } from './oracle.ts';
 
 /** Points a path at a file or a directory, or removes the path if `node` is undefined. */
 export interface NameChange {

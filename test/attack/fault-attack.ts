@@ -8,7 +8,7 @@ import { Random } from '../../src/lib/random.ts';
 import { createInitialImage } from './crash-attack.ts';
 import { type Image, restoreDisk } from './images.ts';
 import { isExpectedError, formatError, restart } from './restart.ts';
-import { type Scenario, Oracle, Violation, checkContents } from './story.ts';
+import { type Scenario, Oracle, Violation, checkContents } from './oracle.ts';
 
 /** A kind of disk error. `createFault` returns undefined for a call that cannot fail in this way. */
 interface FaultKind {

@@ -1,6 +1,6 @@
 /** Runs a sample of the failing calls of `npm run tool -- attack`, with every kind of error. */
 import { describe, expect, test } from 'vitest';
-import { BROKEN_SCENARIO } from './careless.ts';
+import { BROKEN_SCENARIO } from './broken-store.ts';
 import { attackByFaults } from './fault-attack.ts';
 import { SCENARIOS } from './scenarios.ts';
 

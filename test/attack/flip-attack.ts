@@ -5,7 +5,7 @@
  */
 import { type Image, restoreDisk } from './images.ts';
 import { isExpectedError, formatError } from './restart.ts';
-import { Violation } from './story.ts';
+import { Violation } from './oracle.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 
 /** A file to damage. The other files of the image stay intact. */

@@ -1,6 +1,6 @@
 /** Runs a sample of the bit flips and truncations of `npm run tool -- attack`, for each kind of file. */
 import { describe, expect, test } from 'vitest';
-import { createBrokenTarget } from './careless.ts';
+import { createBrokenTarget } from './broken-store.ts';
 import { attackByFlips } from './flip-attack.ts';
 import { createFlipTargets } from './flip-targets.ts';
 

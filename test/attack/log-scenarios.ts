@@ -3,7 +3,7 @@ import { utf8 } from '../../src/lib/bytes.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
-import { type Scenario, type Oracle, Violation } from './story.ts';
+import { type Scenario, type Oracle, Violation } from './oracle.ts';
 
 const DIRECTORY = 'wal';
 

@@ -12,9 +12,9 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { Solo } from '../node/solo.ts';
 import { TINY } from './checkpoint-scenarios.ts';
-import { type Scenario, type Oracle, Violation } from './story.ts';
+import { type Scenario, type Oracle, Violation } from './oracle.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { READ_ALL, extractKeyValues } from '../support/all-rows.ts';
+import { READ_ALL, extractKeyValues } from '../support/read-all.ts';
 
 const SNAPSHOT_ENTRIES = 5;
 const SEGMENT_BYTES = 400;

@@ -5,7 +5,7 @@ import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.
 import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { hashImage, captureImage } from './images.ts';
-import { type Scenario, Violation } from './story.ts';
+import { type Scenario, Violation } from './oracle.ts';
 
 /** Opening a few small files needs far fewer calls, so a program that makes more is in an endless loop. */
 const CALLS_MAX = 20_000;

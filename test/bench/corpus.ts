@@ -7,7 +7,7 @@ import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 import { parseSeeds } from '../../src/sim/fuzz/seeds.ts';
 import { type CorpusEntry, formatCorpusEntry, parseCorpus } from '../support/corpus.ts';
-import { chooseProfiles } from './hunt.ts';
+import { chooseProfiles } from './mutant-search.ts';
 
 const HELP = `Usage: npm run tool -- corpus [options]
 

@@ -1,7 +1,7 @@
 /** `npm run tool -- mutants` prints a table of all mutants, with the effort that it took to catch each. */
 import { parseArgs } from 'node:util';
 import { MUTANTS } from '../../src/sim/mutants/index.ts';
-import { searchMutants } from './hunt.ts';
+import { searchMutants } from './mutant-search.ts';
 
 const HELP = `Usage: npm run tool -- mutants [options]
 

@@ -1,7 +1,7 @@
 /** Tests that the requests of one client do not slow each other down. */
 import { expect, onTestFinished, test } from 'vitest';
 import { Dispatcher } from '../../src/client/dispatcher.ts';
-import { PortTransport } from '../../src/client/port-link.ts';
+import { PortTransport } from '../../src/client/port-transport.ts';
 import { NEWEST_REVISION } from '../../src/kv/operation.ts';
 
 test("abandoning an owner's requests does not visit other requests, so thousands of watches can end at once", async () => {

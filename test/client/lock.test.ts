@@ -1,6 +1,6 @@
 /** Tests how a lock handles pauses, and responses that come late or never, against a fake store. */
 import { expect, test } from 'vitest';
-import { PortTransport } from '../../src/client/port-link.ts';
+import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
 import { type KeyValue, type Txn, compareLockToken } from '../../src/kv/operation.ts';
 import { utf8, fromLatin1 } from '../../src/lib/bytes.ts';

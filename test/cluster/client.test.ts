@@ -2,7 +2,7 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { SimulatedCluster } from '../../src/sim/harness/cluster.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
-import type { AttemptOutcome } from '../../src/client/link.ts';
+import type { AttemptOutcome } from '../../src/client/transport.ts';
 import { GrpcConnection } from '../../src/client/grpc-connection.ts';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -10,7 +10,7 @@ import type { Command } from '../../src/kv/command.ts';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { listTransports } from '../support/links.ts';
+import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sharedCluster, startCluster, createStoreClient } from './support.ts';
 
 const shared = sharedCluster({ clientPorts: true });

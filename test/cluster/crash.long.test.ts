@@ -1,4 +1,4 @@
-/** Tests crashes with a long downtime. Repeated crashes are tested in campaigns.long.test.ts. */
+/** Tests crashes with a long downtime. Repeated crashes are tested in live-runs.long.test.ts. */
 import { describe, expect, test } from 'vitest';
 import { getStatus, awaitConvergence, collectEvents, listFollowers, startCluster, until } from './support.ts';
 

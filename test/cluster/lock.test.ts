@@ -5,7 +5,7 @@ import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
-import { listTransports } from '../support/links.ts';
+import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
 
 /** This time to live is far longer than any test waits. */

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, type Transaction, connect, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
-import { listTransports } from '../support/links.ts';
+import { listTransports } from '../support/transports.ts';
 
 let clusters: readonly Cluster[];
 

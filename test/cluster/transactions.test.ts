@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, connect } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { listTransports } from '../support/links.ts';
+import { listTransports } from '../support/transports.ts';
 import { createStoreClient, until } from './support.ts';
 
 let cluster: Cluster;

@@ -21,7 +21,7 @@ import {
   save,
   writeRandomVersions,
 } from '../support/checkpoints.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 import { VersionWriter, collectResults } from '../support/version-model.ts';
 import { nthCall } from '../support/disk-faults.ts';
 

@@ -16,7 +16,7 @@ import {
   describeVersion,
   finishWork,
 } from '../support/version-model.ts';
-import { describeEngineEquivalence } from './same-answers.ts';
+import { describeEngineEquivalence } from './engine-equivalence.ts';
 
 const NONE = new Uint8Array(0);
 const ODD_KEYS = [

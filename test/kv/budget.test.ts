@@ -24,7 +24,7 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
 import { DIRECTORY, newDisk } from '../support/checkpoints.ts';
-import { generateOperation } from '../support/kv-draw.ts';
+import { generateOperation } from '../support/kv-generators.ts';
 import { KvModel } from '../support/kv-model.ts';
 import { createLogCommand } from '../support/requests.ts';
 

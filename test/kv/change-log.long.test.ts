@@ -8,7 +8,7 @@ import { contains, ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { VersionEngine } from '../../src/storage/version-engine.ts';
-import { generateOperation, generateRange } from '../support/kv-draw.ts';
+import { generateOperation, generateRange } from '../support/kv-generators.ts';
 import { KvModel, type LedgerEvent } from '../support/kv-model.ts';
 import { ModelEngine } from '../support/model-engine.ts';
 

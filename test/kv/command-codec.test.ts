@@ -6,7 +6,7 @@ import type { Command } from '../../src/kv/command.ts';
 import { concatBytes, equalBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 import { HOSTILE_BYTES, HOSTILE_KEYS } from './hostile.ts';
 
 const SESSION = { id: 7, seq: 1, ackedBelow: 0 };

@@ -14,7 +14,7 @@ import type {
 } from '../../src/kv/operation.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 
 const LEASE_COUNT = 30;
 /** How much faster or slower than real time the clock of a node may run. */

@@ -27,9 +27,9 @@ import { CorruptionError, OxideError } from '../../src/lib/errors.ts';
 import { createSingleKeyRange, getSingleKey } from '../../src/lib/key-range.ts';
 import { type Codec, createCodec } from '../../src/lib/codec/schema.ts';
 import { Random } from '../../src/lib/random.ts';
-import { generateOperation, generateRangeQuery, generateTxn } from '../support/kv-draw.ts';
+import { generateOperation, generateRangeQuery, generateTxn } from '../support/kv-generators.ts';
 import { ModelEngine } from '../support/model-engine.ts';
-import { getStride } from '../support/often.ts';
+import { getStride } from '../support/iterations.ts';
 
 const OPERATION = createCodec('operation', operationLayout);
 const QUERY = createCodec('query', queryForm);

@@ -21,7 +21,7 @@ import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
-import { generateOperation } from '../support/kv-draw.ts';
+import { generateOperation } from '../support/kv-generators.ts';
 import { HOSTILE_KEYS } from './hostile.ts';
 
 const DAY = encodeKeyLeaseTtl(86_400_000);

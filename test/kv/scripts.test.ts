@@ -1,6 +1,6 @@
 /** Runs the scripts in ./scripts, each of which is a scenario for the state machine, on both engines. */
 import { describe, expect } from 'vitest';
-import { replay } from '../support/words.ts';
+import { replay } from '../support/script-parsing.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { KvScript } from '../support/kv-script.ts';

@@ -18,10 +18,10 @@ import { CorruptionError } from '../../src/lib/errors.ts';
 import { ALL_KEYS, createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import { generateOperation, generateRangeQuery } from '../support/kv-draw.ts';
+import { generateOperation, generateRangeQuery } from '../support/kv-generators.ts';
 import { KvModel } from '../support/kv-model.ts';
 import { ModelEngine } from '../support/model-engine.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 
 function applyCommand(machine: StateMachine, command: Command): ReturnType<StateMachine['apply']> {
   return machine.apply(machine.applied + 1, encodeCommand(command));

@@ -1,5 +1,5 @@
 /** Implements `npm run tool -- failover`, which the help text below describes. */
-import { measureFailover } from './failover-campaign.ts';
+import { measureFailover } from './failover-run.ts';
 import { machine, print, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Crashes the leader of a running cluster under load and measures how long a client in the same process waits for

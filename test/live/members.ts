@@ -1,5 +1,5 @@
 /** Implements `npm run tool -- members`, which the help text below describes. */
-import { measureMemberChanges } from './members-campaign.ts';
+import { measureMemberChanges } from './members-run.ts';
 import { machine, print, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Grows a running cluster of threads by two nodes under load, shrinks it again, replaces every node and hands

@@ -1,5 +1,5 @@
 /** Implements `npm run tool -- quiet`, which the help text below describes. */
-import { countElections } from './quiet-campaign.ts';
+import { countElections } from './quiet-run.ts';
 import { machine, print, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Counts elections while nothing is wrong: a third of the time idle, a third at full load, a third with followers that

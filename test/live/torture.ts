@@ -2,7 +2,7 @@
 import { machine, print, printProgress, readArguments } from './report.ts';
 import { appendResult, readResults, computeTotals } from './results.ts';
 import type { Mode } from './targets.ts';
-import { type TortureResult, torture } from './torture-campaign.ts';
+import { type TortureResult, torture } from './torture-run.ts';
 
 const DESCRIPTION = `Hurts a store again and again while clients use it, and ends with a verdict: whether an acknowledged write was
 lost, and whether all that clients saw has an order (linearizability). Exit code 1 when not, 130 after Ctrl-C.

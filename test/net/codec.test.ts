@@ -27,7 +27,7 @@ import { makeEntry } from '../../src/raft/entry.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { HOSTILE_BYTES } from '../kv/hostile.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 import { findTypeError } from './ill-typed.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 

@@ -7,7 +7,7 @@ import type { ProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import { Random } from '../../src/lib/random.ts';
 import * as messages from '../../src/net/etcd-messages.ts';
 import { generateValue } from '../support/any-value.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 
 type AnyMessage = Declaration & ProtobufCodec<unknown> & JsonCodec<unknown>;
 const ALL: readonly AnyMessage[] = Object.values(messages);

@@ -14,7 +14,7 @@ import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { validateRequest } from '../../src/net/limits.ts';
 import { LIMITS, type LeaderRequest } from '../../src/net/protocol.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 
 const { keyBytesMax, requestBytesMax } = LIMITS;
 const { addressCharsMax, memberChangesMax, nodeIdMax } = LIMITS;

@@ -2,7 +2,7 @@ import { Server, createServer } from 'node:net';
 import { promisify } from 'node:util';
 import { expect, test, vi } from 'vitest';
 import { listenOn } from '../../src/net/listen.ts';
-import { HOST, TestNode } from './life.ts';
+import { HOST, TestNode } from './test-node.ts';
 
 test('listenOn() says why a port cannot be opened, whether the system or Node.js refuses it', async () => {
   const server = createServer();

@@ -11,7 +11,7 @@ import { PeerCall } from '../../src/net/peer-stream.ts';
 import { decodeBatch, encodeBatch } from '../../src/net/peer-messages.ts';
 import { generateValue } from '../support/any-value.ts';
 import { PREFACE, frame, settings } from '../support/http2-frames.ts';
-import { scaleIterations, useMoreIterations } from '../support/often.ts';
+import { scaleIterations, useMoreIterations } from '../support/iterations.ts';
 
 useMoreIterations();
 

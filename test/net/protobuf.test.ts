@@ -10,7 +10,7 @@ import { Random } from '../../src/lib/random.ts';
 import { ENVELOPES, envelope } from '../../src/net/codec.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { generateValue } from '../support/any-value.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 
 const ours = createProtobufCodec(envelope);
 const theirs = protobuf

@@ -12,9 +12,9 @@ import {
   readEnvelopeNumber,
   createNumberedEnvelope,
 } from '../conformance/transport.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { HOST, TestNode, openRig } from './life.ts';
+import { HOST, TestNode, openRig } from './test-node.ts';
 
 const SECRET = new Uint8Array(32).fill(7);
 const OTHER = new Uint8Array(32).fill(8);

@@ -19,7 +19,7 @@ import {
 import { LinkProxy } from '../live/proxy.ts';
 import { PREFACE, frame, settings } from '../support/http2-frames.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { HOST, TestNode, UNKNOWN_NODE_ID, at, openRig } from './life.ts';
+import { HOST, TestNode, UNKNOWN_NODE_ID, at, openRig } from './test-node.ts';
 
 const closers: (() => Promise<unknown>)[] = [];
 

@@ -8,7 +8,7 @@ import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ErrorReply, LeaderHint, Reply, WriteRequest } from '../../src/net/protocol.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
-import { RequestFixture, FIRST_ID } from './desk.ts';
+import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 
 const N2: LeaderHint = { id: 2, client: 'there' };
 const N3: LeaderHint = { id: 3, client: 'elsewhere' };

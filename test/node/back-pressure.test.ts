@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import type { LeaderHint, WriteRequest } from '../../src/net/protocol.ts';
 import { BackPressure } from '../../src/node/back-pressure.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { RequestFixture } from './desk.ts';
+import { RequestFixture } from './request-fixture.ts';
 import { Solo } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 

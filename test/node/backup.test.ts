@@ -11,7 +11,7 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
 import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
-import { generateOperation } from '../support/kv-draw.ts';
+import { generateOperation } from '../support/kv-generators.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 const TINY: StorageChoice = {

@@ -15,7 +15,7 @@ import {
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import { getStride } from '../support/often.ts';
+import { getStride } from '../support/iterations.ts';
 import { createHello, newDisk } from './solo.ts';
 
 type Hello = Extract<Envelope, { readonly kind: 'hello' }>;

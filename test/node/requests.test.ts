@@ -18,7 +18,7 @@ import {
 import { PENDING_MAX, READ_BYTES_PER_TURN, type RequestTracker } from '../../src/node/requests.ts';
 import type { Rejection } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import { RequestFixture, FIRST_ID } from './desk.ts';
+import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
-import { type Catch, runMutantScript, listDifferences } from '../support/breaking.ts';
+import { type Catch, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
 const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
   ['snapshot-without-sessions', { script: 'node/sessions/retry-behind-a-snapshot', by: 'equal states' }],

@@ -1,6 +1,6 @@
 /** Runs the scripts in scripts/, each of which tests one scenario on whole nodes. */
 import { describe } from 'vitest';
-import { replay } from '../support/words.ts';
+import { replay } from '../support/script-parsing.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { createNodeScript } from '../support/node-script.ts';
 

@@ -6,7 +6,7 @@ import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import type { Input, LogPosition, Message, Output } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 
 const VOTERS = [1, 2, 3, 4, 5];
 

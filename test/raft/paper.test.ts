@@ -10,7 +10,7 @@ import { type Entry, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Input, Message, Output, Role } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
 import { type InitialDisk, RaftNetwork } from '../support/raft-network.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 
 const { electionMs, heartbeatMs } = RAFT_CONFIG;
 

@@ -5,7 +5,7 @@
 import { describe, expect, it } from 'vitest';
 import { RULE_MUTANTS } from '../../src/sim/mutants/raft.ts';
 import { RULES } from '../../src/raft/rules.ts';
-import { type Catch, runMutantScript, listDifferences } from '../support/breaking.ts';
+import { type Catch, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
 const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
   ['votes-for-everyone', { script: 'elections/one-vote-per-term', by: 'one vote per term' }],

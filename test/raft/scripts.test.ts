@@ -1,6 +1,6 @@
 /** Runs the scripts in ./scripts, each of which is a scenario for a cluster of Raft cores. */
 import { describe } from 'vitest';
-import { replay } from '../support/words.ts';
+import { replay } from '../support/script-parsing.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { createRaftScript } from '../support/raft-script.ts';
 

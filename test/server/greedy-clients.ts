@@ -14,7 +14,7 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { frame, settings, uint32 } from '../support/http2-frames.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
-import { base64 as b } from './etcd/marks.ts';
+import { base64 as b } from './etcd/placeholders.ts';
 import { ask } from './wire.ts';
 
 const VALUE_BYTES = 1_000_000;

@@ -5,7 +5,7 @@ import { Cluster } from '../../src/index.ts';
 import { Random } from '../../src/lib/random.ts';
 import { getValueAtPath } from '../../src/lib/validate.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
-import { pick } from '../support/kv-draw.ts';
+import { pick } from '../support/kv-generators.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
 import { ask } from './wire.ts';

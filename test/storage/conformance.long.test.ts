@@ -5,7 +5,7 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { checkpointStoreConformance } from '../conformance/checkpoint-store.ts';
 import { versionEngineConformance } from '../conformance/version-engine.ts';
-import { useMoreIterations } from '../support/often.ts';
+import { useMoreIterations } from '../support/iterations.ts';
 import { createSubject } from './lsm/lsm-subject.ts';
 import { randomOptions } from './lsm/lsm-support.ts';
 

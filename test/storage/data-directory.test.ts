@@ -12,7 +12,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
-import { getStride } from '../support/often.ts';
+import { getStride } from '../support/iterations.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
 const PATH = '/var/data/node-1';

@@ -7,7 +7,7 @@ import { utf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
-import { describeEngineEquivalence } from '../conformance/same-answers.ts';
+import { describeEngineEquivalence } from '../conformance/engine-equivalence.ts';
 import { versionEngineConformance } from '../conformance/version-engine.ts';
 import {
   type EngineSubject,

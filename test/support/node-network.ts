@@ -12,7 +12,7 @@ import type { NodeEvent } from '../../src/node/events.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
-import { ResponseChecker } from '../../src/sim/fuzz/answers.ts';
+import { ResponseChecker } from '../../src/sim/fuzz/responses.ts';
 import type { CrashFileSystem, CrashMode } from '../../src/sim/engine/disk.ts';
 import type { HostResult, NodePlan } from '../../src/sim/engine/host.ts';
 import type { MessageControl } from '../../src/sim/engine/message-control.ts';

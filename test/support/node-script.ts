@@ -44,7 +44,7 @@ import {
   parseMilliseconds,
   option,
   parseRaftConfig,
-} from './words.ts';
+} from './script-parsing.ts';
 import {
   formatData,
   findDifference,

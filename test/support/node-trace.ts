@@ -7,7 +7,7 @@ import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { TestNode } from './node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
-import { getConditionFields, findFieldMismatch } from './words.ts';
+import { getConditionFields, findFieldMismatch } from './script-parsing.ts';
 
 export function formatReply(outcome: Reply | 'lost'): string {
   if (outcome === 'lost') return 'lost with the node';

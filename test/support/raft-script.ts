@@ -40,7 +40,7 @@ import {
   findFieldMismatch,
   option,
   parseRaftConfig,
-} from './words.ts';
+} from './script-parsing.ts';
 import { formatPosition as position, formatOutcome } from '../../src/sim/fuzz/core/trace.ts';
 import {
   type Packet,

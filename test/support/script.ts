@@ -28,7 +28,7 @@ import {
   parseSelector,
   matchesSelector,
 } from '../../src/sim/engine/selectors.ts';
-import { id, parseMilliseconds, option } from './words.ts';
+import { id, parseMilliseconds, option } from './script-parsing.ts';
 
 /** The simulated time after which a `run until` without `within`, or any wait for a response, gives up. */
 export const RUN_MS_MAX = 20_000;

@@ -4,7 +4,7 @@ import { type Holder, findLockHolder } from '../../cluster/directory-lock.ts';
 import { fromLatin1, latin1 } from '../../lib/bytes.ts';
 import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
 import type { NodeReport } from '../offline/report.ts';
-import { openKeyValues } from '../offline/rows.ts';
+import { openKeyValues } from '../offline/key-values.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { createJsonField, readKey } from '../data.ts';

@@ -12,7 +12,7 @@ import type { CliCommand, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
-import { describeFailure, describeTotals, convertTotalsToJson, formatProgress } from '../campaign-text.ts';
+import { describeFailure, describeTotals, convertTotalsToJson, formatProgress } from '../fuzz-report.ts';
 import { appendFileSync } from 'node:fs';
 
 /** The maximum number of runs that are spent on shrinking a failure. */

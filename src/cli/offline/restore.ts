@@ -5,7 +5,7 @@
  */
 import { assert } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';
-import { SetHash } from '../../kv/row-hash.ts';
+import { SetHash } from '../../kv/set-hash.ts';
 import { formatCountersLine, formatLeaseLines } from '../../kv/state-lines.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { bootstrapConfig, toPlainConfig } from '../../raft/membership.ts';

@@ -28,7 +28,7 @@ import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import * as m from '../../net/etcd-messages.ts';
 import type { ReadRequest, WriteRequest } from '../../net/protocol.ts';
-import type { NodeResponse } from '../link.ts';
+import type { NodeResponse } from '../transport.ts';
 
 /** A unary call of etcd's API, with the decoder of its response. */
 export interface Call<T> {

@@ -9,7 +9,7 @@ import { isLoginRejected } from './failures.ts';
 import { EtcdRequests, fetchEtcdStatus } from './requests.ts';
 import { EtcdWatches } from './watches.ts';
 import { GrpcSocket } from '../grpc-socket.ts';
-import type { Attempt, AttemptOutcome, TransportWatch } from '../link.ts';
+import type { Attempt, AttemptOutcome, TransportWatch } from '../transport.ts';
 import {
   type ConnectionOptions,
   WrongProtocolError,

@@ -8,7 +8,7 @@ import { MEMBERS, STATUS, decodeWriteOperation, buildReadCall, buildWriteCall } 
 import { translateFailure } from './failures.ts';
 import { findUnusedLeases, assignLeases } from './leases.ts';
 import { convertEtcdStatus } from './status.ts';
-import type { NodeResponse, AttemptOutcome } from '../link.ts';
+import type { NodeResponse, AttemptOutcome } from '../transport.ts';
 import type { StatusDocument } from '../status-document.ts';
 
 /**

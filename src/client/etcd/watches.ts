@@ -21,7 +21,7 @@ import {
 import type { EtcdCalls } from './calls.ts';
 import { encodeKeyRange, buildReadCall, decodeKeyValue } from './codec.ts';
 import { translateFailure } from './failures.ts';
-import type { TransportWatch } from '../link.ts';
+import type { TransportWatch } from '../transport.ts';
 
 const PATH = '/etcdserverpb.Watch/Watch';
 const DENIED = 'permission denied';

@@ -9,7 +9,7 @@ import { describeOutcome } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
-import { findRuleEffect } from '../lessons/objection.ts';
+import { findRuleEffect } from '../lessons/rule-effect.ts';
 import { commentOnPause, QUIET, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './pace.ts';
 import { parseMove, Run, SETTLE_MS } from './run.ts';

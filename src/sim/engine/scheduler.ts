@@ -29,7 +29,7 @@ import {
   decodeFrameMessages,
   removeMessages,
 } from './in-flight-message.ts';
-import { type NodeTiming, TIMER_MS_MIN } from './pace.ts';
+import { type NodeTiming, TIMER_MS_MIN } from './node-timing.ts';
 import { RunHash, hashResult } from './run-hash.ts';
 import {
   type OutputBatch,

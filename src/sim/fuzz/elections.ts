@@ -3,7 +3,7 @@
  * leader, which a majority has elected.
  */
 import type { NodeId, Term } from '../../raft/entry.ts';
-import { type Members, isQuorum } from './config-audit.ts';
+import { type Members, isQuorum } from './config-checker.ts';
 import { fail } from './violation.ts';
 
 interface Vote {

@@ -12,7 +12,7 @@ import type { PlannedFault } from './fault-schedule.ts';
 import type { NodePlan } from '../engine/host.ts';
 import { FAULTLESS, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
-import type { NodeTiming } from '../engine/pace.ts';
+import type { NodeTiming } from '../engine/node-timing.ts';
 
 export const FAULTS = [
   'partition',

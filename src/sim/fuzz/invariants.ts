@@ -8,7 +8,7 @@
 import { assert, defined } from '../../lib/assert.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { LogPosition, RaftStatus } from '../../raft/messages.ts';
-import { ConfigChecker, isQuorum } from './config-audit.ts';
+import { ConfigChecker, isQuorum } from './config-checker.ts';
 import { ElectionChecker, formatNodes } from './elections.ts';
 import type { SentVote, HostResult, Observation } from '../engine/host.ts';
 import { LogHashes, extendHash } from './log-hashes.ts';

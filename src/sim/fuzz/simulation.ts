@@ -8,7 +8,7 @@ import { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { listMembers } from '../../raft/membership.ts';
-import { ResponseChecker } from './answers.ts';
+import { ResponseChecker } from './responses.ts';
 import { type RunPlan, generateRunPlan } from './generate.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
 import type { HostResult, NodeHost, NodePlan } from '../engine/host.ts';
@@ -27,7 +27,7 @@ import {
 } from './report.ts';
 import { type ClientResponse, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
 import { TrafficMeter } from './service.ts';
-import { checkResourceExhaustion } from './shortage.ts';
+import { checkResourceExhaustion } from './exhaustion.ts';
 import { Supervisor } from './supervisor.ts';
 import { corruptDeposedLeader, tamper } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';

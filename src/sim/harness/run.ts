@@ -11,7 +11,7 @@ import { createSimulatedClient } from './simulated-client.ts';
 import { type ProcessEvent, type EventLog, formatEvent } from './event-log.ts';
 import { wrapService } from './service.ts';
 import { SimulatedStore } from './simulated-store.ts';
-import { FailureTrace, getStoreOrder } from './story.ts';
+import { FailureTrace, getStoreOrder } from './failure-trace.ts';
 
 export type Body = (simulation: Simulation) => unknown;
 

@@ -18,7 +18,7 @@ import { createIdMask } from './ids.ts';
 import { RealResources } from './real-resources.ts';
 import { type Body, NODES, NODES_WITHOUT_FAULTS, type RunResult, play } from './run.ts';
 import { EventLog } from './event-log.ts';
-import { FailureTrace } from './story.ts';
+import { FailureTrace } from './failure-trace.ts';
 import { describeAbandoned, createIncompleteError } from './coverage.ts';
 
 const RULES: OptionValidators<SimulateOptions> = {

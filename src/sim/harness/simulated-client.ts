@@ -6,7 +6,7 @@ import {
   simulateConnections,
 } from '../../client/connect.ts';
 import { TIMEOUT_MS_DEFAULT } from '../../client/dispatcher.ts';
-import { PortTransport } from '../../client/port-link.ts';
+import { PortTransport } from '../../client/port-transport.ts';
 import type { StatusDocument } from '../../client/status-document.ts';
 import { at } from '../../lib/assert.ts';
 import { isObject } from '../../lib/validate.ts';

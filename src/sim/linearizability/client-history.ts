@@ -14,7 +14,7 @@ import { at, unreachable } from '../../lib/assert.ts';
 import { utf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { hadNoEffect } from '../../lib/errors.ts';
-import { RewindableCounter } from './tally.ts';
+import { RewindableCounter } from './rewindable-counter.ts';
 
 /** At least this many ended operations of a key are kept. */
 const KEPT_MIN = 32;

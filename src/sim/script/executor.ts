@@ -26,8 +26,8 @@ import { parseCommand } from './commands.ts';
 import type { Condition, ConditionResult, ConditionContext } from './conditions.ts';
 import { expireLease } from './expire.ts';
 import { RevisionHistory } from './revision-history.ts';
-import { RewindableCounter } from '../linearizability/tally.ts';
-import { createRequestListener } from '../time-travel/visits.ts';
+import { RewindableCounter } from '../linearizability/rewindable-counter.ts';
+import { createRequestListener } from '../time-travel/request-recorder.ts';
 import { type FollowedWrite, followWrite, updateFollowedWrite } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
 

@@ -4,7 +4,7 @@ import type { LogClient } from '../../client/api.ts';
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { History } from '../linearizability/client-history.ts';
-import { RewindableCounter } from '../linearizability/tally.ts';
+import { RewindableCounter } from '../linearizability/rewindable-counter.ts';
 
 /** The highest rate of the load, in writes per second. */
 export const RATE_MAX = 500;

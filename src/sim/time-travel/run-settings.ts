@@ -2,7 +2,7 @@
 import type { RaftConfig } from '../../raft/config.ts';
 import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
 import type { LinkQuality } from '../engine/network.ts';
-import type { NodeTiming } from '../engine/pace.ts';
+import type { NodeTiming } from '../engine/node-timing.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { SLOW_SYNC_MS } from '../../cluster/hardware.ts';

@@ -6,7 +6,7 @@ import type { ClientResponse } from '../engine/scheduler.ts';
 import { ClientHistory, shortenStep } from '../linearizability/client-history.ts';
 import type { Step } from '../linearizability/history.ts';
 import type { LogEntry, Occurrence, Violation } from './trace.ts';
-import { type Attempt, RequestRecorder } from './visits.ts';
+import { type Attempt, RequestRecorder } from './request-recorder.ts';
 
 /** Only this many unanswered attempts are remembered, because a response comes either soon or never. */
 const OPEN_MAX = 1000;

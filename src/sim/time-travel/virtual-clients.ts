@@ -1,5 +1,5 @@
 /** The clients of a cluster in virtual time. Their requests and replies are events of the run. */
-import { PortTransport } from '../../client/port-link.ts';
+import { PortTransport } from '../../client/port-transport.ts';
 import { StoreClient } from '../../client/store-client.ts';
 import { FROM_CLIENT, FROM_NODE } from '../../net/codec.ts';
 import type { FramePort } from '../../net/frame-port.ts';

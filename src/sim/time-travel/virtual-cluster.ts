@@ -45,7 +45,7 @@ import { VirtualClients } from './virtual-clients.ts';
 import { VirtualNodes } from './virtual-nodes.ts';
 import { VirtualRun } from './virtual-run.ts';
 import { pickChoices, deriveRunSeed } from './run-settings.ts';
-import { type TurnKind, TurnClassifier } from './turn-news.ts';
+import { type TurnKind, TurnClassifier } from './turn-classifier.ts';
 import { VirtualTime } from './virtual-time.ts';
 import { toStartError } from '../../cluster/start-error.ts';
 

@@ -3,7 +3,7 @@ import { OxideError } from '../../lib/errors.ts';
 import type { ClusterNode } from '../../cluster/api.ts';
 import type { LogAction } from '../../cluster/network-faults.ts';
 import { checkClockState, checkDiskState } from '../../cluster/hardware.ts';
-import { NODE_ACTION_TEXTS, type NodeActionKind } from '../../cluster/node-news.ts';
+import { NODE_ACTION_TEXTS, type NodeActionKind } from '../../cluster/action-texts.ts';
 import type { Hardware, NodeState, NodeStatus, NodeView } from '../../cluster/view.ts';
 import type { VirtualRun } from './virtual-run.ts';
 import type { VirtualAction } from './api.ts';

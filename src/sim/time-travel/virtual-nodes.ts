@@ -1,6 +1,6 @@
 /** The set of nodes of a simulated cluster. It adds and removes them, with their directories and client ports. */
 import { Members } from '../../cluster/members.ts';
-import { describeRemoval } from '../../cluster/node-news.ts';
+import { describeRemoval } from '../../cluster/action-texts.ts';
 import { createNoNodeError } from '../../cluster/options.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { NODES_MAX } from '../../net/faults.ts';

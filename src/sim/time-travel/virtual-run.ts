@@ -12,7 +12,7 @@ import { createMessageFilter, type Selector } from '../engine/selectors.ts';
 import type { MessageAction, VirtualAction } from './api.ts';
 import { NetworkFaults, type LogAction } from '../../cluster/network-faults.ts';
 import { CLOCK_RATES } from '../../cluster/hardware.ts';
-import { HARDWARE_ACTION_TEXTS } from '../../cluster/node-news.ts';
+import { HARDWARE_ACTION_TEXTS } from '../../cluster/action-texts.ts';
 import { type RecordedCommand, type Position, type RecordedAction, Recording } from './recording.ts';
 import type { LinkView } from '../../cluster/view.ts';
 import { TraceRecorder } from './trace-recorder.ts';

@@ -2,7 +2,7 @@
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setImmediate, setInterval } from 'node:timers';
 import { at, unreachable } from '../../lib/assert.ts';
-import { TIMER_MS_MIN } from '../engine/pace.ts';
+import { TIMER_MS_MIN } from '../engine/node-timing.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { TimeAction } from './api.ts';

@@ -1,6 +1,6 @@
 /**
  * A checkpoint that is being received from a peer (checkpoint-stream.ts): first the header, then the files, with the names that
- * the tree will use (arrival-files.ts). It has no effect until it is verified and installed.
+ * the tree will use (incoming-files.ts). It has no effect until it is verified and installed.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
 import { concatBytes } from '../../lib/bytes.ts';
@@ -14,7 +14,7 @@ import {
 import { removeQuietly, replaceFile } from '../files.ts';
 import type { File } from '../fs.ts';
 import type { SnapshotFields, VerifyResult } from '../snapshot-file.ts';
-import { type IncomingFiles, listIncomingPaths, formatHeaderName } from './arrival-files.ts';
+import { type IncomingFiles, listIncomingPaths, formatHeaderName } from './incoming-files.ts';
 import { BlockCache } from './block-cache.ts';
 import {
   type HeaderRejection,

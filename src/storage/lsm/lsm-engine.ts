@@ -13,7 +13,7 @@ import type { Checkpoint } from '../checkpoint.ts';
 import { MemoryEngine } from '../memory-engine.ts';
 import { OpenIterator } from '../open-iterator.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../version-engine.ts';
-import { CompactionScheduler } from './compactions.ts';
+import { CompactionScheduler } from './compaction-scheduler.ts';
 import { flush } from './flush.ts';
 import { type LevelTable, allTables, sumTableBytes, findTable, findTablesInRange } from './levels.ts';
 import { filterByRevision, concatTables, mergeRuns, filterVisible } from './merge.ts';

@@ -5,7 +5,7 @@
  *   lsm/CURRENT, lsm/MANIFEST-000007     the files in use (manifest.ts)
  *   lsm/000123.sst                       tables (table-writer.ts)
  *   lsm/000124.state                     a checkpoint without its versions (state-file.ts)
- *   lsm/incoming-…                       a checkpoint that is being received (arrival-files.ts)
+ *   lsm/incoming-…                       a checkpoint that is being received (incoming-files.ts)
  */
 import { assert } from '../../lib/assert.ts';
 import type { Checkpoint, CheckpointStore, CheckpointWriter, IncomingCheckpoint } from '../checkpoint.ts';
@@ -13,7 +13,7 @@ import { getParentPath, removeQuietly } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { type SnapshotIdentity, isSameIdentity } from '../checkpoint.ts';
 import type { SnapshotFields } from '../snapshot-file.ts';
-import { findIncomingFiles } from './arrival-files.ts';
+import { findIncomingFiles } from './incoming-files.ts';
 import { IncomingTables, discardIncomingFiles } from './incoming-tables.ts';
 import { EMPTY_LEVELS, editLevels } from './levels.ts';
 import { LsmEngine } from './lsm-engine.ts';

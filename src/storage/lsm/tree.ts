@@ -6,7 +6,7 @@ import { defined } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { removeQuietly } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
-import { listIncomingPaths, findIncomingFiles } from './arrival-files.ts';
+import { listIncomingPaths, findIncomingFiles } from './incoming-files.ts';
 import { BlockCache } from './block-cache.ts';
 import { isTreeFile, getStatePath } from './file-names.ts';
 import { allTables } from './levels.ts';

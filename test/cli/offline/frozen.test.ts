@@ -8,12 +8,12 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { latin1, utf8 } from '../../../src/lib/bytes.ts';
-import { READ_ALL, extractKeyValues } from '../../support/all-rows.ts';
+import { READ_ALL, extractKeyValues } from '../../support/read-all.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { openDataDirectory } from '../../../src/storage/data-directory.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
 import { Solo, createHello } from '../../node/solo.ts';
-import { openKeyValues } from '../../../src/cli/offline/rows.ts';
+import { openKeyValues } from '../../../src/cli/offline/key-values.ts';
 import { readAllFiles, inspectDirectory } from './support.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 

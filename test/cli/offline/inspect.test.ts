@@ -6,7 +6,7 @@ import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { writeSealedJson } from '../../../src/storage/sealed-json.ts';
-import { getStride } from '../../support/often.ts';
+import { getStride } from '../../support/iterations.ts';
 import { DIRECTORY, createDataDirectory, listFiles, readAllFiles, inspectDirectory } from './support.ts';
 
 const SEGMENT_2 = `${DIRECTORY}/wal/000002.wal`;

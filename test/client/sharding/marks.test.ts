@@ -6,7 +6,7 @@ import { discoverShards } from '../../../src/client/sharding/shard-ids.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { Bench } from './bench.ts';
 
 /** The lists of shards that clients use, as indexes into three clusters. */

@@ -1,7 +1,7 @@
 /** Searches for a run of the model in which the protocol goes wrong, either at random or exhaustively in a small scenario. */
 import { at } from '../../../src/lib/assert.ts';
-import { hash } from './told.ts';
-import { type Action, type Move, ProtocolViolation, Model, type ModelOptions } from './world.ts';
+import { hash } from './format.ts';
+import { type Action, type Move, ProtocolViolation, Model, type ModelOptions } from './model.ts';
 
 /** Returns a number from 0 to `below - 1`. */
 type Choose = (below: number) => number;

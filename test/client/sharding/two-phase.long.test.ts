@@ -1,6 +1,6 @@
 /** Checks two-phase commit in more scenarios, and checks that the model detects every mutant of the protocol. */
 import { describe, expect, test } from 'vitest';
-import { PROTOCOL_MUTANTS, loadMutant } from './broken.ts';
+import { PROTOCOL_MUTANTS, loadMutant } from './mutants.ts';
 import {
   LARGE_SCENARIOS,
   SMALL_SCENARIOS,
@@ -9,7 +9,7 @@ import {
   searchRandomly,
   searchDeaths,
 } from './search.ts';
-import { ProtocolViolation } from './world.ts';
+import { ProtocolViolation } from './model.ts';
 
 describe('two-phase commit is strictly serializable', () => {
   test.each([...SMALL_SCENARIOS])(

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { SMALL_SCENARIOS, explainFailure, searchRandomly, searchDeaths } from './search.ts';
 
 describe('two-phase commit is strictly serializable', () => {

@@ -7,7 +7,7 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import { startExecutor } from './new-stage.ts';
+import { startExecutor } from './start-executor.ts';
 
 const LEVEL = defined(
   LEVELS.find(({ name }) => name === 'figure-8'),

@@ -5,10 +5,10 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { findRuleEffect } from '../../../src/demo/lessons/objection.ts';
+import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
-import { RULE_EFFECTS } from './objections.ts';
-import { startExecutor } from './new-stage.ts';
+import { RULE_EFFECTS } from './rule-effects.ts';
+import { startExecutor } from './start-executor.ts';
 
 async function openExecutor(): Promise<Executor> {
   const executor = await startExecutor();

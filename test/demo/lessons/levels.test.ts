@@ -5,12 +5,12 @@ import { checkLevel, type LevelFinding } from '../../../src/demo/lessons/level-c
 import { countSolutionActions, parseLevel } from '../../../src/demo/lessons/level.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { findRuleEffect } from '../../../src/demo/lessons/objection.ts';
+import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { RULE_EFFECTS } from './objections.ts';
+import { RULE_EFFECTS } from './rule-effects.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
-import { startExecutor } from './new-stage.ts';
+import { startExecutor } from './start-executor.ts';
 
 let executor: Executor;
 

@@ -3,13 +3,13 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, parseGoals, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import type { Level } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { findRuleEffect } from '../../../src/demo/lessons/objection.ts';
+import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import { watchForPause } from '../../../src/demo/lessons/pauses.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import { startExecutor } from './new-stage.ts';
-import { RULE_EFFECTS } from './objections.ts';
+import { startExecutor } from './start-executor.ts';
+import { RULE_EFFECTS } from './rule-effects.ts';
 
 const BROKEN = LEVELS.filter(({ broken }) => broken !== undefined);
 

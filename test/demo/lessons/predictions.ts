@@ -4,7 +4,7 @@ import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';
-import { playRandomly, withExecutor } from '../../sim/time-travel/traced-stage.ts';
+import { playRandomly, withExecutor } from '../../sim/time-travel/traced-executor.ts';
 
 interface Step {
   readonly message: Message;

@@ -7,7 +7,7 @@ import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
-import { startExecutor } from './new-stage.ts';
+import { startExecutor } from './start-executor.ts';
 
 const ACTION_COUNT = 12;
 const PAUSES_MS = [1, 20, 100, 400];

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { play, withExecutor } from '../../sim/time-travel/traced-stage.ts';
+import { play, withExecutor } from '../../sim/time-travel/traced-executor.ts';
 import { expectTruePredictions } from './predictions.ts';
 
 const BEHIND =

@@ -7,7 +7,7 @@ import { layOut, measureCommand } from '../../../src/demo/web/space-time-layout.
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { ServerState, Trace } from '../../../src/sim/time-travel/trace.ts';
-import { startExecutor } from './new-stage.ts';
+import { startExecutor } from './start-executor.ts';
 
 function parseIds(text = ''): readonly number[] {
   return Array.from(text.matchAll(/n(\d+)/g), ([, id]) => Number(id));

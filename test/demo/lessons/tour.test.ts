@@ -5,7 +5,7 @@ import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import { startExecutor } from './new-stage.ts';
+import { startExecutor } from './start-executor.ts';
 
 let executor: Executor;
 

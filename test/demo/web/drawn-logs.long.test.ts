@@ -6,7 +6,7 @@ import type { Node } from '../../../src/node/node.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
 import { describeEntry } from '../../../src/sim/time-travel/trace-messages.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
-import { startExecutor } from '../lessons/new-stage.ts';
+import { startExecutor } from '../lessons/start-executor.ts';
 import { type DrawnLog, drawLogs } from './drawn-logs.ts';
 
 function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'bar'> {

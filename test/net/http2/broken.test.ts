@@ -6,7 +6,7 @@ import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { PREFACE, REQUEST, frame, head, settings, uint32 } from '../../support/http2-frames.ts';
 
 const { endStream, endHeaders, padded, ack } = Flag;

@@ -5,7 +5,7 @@ import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Flag, Frame, Http2Code } from '../../../src/net/http2/frames.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { REQUEST, frame, openConversation, head } from '../../support/http2-frames.ts';
 
 /** This is more than the initial flow-control window of a stream. */

@@ -4,7 +4,7 @@ import { FieldReader, encodeFields } from '../../../src/net/http2/hpack.ts';
 import { type HeaderField, Http2Code, Http2Error } from '../../../src/net/http2/frames.ts';
 import { decodeHuffman } from '../../../src/net/http2/huffman.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 
 function formatFields(fields: readonly HeaderField[]): readonly string[] {
   return fields.map(({ name, value }) => `${name}: ${value}`);

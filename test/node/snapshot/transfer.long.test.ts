@@ -14,7 +14,7 @@ import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { UNSYNCED_BYTES_MAX } from '../../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../../src/storage/snapshot-store.ts';
-import { scaleIterations, useMoreIterations } from '../../support/often.ts';
+import { scaleIterations, useMoreIterations } from '../../support/iterations.ts';
 import { type Delivery, GOOD, POSITION, type Part, TransferRig } from './transfer-rig.ts';
 
 useMoreIterations();

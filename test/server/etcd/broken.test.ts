@@ -11,7 +11,7 @@ import type { EtcdError } from '../../../src/net/etcd-errors.ts';
 import { toClientError } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { ConnectionAdmission } from '../../../src/server/admission.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { StoreService } from './store-service.ts';
 
 const INTEGERS = [

@@ -11,13 +11,13 @@
  *   end A · cancel A           waits for its response; cancels it
  *   until 2 {key: "a"}         repeats a range until it has that many keys
  *
- * marks.ts describes the placeholders for revisions and leases. A response is shown after the revision in its header.
+ * placeholders.ts describes the placeholders for revisions and leases. A response is shown after the revision in its header.
  * `"x*1000"` stands for a thousand x's.
  */
 import { assert, defined } from '../../../src/lib/assert.ts';
 import { CODES } from '../../../src/net/etcd-errors.ts';
 import type { Call, GrpcClient, Outcome } from './grpc-client.ts';
-import { BYTES, Placeholders, callMethod, base64, asFields, findMethodPath } from './marks.ts';
+import { BYTES, Placeholders, callMethod, base64, asFields, findMethodPath } from './placeholders.ts';
 
 const STREAMS: ReadonlySet<string> = new Set(['Watch', 'LeaseKeepAlive', 'Observe']);
 const TIMEOUT_MS = 10_000;

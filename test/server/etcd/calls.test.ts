@@ -2,9 +2,9 @@
 import { describe } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
-import { play } from '../../support/words.ts';
+import { play } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
-import { ROLES, useCluster } from './cluster-of-scripts.ts';
+import { ROLES, useCluster } from './script-cluster.ts';
 import { GrpcClient } from './grpc-client.ts';
 
 const portsFrom = useCluster();

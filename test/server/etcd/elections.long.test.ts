@@ -12,10 +12,10 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { isObject, getValueAtPath } from '../../../src/lib/validate.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { Etcd } from '../../bench/etcd.ts';
-import { play } from '../../support/words.ts';
+import { play } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { GrpcClient } from './grpc-client.ts';
-import { base64 as b } from './marks.ts';
+import { base64 as b } from './placeholders.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
 const CLIENTS = 9;

@@ -6,7 +6,7 @@ import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
-import { base64 as b } from './marks.ts';
+import { base64 as b } from './placeholders.ts';
 import { StoreService } from './store-service.ts';
 
 const LOCK = '/v3lockpb.Lock/Lock';

@@ -14,16 +14,16 @@
  *   seen A · end A · stop A      shows what it has printed; interrupts it first; interrupts it and shows nothing
  *   wait PATTERN get a           repeats a command until it prints this
  *
- * Each block begins with an empty store. marks.ts describes the placeholders for revisions and leases. In JSON output, keys and
+ * Each block begins with an empty store. placeholders.ts describes the placeholders for revisions and leases. In JSON output, keys and
  * values are shown as text, and headers show only the revision.
  */
 import { spawnSync } from 'node:child_process';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { Cli, type Finished } from '../../cli/processes.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
-import { play } from '../../support/words.ts';
+import { play } from '../../support/script-parsing.ts';
 import { GrpcClient } from './grpc-client.ts';
-import { Placeholders, callMethod, base64, asFields } from './marks.ts';
+import { Placeholders, callMethod, base64, asFields } from './placeholders.ts';
 
 const ENV = { ETCDCTL_API: '3' };
 /** The reason why the scripts cannot run on this machine, or undefined if they can. */

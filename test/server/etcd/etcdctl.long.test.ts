@@ -1,6 +1,6 @@
 /** For every script, `etcdctl` prints the same at a leader and at a follower as it does with etcd. */
 import { describe } from 'vitest';
-import { ROLES, useCluster } from './cluster-of-scripts.ts';
+import { ROLES, useCluster } from './script-cluster.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
 import { skipBecause } from '../../support/requirements.ts';
 

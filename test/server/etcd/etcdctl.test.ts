@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { Cli } from '../../cli/processes.ts';
 import { AUTHORITY, NODE } from '../../support/certificates.ts';
-import { ROLES, useCluster } from './cluster-of-scripts.ts';
+import { ROLES, useCluster } from './script-cluster.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
 import { skipBecause } from '../../support/requirements.ts';

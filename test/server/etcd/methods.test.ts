@@ -9,7 +9,7 @@ import { GATEWAY, METHODS } from '../../../src/server/etcd/methods.ts';
 import { STATUS } from '../fake-service.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
-import { callMethod } from './marks.ts';
+import { callMethod } from './placeholders.ts';
 
 let service: StoreService;
 let server: NodeServer;

@@ -9,7 +9,7 @@ import { runInProcess } from '../../cli/fake-context.ts';
 import { Cli } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { GrpcClient } from './grpc-client.ts';
-import { callMethod, base64 as b, asFields } from './marks.ts';
+import { callMethod, base64 as b, asFields } from './placeholders.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
 const needsEtcd = requirePrograms('etcd', 'etcdctl');

@@ -25,10 +25,10 @@ import type { TypeOf } from '../../../src/lib/codec/schema.ts';
 import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/etcd-messages.ts';
 import { WatchStream } from '../../../src/server/etcd/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
-import { generateOperation } from '../../support/kv-draw.ts';
+import { generateOperation } from '../../support/kv-generators.ts';
 import { KvModel } from '../../support/kv-model.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 
 type Response = TypeOf<typeof WatchResponse>;
 type Create = Partial<TypeOf<typeof WatchCreateRequest>>;

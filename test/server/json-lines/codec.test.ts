@@ -6,7 +6,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { decodeRequest } from '../../../src/server/json-lines/codec.ts';
 import { JSON_DEPTH_MAX, JSON_VALUES_MAX, parseJson } from '../../../src/server/json-parser.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 
 /** Returns the error for `text` as "code: message", or undefined if the request is accepted. */
 function findRejection(text: string): string | undefined {

@@ -6,7 +6,7 @@ import { decodeKeyLeaseTtl } from '../../../src/kv/operation.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { ExpiringKeys } from '../../../src/sim/fuzz/expiring-keys.ts';
-import { expectViolation } from './story.ts';
+import { expectViolation } from './fake-cluster.ts';
 
 /**
  * Runs for ten simulated minutes, and returns the number of requests of each kind.

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import type { FakeNode } from '../engine/fake-node.ts';
-import { FakeCluster, expectViolation } from './story.ts';
+import { FakeCluster, expectViolation } from './fake-cluster.ts';
 
 const POWER_CUT = { cause: 'powerCut', reason: 'the power was cut' } as const;
 

@@ -5,7 +5,7 @@ import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { LeaderChecker } from '../../../src/sim/fuzz/leadership.ts';
 import { ScheduledNode } from '../../../src/sim/engine/scheduled-node.ts';
 import { FakeNode } from '../engine/fake-node.ts';
-import { expectViolation } from './story.ts';
+import { expectViolation } from './fake-cluster.ts';
 
 const NOTHING = { diskMs: 0, appended: 0 };
 

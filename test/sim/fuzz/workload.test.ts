@@ -18,7 +18,7 @@ import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
 import type { ClientResponse } from '../../../src/sim/engine/scheduler.ts';
 import { Workload, type WorkloadOptions } from '../../../src/sim/fuzz/workload.ts';
-import { expectViolation } from './story.ts';
+import { expectViolation } from './fake-cluster.ts';
 import type { Command } from '../../../src/kv/command.ts';
 import type { Operation as KvOperation } from '../../../src/kv/operation.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';

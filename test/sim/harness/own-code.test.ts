@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 
 const LOOK_MS = 100;
 

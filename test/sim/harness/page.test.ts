@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { findBlocks, compileExample } from '../../support/readme.ts';
 
 const PAGE = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 
 const ENDPOINTS = 'a:9001+b:9001';
 const ACCOUNTS = ['ann', 'bob', 'cleo', 'dora'];

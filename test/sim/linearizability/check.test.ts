@@ -8,7 +8,7 @@ import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { compile } from '../../../src/sim/linearizability/moves.ts';
 import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { MIXED, type HistoryParams, SMALL, generateCorrectHistory, script } from './history-script.ts';
 
 describe('checkHistory() accepts', () => {

@@ -10,7 +10,7 @@ import {
   HistoryError,
   HistoryReader,
 } from '../../../src/sim/linearizability/history.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { type HistoryParams, generateCorrectHistory, script } from './history-script.ts';
 import { formatHistory, parseHistory } from '../../support/history.ts';
 

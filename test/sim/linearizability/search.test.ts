@@ -11,7 +11,7 @@ import { decide, search } from '../../../src/sim/linearizability/search.ts';
 import { FailedConfigurations } from '../../../src/sim/linearizability/search-state.ts';
 import { type Suspect, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
 import { MIXED, type HistoryParams, SMALL, generateCorrectHistory, script } from './history-script.ts';
 

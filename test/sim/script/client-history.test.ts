@@ -9,11 +9,11 @@ import { type Operation, listSteps } from '../../../src/sim/linearizability/hist
 import type { Clock } from '../../../src/client/clock.ts';
 import type { ClientRequestListener } from '../../../src/sim/time-travel/api.ts';
 import { ClientHistory } from '../../../src/sim/linearizability/client-history.ts';
-import { createRequestListener } from '../../../src/sim/time-travel/visits.ts';
+import { createRequestListener } from '../../../src/sim/time-travel/request-recorder.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { generateCorrectHistory, MIXED, script } from '../linearizability/history-script.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 

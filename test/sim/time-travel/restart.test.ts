@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import { startExecutor } from '../../demo/lessons/new-stage.ts';
+import { startExecutor } from '../../demo/lessons/start-executor.ts';
 
 test.each(['add', 'replace n3'])(
   'a run that is abandoned during "%s" does not change the next one',

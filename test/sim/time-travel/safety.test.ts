@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
-import { play, withExecutor } from './traced-stage.ts';
+import { play, withExecutor } from './traced-executor.ts';
 
 /** Parses servers such as `L2 1a 2b c1 a1`: the role and term, entries of a term and a command, commitIndex and lastApplied. */
 function parseFrame(text: string): Frame {

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { FRAMES_MAX } from '../../../src/sim/time-travel/trace-recorder.ts';
-import { play, withExecutor } from './traced-stage.ts';
+import { play, withExecutor } from './traced-executor.ts';
 
 test('a long trace drops its oldest frames, but keeps those of a violation', () =>
   withExecutor({ nodes: 5, eager: [1, 3], extensions: [], broken: 'commits-one-short' }, async (stage) => {

@@ -5,7 +5,7 @@ import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { play, playRandomly, withExecutor } from './traced-stage.ts';
+import { play, playRandomly, withExecutor } from './traced-executor.ts';
 
 const PAPER = { eager: [1, 2], extensions: [] };
 const ELECTED = 'run until leader n1; run 20ms';

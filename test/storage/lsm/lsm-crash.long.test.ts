@@ -17,7 +17,7 @@ import {
   save,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { scaleIterations, useMoreIterations } from '../../support/often.ts';
+import { scaleIterations, useMoreIterations } from '../../support/iterations.ts';
 import { ModelEngine, VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,

@@ -8,7 +8,7 @@ import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../../src/storage/lsm/file-names.ts';
 import { findManifest } from '../../../src/storage/lsm/manifest.ts';
 import { readContents, save } from '../../support/checkpoints.ts';
-import { getStride } from '../../support/often.ts';
+import { getStride } from '../../support/iterations.ts';
 import {
   ModelEngine,
   NOW,

@@ -22,7 +22,7 @@ import {
   save,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { tidyStore } from '../../support/tidied.ts';
+import { tidyStore } from '../../support/tidy-store.ts';
 import { ModelEngine, VersionWriter, finishWork } from '../../support/version-model.ts';
 
 export const DIRECTORY = 'data/lsm';

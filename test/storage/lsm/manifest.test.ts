@@ -17,7 +17,7 @@ import {
   parseEdit,
 } from '../../../src/storage/lsm/tree-state.ts';
 import { RecordEncoder, hex32 } from '../../../src/storage/wal/record.ts';
-import { scaleIterations, getStride } from '../../support/often.ts';
+import { scaleIterations, getStride } from '../../support/iterations.ts';
 import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 

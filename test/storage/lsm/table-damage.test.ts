@@ -9,7 +9,7 @@ import type { TableMeta } from '../../../src/storage/lsm/table-format.ts';
 import { FOOTER_BYTES } from '../../../src/storage/lsm/table-writer.ts';
 import { Table } from '../../../src/storage/lsm/table.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
-import { getStride } from '../../support/often.ts';
+import { getStride } from '../../support/iterations.ts';
 import { randomBelow, newDirectory, put, randomVersions, writeVersions } from './table-support.ts';
 
 const PATH = 'tables/000001.sst';

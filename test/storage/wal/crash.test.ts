@@ -6,7 +6,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, Intercept } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
-import { scaleIterations } from '../../support/often.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { newDisk, openWal, put, recoverTexts, texts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 

@@ -7,7 +7,7 @@ import { at, defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
 import { type Config, decodeConfig, describeConfig } from '../../../raft/membership.ts';
 import type { Message, RaftStatus, Write } from '../../../raft/messages.ts';
-import { isQuorum } from '../config-audit.ts';
+import { isQuorum } from '../config-checker.ts';
 import { ElectionChecker } from '../elections.ts';
 import { checkMonotonic } from '../invariants.ts';
 import { type ModelSnapshot, hashAfter, decodeProposalId } from './model-log.ts';

@@ -20,7 +20,7 @@ import { type TrackedRequest, RequestTracker } from './requests.ts';
 import { StabilityChecker } from './stability.ts';
 import { ModelDisk } from './disk.ts';
 import { RealLog } from './real-log.ts';
-import { compareLogs, adoptLog } from './survivors.ts';
+import { compareLogs, adoptLog } from './recovery-check.ts';
 import { Timeline } from './timeline.ts';
 import { Transfers } from './transfers.ts';
 import { formatMessageLine, formatOutcome } from './trace.ts';

@@ -4,7 +4,7 @@
  */
 import { Random } from '../../../lib/random.ts';
 import { listMembers } from '../../../raft/membership.ts';
-import { isQuorum, applyPromotions } from '../config-audit.ts';
+import { isQuorum, applyPromotions } from '../config-checker.ts';
 import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import { fail } from '../violation.ts';

@@ -7,7 +7,7 @@ import { at } from '../../../lib/assert.ts';
 import type { NodeId, Term } from '../../../raft/entry.ts';
 import { listSuccessors } from '../../../raft/membership.ts';
 import type { Event, Message } from '../../../raft/messages.ts';
-import { isQuorum } from '../config-audit.ts';
+import { isQuorum } from '../config-checker.ts';
 import type { Replica } from './replica.ts';
 import type { Tuning } from './plan.ts';
 import { fail } from '../violation.ts';

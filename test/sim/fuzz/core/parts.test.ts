@@ -4,7 +4,7 @@ import { makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig, encodeConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
 import { ModelDisk } from '../../../../src/sim/fuzz/core/disk.ts';
-import { isQuorum, applyPromotions } from '../../../../src/sim/fuzz/config-audit.ts';
+import { isQuorum, applyPromotions } from '../../../../src/sim/fuzz/config-checker.ts';
 import { ModelLog } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
 import { RequestTracker } from '../../../../src/sim/fuzz/core/requests.ts';

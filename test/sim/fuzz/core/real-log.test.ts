@@ -4,7 +4,7 @@ import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
 import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
 import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
-import { compareLogs, adoptLog } from '../../../../src/sim/fuzz/core/survivors.ts';
+import { compareLogs, adoptLog } from '../../../../src/sim/fuzz/core/recovery-check.ts';
 import { encodeCommand } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
 import { Random } from '../../../../src/lib/random.ts';
@@ -12,7 +12,7 @@ import { SAFETY_HOOKS } from '../../../../src/node/safety-hooks.ts';
 import { type Entry, makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
-import { scaleIterations } from '../../../support/often.ts';
+import { scaleIterations } from '../../../support/iterations.ts';
 
 /** The node is the only voter, so everything on its disk may be committed. */
 const initialConfig = bootstrapConfig([1]);

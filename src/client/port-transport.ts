@@ -14,7 +14,7 @@ import {
 } from '../net/protocol.ts';
 import { isRepeatable } from '../net/request-kinds.ts';
 import type { NodeId } from '../raft/entry.ts';
-import type { Attempt, ClientTransport, ClientTransportListener, TransportWatch } from './link.ts';
+import type { Attempt, ClientTransport, ClientTransportListener, TransportWatch } from './transport.ts';
 import { StreamMultiplexer } from './multiplexer.ts';
 
 const CLOSED = createErrorReply('closed', 'The client was closed');

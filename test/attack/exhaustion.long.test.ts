@@ -1,6 +1,6 @@
 /** Runs the resource exhaustion attack with random seeds. `npm test` runs it with fixed seeds. */
 import { test } from 'vitest';
-import { attackByExhaustion } from './shortage-attack.ts';
+import { attackByExhaustion } from './exhaustion-attack.ts';
 
 const FRESH = Math.floor(Math.random() * 2 ** 32);
 const COUNT = process.env['EVERYTHING'] === '1' ? 3000 : 1000;

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { Random } from '../../src/lib/random.ts';
-import { scaleIterations } from '../support/often.ts';
+import { scaleIterations } from '../support/iterations.ts';
 import { type EngineFactory, RandomScenario } from '../support/version-model.ts';
 
 /** @param size.stories the maximum number of random sequences. A failure names the seed that reproduces it */

@@ -1,5 +1,5 @@
 /**
- * Tests the client against an etcd that returns errors, falls silent, or fragments its responses. `test/support/links.ts` runs
+ * Tests the client against an etcd that returns errors, falls silent, or fragments its responses. `test/support/transports.ts` runs
  * the other client tests against etcd.
  */
 import { setTimeout as sleep } from 'node:timers/promises';

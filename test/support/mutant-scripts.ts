@@ -5,7 +5,7 @@ import { mutantRegistry } from '../../src/sim/mutants/index.ts';
 import { createNodeScript } from './node-script.ts';
 import { type InvariantName, InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { ExpectationFailure } from '../../src/sim/engine/selectors.ts';
-import { listCommands } from './words.ts';
+import { listCommands } from './script-parsing.ts';
 import { createRaftScript } from './raft-script.ts';
 
 /** `expectation` means that no invariant was violated, but something in the script ended differently or not at all. */

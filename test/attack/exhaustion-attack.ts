@@ -12,7 +12,7 @@ import type { LogPosition } from '../../src/raft/messages.ts';
 import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/sim/engine/disk.ts';
 import { type MessageBody, Solo, newDisk, createPutEntries, snapshotPart } from '../node/solo.ts';
 import { MEMORY, TREE } from './node-scenarios.ts';
-import { Violation } from './story.ts';
+import { Violation } from './oracle.ts';
 
 /** Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync is always permanent. */
 const EXHAUSTION_ERRORS: readonly (readonly [Errno, readonly CallKind[]])[] = [

@@ -11,8 +11,8 @@ import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
-import { ResponseChecker } from '../../../src/sim/fuzz/answers.ts';
-import { expectViolation } from './story.ts';
+import { ResponseChecker } from '../../../src/sim/fuzz/responses.ts';
+import { expectViolation } from './fake-cluster.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 function set(session?: readonly [id: number, seq: number, ackedBelow?: number]): Request {

@@ -5,7 +5,7 @@ import { readFile } from '../../src/storage/files.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import type { FlipTarget } from './flip-attack.ts';
 import { captureImage } from './images.ts';
-import type { Scenario } from './story.ts';
+import type { Scenario } from './oracle.ts';
 
 const PATH = 'note';
 

@@ -11,7 +11,7 @@ import { at } from '../../src/lib/assert.ts';
 import { getErrorMessage } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { HistoryClients, readGroup } from './clients.ts';
-import { HistoryChecker } from './history-judge.ts';
+import { HistoryChecker } from './history-checker.ts';
 import { Ledger } from './ledger.ts';
 import { type OutageReport, Outages } from './outages.ts';
 import { type OperationCounts, Recorder } from './recorder.ts';

@@ -1,6 +1,6 @@
-/** Runs the resource exhaustion attack with fixed seeds. `shortages.long.test.ts` runs it with more, random seeds. */
+/** Runs the resource exhaustion attack with fixed seeds. `exhaustion.long.test.ts` runs it with more, random seeds. */
 import { test } from 'vitest';
-import { attackByExhaustion } from './shortage-attack.ts';
+import { attackByExhaustion } from './exhaustion-attack.ts';
 
 const COUNT = 120;
 

@@ -2,7 +2,7 @@
 import { latin1 } from '../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { SetHash } from '../../src/kv/row-hash.ts';
+import { SetHash } from '../../src/kv/set-hash.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
 
 const KEY = 'key-000000000001';

@@ -17,7 +17,7 @@ import type {
   ClientTransport,
   ClientTransportListener,
   TransportWatch,
-} from './link.ts';
+} from './transport.ts';
 import {
   WrongProtocolError,
   type NodeConnection,

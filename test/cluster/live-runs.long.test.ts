@@ -1,11 +1,11 @@
 /** Runs each of the long fault tests in test/live for a few seconds, to check that they work and that nothing is lost. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { measureFailover } from '../live/failover-campaign.ts';
-import { measureMemberChanges } from '../live/members-campaign.ts';
-import { countElections } from '../live/quiet-campaign.ts';
+import { measureFailover } from '../live/failover-run.ts';
+import { measureMemberChanges } from '../live/members-run.ts';
+import { countElections } from '../live/quiet-run.ts';
 import type { Mode } from '../live/targets.ts';
-import { type TortureResult, torture } from '../live/torture-campaign.ts';
+import { type TortureResult, torture } from '../live/torture-run.ts';
 import { crashRepeatedly } from './crash-loop.ts';
 import { startCluster } from './support.ts';
 

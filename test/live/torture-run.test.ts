@@ -9,7 +9,7 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import { decodeUtf8, utf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { FaultCounter, type TortureTarget } from './target.ts';
-import { type TortureResult, torture } from './torture-campaign.ts';
+import { type TortureResult, torture } from './torture-run.ts';
 import { parseHistory } from '../support/history.ts';
 
 type Rows = Map<string, string>;

@@ -2,7 +2,7 @@
 import { describe, test } from 'vitest';
 import type { Config } from '../../../src/raft/membership.ts';
 import type { FakeNode } from '../engine/fake-node.ts';
-import { FakeCluster, expectViolation } from './story.ts';
+import { FakeCluster, expectViolation } from './fake-cluster.ts';
 
 function config(voters: readonly number[], outgoing: readonly number[] = []): Config {
   return {

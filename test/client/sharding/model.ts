@@ -10,7 +10,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { type ErrorCode, OxideError } from '../../../src/lib/errors.ts';
 import { ModelShard } from './model-shard.ts';
 import { type ObservedTransaction, isSerializable } from './serializable.ts';
-import { hash, identifyKeyValue, identifyResponse, formatJson, formatTxn } from './told.ts';
+import { hash, identifyKeyValue, identifyResponse, formatJson, formatTxn } from './format.ts';
 
 /** With two shards, the keys at even indexes are on the first. */
 export const KEYS = ['a', 'b', 'c', 'd'];
