@@ -7,7 +7,7 @@ import { arch, cpus, platform, release, tmpdir, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { Cluster } from '../../src/index.ts';
+import { Cluster, connect } from '../../src/index.ts';
 import { Etcd, readEtcdVersion } from './etcd.ts';
 import { KEY_BYTES, type Measured, VALUE_BYTES, type WriteOne, measure } from './measure.ts';
 
@@ -90,14 +90,15 @@ async function compare(directory: string): Promise<void> {
   print(
     version === undefined
       ? 'etcd      not on the PATH: not measured'
-      : `etcd      ${version}, through its JSON gateway over HTTP/1.1`,
+      : `etcd      ${version}, through the same client, over gRPC to its leader`,
   );
   const cluster = await Cluster.start({ nodes: 3, dataDir: join(directory, 'oxide') });
   await cluster.leader();
   const client = cluster.client();
   const etcd = version === undefined ? undefined : await Etcd.start(directory);
   const systems = new Map<string, WriteOne>([['oxide-kv', (key, value) => client.set(key, value)]]);
-  if (etcd !== undefined) systems.set('etcd', (key, value) => etcd.set(key, value));
+  const etcdClient = etcd && (await connect(`etcd://127.0.0.1:${etcd.port}`));
+  if (etcdClient !== undefined) systems.set('etcd', (key, value) => etcdClient.set(key, value));
   for (const write of systems.values()) await measure(write, { inFlight: 256, seconds: warmUpSeconds });
   const rows: Row[] = [];
   for (const inFlight of values['in-flight'].split(',').map(Number)) {
@@ -111,6 +112,7 @@ async function compare(directory: string): Promise<void> {
   }
   await client.close();
   await cluster.stop();
+  await etcdClient?.close();
   await etcd?.close();
   if (values.json)
     process.stdout.write(

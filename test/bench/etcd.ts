@@ -1,7 +1,4 @@
-/**
- * Runs three etcd processes on loopback, and writes to them through etcd's JSON gateway over HTTP/1.1 keep-alive connections. The
- * gateway costs etcd more than a gRPC client would, and the benchmark says so next to its results.
- */
+/** Runs three etcd processes on loopback, and finds their leader through etcd's JSON gateway. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { Agent, request } from 'node:http';
 import { join } from 'node:path';
@@ -70,11 +67,6 @@ export class Etcd {
   /** The client port of the leader. */
   get port(): number {
     return this.#leaderPort;
-  }
-
-  async set(key: Uint8Array, value: Uint8Array): Promise<void> {
-    const body = { key: Buffer.from(key).toString('base64'), value: Buffer.from(value).toString('base64') };
-    await this.#post(this.#leaderPort, '/v3/kv/put', body);
   }
 
   async close(): Promise<void> {
