@@ -1,4 +1,4 @@
-/** Reruns the tests that use random input or flipped bits, with more iterations than in `npm test`. See support/often.ts. */
+/** Reruns the tests that use random input or flipped bits, with more iterations than in `npm test`. See support/iterations.ts. */
 import { useMoreIterations } from './support/iterations.ts';
 
 const FILES = [

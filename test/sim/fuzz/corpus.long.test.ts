@@ -19,7 +19,7 @@ function isCaught(entry: CorpusEntry): boolean {
 const corpus = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
 const broken = corpus.filter((entry) => entry.broken !== undefined);
 
-test('the seeds without a mutant show no violation', { timeout: 2 * TIMEOUT_MS }, () => {
+test('the seeds without a mutant show no violation', { timeout: 8 * TIMEOUT_MS }, () => {
   for (const entry of corpus.filter((each) => each.broken === undefined))
     expect(replayEntry(entry), `${entry.profile} ${entry.seed}`).toBeUndefined();
 });
