@@ -53,7 +53,10 @@ export async function servePage(args: Args, context: Context, fragment?: string)
   }
 }
 
-/** The blocks are the light modules of the code, so the colors are white on black whatever the terminal's theme is. */
+/**
+ * Draws a QR code. The block characters stand for its light squares, so the colors must be white on black in every terminal
+ * theme.
+ */
 function drawQrCode(text: string): string {
   const lines = renderUnicodeCompact(text, { border: 3 }).split('\n');
   return lines.map((line) => `\u001b[97;40m${line}\u001b[0m\n`).join('');

@@ -11,7 +11,7 @@ import type { Context } from './command.ts';
 import { CommandError, EXIT, UsageError, explainError } from './failure.ts';
 import { reportWait } from './waiting.ts';
 
-/** This is the first node of `oxide-kv serve`. */
+/** The default endpoint is the first node of `oxide-kv serve`. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
 
 /** The timeout of the readiness check that finds out why a command waits. */
@@ -166,7 +166,7 @@ export async function withNode<T>(
 }
 
 function assertSingleCluster(client: RemoteCluster | RemoteShards): RemoteCluster {
-  assert('query' in client, 'There is one cluster');
+  assert('query' in client, 'Expected the client of a single cluster');
   return client;
 }
 

@@ -528,7 +528,7 @@ export class Cluster implements ClusterHandle {
     this.#events.end();
     this.#lock?.release();
     if (this.#options.dataDir === undefined) removeTemporaryDirectory(this.dataDir);
-    assert(this.#clients.size === 0, 'A client survived its cluster');
+    assert(this.#clients.size === 0, 'A client is still open after its cluster has stopped');
   }
 }
 

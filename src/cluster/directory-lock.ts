@@ -119,7 +119,7 @@ export class DirectoryLock {
   #checkLater(): void {
     const check = async (): Promise<void> => {
       if (this.#isReleased) return;
-      // Another process may have locked the directory by now. The node of this process detects that by itself.
+      // Restoring fails if another process has locked the directory meanwhile. The node in this process detects that by itself.
       if (!this.isInPlace) await this.#restore().catch(() => undefined);
       this.#checkLater();
     };
@@ -254,7 +254,10 @@ function listLockFiles(directory: string): readonly LockFile[] {
   });
 }
 
-/** Removes the sockets of contenders that died before naming them. A live contender retries, and finds this holder. */
+/**
+ * Removes the sockets of contenders that died before giving them their final names. A live contender that loses its socket
+ * retries, and finds this holder.
+ */
 function removeUnnamed(directory: string): void {
   for (const name of fs.list(directory)) {
     if (name.startsWith(LOCK_PREFIX) && name.endsWith(TEMPORARY_SUFFIX))

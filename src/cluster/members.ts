@@ -15,7 +15,7 @@ const MAY_BE_MADE: readonly ErrorCode[] = ['unknown', 'change_pending', 'already
 const SHOWN_MS = 500;
 /** The timeout for removing a node that could not catch up. */
 const UNDO_MS = 2000;
-/** On slow links, that timeout is extended by the delay of this many messages. */
+/** On slow links, `UNDO_MS` is extended by the delay of this many messages. */
 const UNDO_MESSAGES = 12;
 
 export interface MembersHost {

@@ -15,7 +15,7 @@ import type { WorkerStart } from './control.ts';
 const LOOPBACK = '127.0.0.1';
 
 export class PeerNetwork {
-  /** The transport for the node. It drops everything until {@link open} has resolved. */
+  /** The node's transport, which drops all messages until {@link open} has resolved. */
   readonly transport: Transport;
   readonly #start: WorkerStart;
   readonly #faulty: FaultyTransport | undefined;

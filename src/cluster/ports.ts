@@ -10,7 +10,7 @@ const HOST = '127.0.0.1';
 const PORT_MAX = 65_535;
 const BLOCKS_TRIED_MAX = 100;
 
-/** How long a thread waits for its port, which this thread may release late. */
+/** How long a node's thread waits for its port, because the supervisor may release the reservation late. */
 const HANDOVER_MS_MAX = 10_000;
 
 /** The options with the defaults of this file applied. The server supplies the remaining defaults. */

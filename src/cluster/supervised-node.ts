@@ -65,9 +65,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   #status: NodeView['status'];
   #earlyCrashes = 0;
   #restartTimer: NodeJS.Timeout | undefined;
-  /** Settles at the end of a repair, when the old thread has ended and the new one runs. */
+  /**
+   * Settles when a restart that the node has requested is complete, that is, when the old thread has ended and the new one runs.
+   */
   #repairing: Promise<void> | undefined;
-  /** The times of the last repairs. */
+  /** The times of the recent restarts that the node has requested. */
   #repairsMs: readonly number[] = [];
   /** Whether the node should run. It is false after the node was stopped on purpose. */
   #shouldRun = false;
@@ -97,7 +99,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#addresses.client;
   }
 
-  /** The address of its peer port, if the threads are connected by sockets. It is only valid while the node is up. */
+  /** The address of the node's peer port, if the threads are connected by sockets. It is only valid while the node is up. */
   get peerAddress(): NodeAddresses['peer'] {
     return this.#addresses.peer;
   }

@@ -81,7 +81,7 @@ export const command: CliCommand = {
     } finally {
       stopWaiting();
     }
-    // The rows may be from before the election, or before the nodes had caught up.
+    // The statuses are fetched again, because they may be from before the election, or before the nodes had caught up.
     if (args.has('wait') && unready.length === 0) shards = await queryAll();
     const hasLeader = shards.every((rows) => findLeaderId(rows) !== undefined);
     if (args.has('json')) {

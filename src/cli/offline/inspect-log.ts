@@ -100,7 +100,7 @@ function decodeEntries({ type, payload }: WalRecord): readonly Entry[] {
   return typeof record === 'string' || record.kind === 'restart' ? [] : (record.entries ?? []);
 }
 
-/** An index may be repeated, since a new leader replaces uncommitted entries. */
+/** Returns the range of indexes and terms. An index may occur twice, since a new leader replaces uncommitted entries. */
 function findRange(entries: readonly Entry[]): EntryRange {
   const [first] = entries;
   return {

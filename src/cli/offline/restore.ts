@@ -27,7 +27,10 @@ const KEYS_PER_STEP = 500;
 const REVISION_EPOCH_MS = 1_735_689_600_000;
 /** No store sustains 100,000 writes a second. At this rate the revisions reach 10^14 in the year 2056. */
 const REVISIONS_PER_MS = 100;
-/** This is normally more than the old store has written since the snapshot. */
+/**
+ * The number of revisions to skip if the clock cannot be used. It normally exceeds the writes of the old store since the
+ * snapshot.
+ */
 const REVISIONS_SKIPPED = 1_000_000_000;
 
 /**
@@ -102,7 +105,7 @@ export class SnapshotToRestore {
   /** Creates the data directory of a node. A failure leaves the directory incomplete. */
   *restore(target: RestoreTarget): Generator<ReadProgress, void> {
     const snapshot = this.#snapshot;
-    assert(snapshot !== undefined, 'A snapshot is verified before it is restored');
+    assert(snapshot !== undefined, 'Expected verify() to be called before restore()');
     const { directory: path, nodeId, cluster, engine, newIncarnation } = target;
     const fs = this.#fs;
     assert(!fs.exists(path), 'The directory must not exist');
