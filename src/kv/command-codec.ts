@@ -67,7 +67,9 @@ const encodings = {
   operation: compileBinaryEncoding(operation),
 };
 
-/** This is written by hand, because each replica decodes every command twice and a declared schema takes twice as long. */
+/**
+ * This encoding is written by hand, because each replica decodes every command twice and a declared schema takes twice as long.
+ */
 const commandEncoding: BinaryEncoding<Command> = {
   bytesMin: HEAD_BYTES,
   write(writer, of) {
@@ -130,7 +132,7 @@ export const ANY_SESSION: CommandSession = { id: 1, seq: 1, ackedBelow: 0 };
 
 /** Returns a copy of a command that was encoded without a session, with the session added. */
 export function addSession(bytes: Uint8Array, tag: CommandSession): Uint8Array {
-  assert(!hasSession(bytes), 'The command has a session');
+  assert(!hasSession(bytes), 'The command already has a session');
   const tagged = new Uint8Array(bytes.length + SESSION_BYTES);
   tagged.set(bytes.subarray(0, HEAD_BYTES));
   tagged.set(bytes.subarray(HEAD_BYTES), HEAD_BYTES + SESSION_BYTES);
@@ -147,7 +149,7 @@ export function addSession(bytes: Uint8Array, tag: CommandSession): Uint8Array {
 export function addBudget(bytes: Uint8Array): Uint8Array {
   if (bytes[0] !== CODE_OPERATION) return bytes;
   const flags = bytes[1] ?? 0;
-  assert((flags & FLAG_BUDGET) === 0, 'The command has a budget');
+  assert((flags & FLAG_BUDGET) === 0, 'The command already has a budget');
   const start = HEAD_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
   if (!BUDGETED_CODES.has(bytes[start] ?? 0)) return bytes;
   const limited = concatBytes([bytes.subarray(0, start), ENCODED_BUDGET, bytes.subarray(start)]);
@@ -157,7 +159,7 @@ export function addBudget(bytes: Uint8Array): Uint8Array {
 
 /** Fills in the session of a command that was encoded with one. */
 export function tagCommand(bytes: Uint8Array, tag: CommandSession): void {
-  assert(hasSession(bytes), 'The command has no room for a session');
+  assert(hasSession(bytes), 'The command was encoded without a session');
   const view = new DataView(bytes.buffer, bytes.byteOffset + HEAD_BYTES);
   writeUint64(view, 0, tag.id);
   writeUint64(view, 8, tag.seq);

@@ -90,8 +90,8 @@ export class SessionTable {
   remember(tag: CommandSession, answer: SessionResponse): void {
     // `admit` has made the command's session the newest.
     const session = this.#newest;
-    assert(session?.id === tag.id, 'Only the command that was just admitted is remembered');
-    assert(!session.answers.has(tag.seq), 'A command is applied once');
+    assert(session?.id === tag.id, 'Expected the command that was just admitted');
+    assert(!session.answers.has(tag.seq), 'The command was already applied');
     const bytes = estimateResultBytes(answer.result);
     session.answers.set(tag.seq, answer);
     session.bytes += bytes;
@@ -130,7 +130,7 @@ export class SessionTable {
   }
 
   #add(session: Session): void {
-    assert(!this.#sessions.has(session.id), 'A session is opened once');
+    assert(!this.#sessions.has(session.id), 'The session is already open');
     this.#sessions.set(session.id, session);
     this.#newest = session;
   }

@@ -69,13 +69,13 @@ export class Store {
     return this.#changes.length === 0 ? this.revision : this.revision + 1;
   }
 
-  /** A number for the next change, unique unless one write makes more than 4,096 changes. */
+  /** An id for the next change. It is unique unless one write makes more than 4,096 changes. */
   get nextChange(): bigint {
     return BigInt(this.revision) * 4096n + BigInt(this.#changes.length);
   }
 
   get counters(): StoreCounters {
-    assert(this.#changes.length === 0, 'No write is being made');
+    assert(this.#changes.length === 0, 'Expected no write in progress');
     const { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash } = this;
     return { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash: hash.hex() };
   }
@@ -180,7 +180,7 @@ export class Store {
 
   /** Restores the counters. The engine must already contain the versions. @returns false if the hash is invalid */
   restore(counters: StoreCounters): boolean {
-    assert(this.#changes.length === 0, 'No write is being made');
+    assert(this.#changes.length === 0, 'Expected no write in progress');
     this.revision = counters.revision;
     this.compactedRevision = counters.compactedRevision;
     this.isCompactedAtZero = counters.isCompactedAtZero === true;

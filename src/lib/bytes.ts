@@ -87,15 +87,15 @@ export function latin1ToOwnedBuffer(text: string): Buffer {
 
 /** Above this length, Buffer is faster than a loop. */
 const LOOP_CHARS_MAX = 256;
-/** This test is free for V8's one-byte strings. Matching the narrow characters instead would take 0.4 ms per megabyte. */
+/** V8 rejects this pattern at once for a one-byte string. The inverse pattern would scan the string, at 0.4 ms per megabyte. */
 // oxlint-disable-next-line no-control-regex -- every byte is one of these
 const WIDE = /[^\0-\xff]/;
 
 /** Writes the bytes of a latin-1 string to `bytes`, starting at `offset`. */
 export function writeLatin1(text: string, bytes: Uint8Array, offset: number): void {
-  assert(offset + text.length <= bytes.length, 'There is no room for the text');
+  assert(offset + text.length <= bytes.length, 'The text does not fit into the array');
   if (text.length > LOOP_CHARS_MAX) {
-    assert(!WIDE.test(text), 'A key or a value holds one byte a character');
+    assert(!WIDE.test(text), 'Expected a latin-1 string');
     Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).write(text, offset, 'latin1');
     return;
   }
@@ -105,7 +105,7 @@ export function writeLatin1(text: string, bytes: Uint8Array, offset: number): vo
     seen |= character;
     bytes[offset + i] = character;
   }
-  assert(seen <= 0xff, 'A key or a value holds one byte a character');
+  assert(seen <= 0xff, 'Expected a latin-1 string');
 }
 
 /** Encodes well-formed text as UTF-8, and returns the bytes as a latin-1 string. */
@@ -163,7 +163,7 @@ export function readUint64(view: DataView, offset: number): number {
 
 /** Reads four bytes, little-endian. It avoids a DataView, which costs more to create than reading a few integers. */
 export function readUint32At(bytes: Uint8Array, offset: number): number {
-  assert(offset + 4 <= bytes.length, 'Four bytes are not there');
+  assert(offset + 4 <= bytes.length, 'Fewer than four bytes remain');
   const low = (bytes[offset] ?? 0) | ((bytes[offset + 1] ?? 0) << 8) | ((bytes[offset + 2] ?? 0) << 16);
   return (low | ((bytes[offset + 3] ?? 0) << 24)) >>> 0;
 }

@@ -8,7 +8,7 @@ export class Deque<T> {
   #length = 0;
 
   constructor(limit: number) {
-    assert(limit > 0, 'A queue needs room');
+    assert(limit > 0, 'The limit of a queue must be positive');
     this.limit = limit;
   }
 

@@ -19,7 +19,7 @@ export class LineSplitter {
 
   /** @param lineBytesMax the maximum length of a line, excluding its terminator */
   constructor(lineBytesMax: number) {
-    assert(lineBytesMax > 0, 'A line needs room');
+    assert(lineBytesMax > 0, 'The maximum line length must be positive');
     this.#lineBytesMax = lineBytesMax;
   }
 

@@ -8,14 +8,14 @@ export class NodeClock {
 
   /** Starts the clock of a new process at `ownMs`. */
   restart(trueMs: number, ownMs: number): void {
-    assert(ownMs >= 0, 'A clock starts at 0 or later');
+    assert(ownMs >= 0, 'A clock must start at 0 or later');
     this.#trueMs = trueMs;
     this.#ownMs = ownMs;
   }
 
   /** Changes the rate, relative to true time. The clock does not jump. */
   setRate(rate: number, trueMs: number): void {
-    assert(rate > 0, 'A clock goes forward');
+    assert(rate > 0, 'The rate of a clock must be positive');
     this.#ownMs = this.read(trueMs);
     this.#trueMs = trueMs;
     this.#rate = rate;

@@ -124,7 +124,7 @@ class OpenBackup implements Backup {
   #step(): BoltPart | undefined {
     try {
       const { done, value } = this.#steps.next();
-      assert(done !== true, 'The last part ends a backup');
+      assert(done !== true, 'The backup was read past its last part');
       return value ?? undefined;
     } catch (error) {
       if (error instanceof OxideError) this.end(createErrorReply(error.code, error.message));
@@ -160,7 +160,8 @@ function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, v
 }
 
 /**
- * Collects the leases in the order of their keys in the file. A lease that was revoked after the backup began gets one second.
+ * Collects the leases in the order of their keys in the file. A lease that was revoked after the backup began is written with a
+ * remaining time of one second.
  */
 function* collectLeases(
   leases: readonly Lease[],

@@ -46,7 +46,7 @@ export class BootIds {
    * directory, or if the directory cannot be read.
    */
   get isPresent(): boolean {
-    const { run } = defined(this.all.at(-1), 'the present life');
+    const { run } = defined(this.all.at(-1), 'current boot id');
     const found = readBootIds(this.#fs, this.#directory);
     const isOver = found.some((bootId) => bootId.run === run) && found.at(-1)?.run !== run;
     if (!isOver) return found.at(-1)?.run === run;
@@ -63,7 +63,7 @@ export class BootIds {
 
   /** Increments the age of the current boot id. If it throws StorageError, the age may still have changed. */
   age(nowMs: number, last: LogIndex): void {
-    const present = defined(this.all.at(-1), 'the present life');
+    const present = defined(this.all.at(-1), 'current boot id');
     const older = { ...present, age: present.age + 1 };
     this.#rename(present, older);
     this.all = [...this.all.slice(0, -1), older];

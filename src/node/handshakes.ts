@@ -56,11 +56,11 @@ interface Peer {
   tries: number;
   /** The reason why this node rejects the peer. It is empty if the peer is not rejected. */
   rejectReason: string;
-  /** The last such reason that was logged. Each reason is logged once, however often the connection breaks. */
+  /** The last `rejectReason` that was logged. Each reason is logged once, however often the connection breaks. */
   loggedRejectReason: string;
   /** The message with which the peer has rejected this node. */
   refusal: Rejection | undefined;
-  /** The last such reason that was logged. */
+  /** The last logged reason with which the peer has rejected this node. */
   loggedRejection: string;
   /** The reason that the peer reported when it stopped permanently. It is empty while the peer works. */
   alarm: string;
@@ -477,7 +477,7 @@ export class Handshakes {
 }
 
 function getCurrentBootId({ lives }: Hello): BootId {
-  return defined(lives.at(-1), 'the present life');
+  return defined(lives.at(-1), 'current boot id');
 }
 
 /** Returns whether a node was started to join a cluster, and has not been added yet. */

@@ -54,7 +54,7 @@ export class LeaderTasks {
    * retry would make them slower, and the log would grow faster than it is committed.
    */
   readonly #revoking: Set<bigint> = new Set();
-  /** The same leases, by the id of their proposal. */
+  /** The ids of the leases that are being revoked, by the id of their proposal. */
   readonly #revocations: Map<number, bigint> = new Map();
   #compacting: Compacting | undefined;
   #compactAtMs = -Infinity;

@@ -149,7 +149,7 @@ export function replayAll(
   return { replay, segmentLast };
 }
 
-/** If `keep` is set, earlier entries stay. Otherwise the log restarts after `base`. */
+/** Replays a restart record. If `keep` is set, earlier entries stay. Otherwise the log restarts after `base`. */
 function restart(replay: Replay, base: LogPosition, keep: boolean): void {
   if (keep) {
     const end = getLastIndex(replay);

@@ -150,7 +150,7 @@ export class LogStore {
    * removeSlice} deletes the rest.
    */
   compact(index: LogIndex): void {
-    assert(index <= this.#covered.position.index, 'A checkpoint covers the compacted entries');
+    assert(index <= this.#covered.position.index, 'A checkpoint must cover the compacted entries');
     // Every record contains the term and the vote. If the current segment has no record yet, only the previous segment has them.
     this.#keepFrom = Math.max(0, ...this.#segmentLast.keys());
     for (const [segment, last] of this.#segmentLast)

@@ -86,7 +86,7 @@ export class ProxySession {
       const session = this.#session ?? this.#open();
       const seq = session?.allocateSeq();
       if (session === undefined || seq === undefined) break;
-      this.#send(defined(this.#waiting.shift(), 'write that waits'), session, seq);
+      this.#send(defined(this.#waiting.shift(), 'waiting write'), session, seq);
     }
     this.#isSending = false;
   }

@@ -75,7 +75,10 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Req
   return { ...status, local };
 }
 
-/** The cells are cached, since the screen refreshes many times a second and a 1 MB command takes milliseconds to decode. */
+/**
+ * The summaries of log entries are cached, since the screen refreshes many times a second and a 1 MB command takes milliseconds
+ * to decode.
+ */
 const shownCells: WeakMap<StatusContext, readonly LogEntrySummary[]> = new WeakMap();
 
 function buildLogCells(node: StatusContext): readonly LogEntrySummary[] {

@@ -30,7 +30,7 @@ import { RULES, type Rules } from './rules.ts';
 
 /** For this many election timeouts, a node with a slow disk lets other nodes campaign first. */
 const BACKOFF_ELECTIONS = 10;
-/** During that time, the node's own election timeout is longer by this many times `electionMs`. */
+/** While a node lets others campaign first, its election timeout is longer by this multiple of `electionMs`. */
 const BACKOFF_TIMEOUT_OFFSET = 2;
 
 const NO_ENTRIES: readonly Entry[] = [];
@@ -148,7 +148,7 @@ export class Core {
     this.config = resolveRaftConfig(options.config ?? {});
     const { heartbeatMs, electionMs, leaseDrift } = this.config;
     assert(heartbeatMs * 2 <= electionMs, 'Heartbeats must be well below the election timeout');
-    assert(leaseDrift >= 0 && leaseDrift < 1, 'A lease drift is a part of an election timeout');
+    assert(leaseDrift >= 0 && leaseDrift < 1, 'leaseDrift must be at least 0 and below 1');
     const { leaseReads, preVote, checkQuorum, stickiness } = this.config;
     assert(
       !leaseReads || (preVote && checkQuorum && stickiness),
@@ -202,7 +202,7 @@ export class Core {
 
   /** Raises the term, or records the vote of this term. The change is durable before any reply that depends on it is sent. */
   setTerm(term: Term, vote: NodeId): void {
-    assert(term >= this.#term, 'Terms never go back');
+    assert(term >= this.#term, 'The term must not decrease');
     if (term === this.#term && vote === this.#vote) return;
     this.#term = term;
     this.#vote = vote;

@@ -50,7 +50,7 @@ export class LeaderTransfer {
       return reject({ kind: 'shortage', mayCommit: false });
     this.to = target;
     this.deadlineMs = nowMs + config.electionMs;
-    assert(this.#core.pendingTransfer === undefined, 'Leadership is handed to one node at a time');
+    assert(this.#core.pendingTransfer === undefined, 'Another transfer is pending');
     this.#core.pendingTransfer = { id, to: target, steppedDownMs: undefined };
     const match = this.#progress.get(target)?.match ?? 0;
     const why = `requested; it holds ${match} of ${log.last.index} entries`;

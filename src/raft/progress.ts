@@ -77,7 +77,7 @@ export class Progress {
 
   /** Records an append in flight that ends at `last`. */
   recordSent(last: LogIndex, bytes: number, nowMs: number): void {
-    assert(this.mode === 'replicate', 'Only a streaming follower has messages in flight');
+    assert(this.mode === 'replicate', 'Expected a follower in replicate mode');
     if (this.#inflight.length === 0) this.advancedMs = nowMs;
     this.#inflight.push({ last, bytes });
     this.#inflightBytes += bytes;

@@ -30,7 +30,7 @@ class Script {
     return result;
   }
 
-  keys(start: string, end: string | undefined, revision: number): readonly string[][] {
+  readKeysByPage(start: string, end: string | undefined, revision: number): readonly string[][] {
     const pages: string[][] = [];
     for (let from = start; ;) {
       const { rows, more } = this.page(from, end, revision);
@@ -47,11 +47,11 @@ describe('a page query', () => {
     const script = new Script();
     const names = Array.from({ length: PAGE_KEYS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
     for (const name of names) script.set(name, utf8('v'));
-    const byRows = script.keys('', undefined, 0);
+    const byRows = script.readKeysByPage('', undefined, 0);
     expect(byRows.map((page) => page.length)).toEqual([PAGE_KEYS_MAX, 1]);
     expect(byRows.flat()).toEqual(names);
     for (const name of ['x1', 'x2', 'x3']) script.set(name, new Uint8Array(PAGE_BYTES_MAX / 2));
-    expect(script.keys('x', 'y', 0)).toEqual([['x1', 'x2'], ['x3']]);
+    expect(script.readKeysByPage('x', 'y', 0)).toEqual([['x1', 'x2'], ['x3']]);
   });
 
   test('reads an earlier revision, with all fields of each key-value', () => {

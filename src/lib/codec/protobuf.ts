@@ -50,7 +50,7 @@ const latin1: Encoding = {
 };
 
 const compile: (schema: Declaration) => Encoding = createCompiler({
-  // This is by far the most frequent kind, so it avoids the cost of `convertInteger`.
+  // Natural numbers are by far the most frequent kind, so their decoder avoids the cost of `convertInteger`.
   natural: ({ min, max }) => ({
     wire: VARINT,
     write: (to, it: number) => to.natural(it),

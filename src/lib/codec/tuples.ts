@@ -178,7 +178,7 @@ function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): TupleEncodi
   const byCode = new Map<unknown, TupleEncoding>();
   const byKind = new Map<string, TupleEncoding>();
   for (const [kind, { number, value }] of Object.entries(of)) {
-    assert(value.kind === 'objectOf', 'A variant is a record');
+    assert(value.kind === 'objectOf', 'A variant must be a record');
     const form = createRecordEncoding(value, number - 1);
     byCode.set(number - 1, form);
     byKind.set(kind, form);

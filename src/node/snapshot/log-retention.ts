@@ -14,7 +14,7 @@ const SNAPSHOTS_MAX = 4;
 /** A log that is kept for followers is also in memory, so its size is limited, both in bytes and as a multiple of the data. */
 const KEPT_BYTES_MAX = 2 ** 31;
 const KEPT_RATIO_MAX = 4;
-/** The limit for a small store. */
+/** The size limit of that log is never lower than this, however small the store is. */
 const KEPT_BYTES_MIN = 2 ** 28;
 
 interface CatchingUp {
@@ -37,7 +37,7 @@ export interface RetentionView extends SavedSnapshot {
   readonly dataBytes: number;
   /** The disk space that is left for the log. */
   readonly spareBytes: number;
-  /** The list is empty on a follower. */
+  /** The progress of the followers. The list is empty unless this node leads. */
   readonly peers: readonly PeerProgress[];
   /** For each follower that is being sent a snapshot, the index at which its log will begin. */
   readonly sending: ReadonlyMap<NodeId, LogIndex>;

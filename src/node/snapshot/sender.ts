@@ -21,7 +21,10 @@ type End = EnvelopeOf<'snapshotEnd'>;
 
 /** The window of bytes in flight to one follower is limited, because heartbeats wait behind those bytes on a slow link. */
 const IN_FLIGHT_BYTES_MAX = 2 ** 20;
-/** The window shrinks to this size after a loss, since the parts after a lost one are wasted. It then grows by what arrives. */
+/**
+ * The window shrinks to this size after a loss, since the parts after a lost one are wasted. It then grows by the number of bytes
+ * that are acknowledged.
+ */
 const IN_FLIGHT_BYTES_MIN = 2 ** 17;
 /** If no response arrives within this timeout, the sender requests the follower's offset. The timeout doubles each time. */
 const PROBE_MS_MIN = 500;
@@ -66,7 +69,7 @@ interface Outgoing {
   /** The time at which the transfer began or last made progress. */
   progressMs: number;
   damagedCount: number;
-  /** This is set after a rejection, and the transfer ends at `untilMs`. */
+  /** The follower's rejection of the snapshot, if any. The transfer then ends at `untilMs`. */
   rejection: { readonly why: string; readonly untilMs: number } | undefined;
   /** Whether the receiver has confirmed that it installed the snapshot. */
   isInstalled: boolean;
