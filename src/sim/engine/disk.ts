@@ -308,7 +308,7 @@ export class CrashFileSystem implements FileSystem {
     return this.capacityBytes === Infinity ? Infinity : Math.max(0, this.capacityBytes - this.usedBytes);
   }
 
-  /** Runs `make`, unless an error is injected into the call. If the power is cut, the change is made but stays pending. */
+  /** Runs the operation, unless an error is injected into the call. If the power is cut, the change is made but stays pending. */
   #call<T>(kind: CallKind, path: string, make: () => T): T {
     const fault = this.#interceptCall(kind, path);
     if (fault !== undefined && 'errno' in fault) throw createErrnoError(kind, path, fault.errno);

@@ -21,7 +21,7 @@ export type MutantRegistry = (name: string | undefined) => {
   readonly safetyHooks: SafetyHooks;
 };
 
-/** The settings of a simulated node, the same at every start. */
+/** The settings of a simulated node, which are the same at every start. */
 export interface NodePlan {
   readonly id: NodeId;
   /** The initial voters of the cluster. The list is empty for a node that waits to be added. */
@@ -52,7 +52,7 @@ export interface NodePlan {
 
 /** One event for one node. Times are on the node's own clock. */
 export type HostCall =
-  /** Starts the node from its disk. `bootId` is the boot id, which counts the node's starts. */
+  /** Starts the node from its disk. `bootId` counts the node's starts. */
   | {
       readonly kind: 'start';
       readonly plan: NodePlan;
@@ -162,7 +162,7 @@ export type HostResult =
       readonly granted: readonly SentVote[];
       readonly messages: number;
     })
-  /** The result of `disk`, `damage`, `copy` and `swap`, with a description. */
+  /** The result of the calls `disk`, `damage`, `copy` and `swap`. `what` describes what was done. */
   | { readonly kind: 'done'; readonly what: string }
   | { readonly kind: 'status'; readonly status: Required<NodeStatus> };
 

@@ -16,7 +16,7 @@ export interface InProcessOptions {
 }
 
 const rejectMutants: MutantRegistry = (name) => {
-  assert(name === undefined, `No breaker was given for the rule "${name}"`);
+  assert(name === undefined, `No mutant registry was given for the mutant "${name}"`);
   return { rules: RULES, safetyHooks: SAFETY_HOOKS };
 };
 

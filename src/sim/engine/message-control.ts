@@ -35,7 +35,7 @@ export class MessageControl<M> {
     return this.#watches.length + this.#losses.length + this.#holds.length + this.#copies.length === 0;
   }
 
-  /** Calls `see` with every message that is sent. */
+  /** Calls the listener with every message that is sent. */
   watch(see: (message: M) => void): void {
     this.#watches = [...this.#watches, see];
   }

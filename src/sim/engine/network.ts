@@ -19,7 +19,7 @@ export interface LinkQuality {
   readonly loss: number;
   /** Probability that a frame is duplicated. */
   readonly duplicate: number;
-  /** Probability that a frame is followed by an old one. */
+  /** Probability that an earlier frame is delivered again after a frame. */
   readonly replay: number;
   /** Probability that a frame may overtake earlier ones. */
   readonly reorder: number;
@@ -46,7 +46,9 @@ export interface FrameArrival {
 
 /** How many old frames a link keeps for replaying. */
 const REPLAY_FRAMES_MAX = 16;
-/** The minimum time between the arrivals of two ordered frames. A link without latency has no gap (see `Pace.isInstant`). */
+/**
+ * The minimum time between the arrivals of two ordered frames. A link without latency has no gap (see `NodeTiming.isInstant`).
+ */
 const GAP_MS = 0.001;
 
 interface SimulatedLink {
@@ -83,7 +85,7 @@ export class Network {
 
   /** Adds a node, with links to all others. */
   add(id: NodeId): void {
-    assert(!this.#links.has(id), `Node ${id} has its links already`);
+    assert(!this.#links.has(id), `Node ${id} is already in the network`);
     const own = new Map<NodeId, SimulatedLink>();
     for (const [other, links] of this.#links) {
       links.set(id, this.#createLink(other, id));

@@ -156,7 +156,7 @@ export class ScheduledNodes {
   }
 
   add(id: NodeId): void {
-    assert(!this.present.some((node) => node.id === id), `n${id} is there already`);
+    assert(!this.present.some((node) => node.id === id), `n${id} has already been added`);
     // The word "seat" is part of the seed. Changing it would turn every known seed into a different run.
     const node = this.#all.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
     node.bootId = Math.max(node.bootId, this.#earlierBoots);
@@ -165,7 +165,7 @@ export class ScheduledNodes {
   }
 
   remove(id: NodeId): void {
-    assert(!this.get(id).isUp, `n${id} runs`);
+    assert(!this.get(id).isUp, `n${id} is still running`);
     this.present = this.present.filter((node) => node.id !== id);
   }
 

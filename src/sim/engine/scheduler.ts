@@ -99,8 +99,8 @@ export class Scheduler {
   /** The number of events so far that had an effect. */
   events = 0;
   /**
-   * The number of events taken from the queue so far, including those without an effect. Alarms do not count, because otherwise
-   * identical runs may have different alarms.
+   * The number of events taken from the queue so far, including those without an effect. Alarms do not count, because two runs
+   * that are otherwise identical may have different alarms.
    */
   steps = 0;
   /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
@@ -271,7 +271,7 @@ export class Scheduler {
   /** Starts a node from its disk, and returns whether the node is running afterwards. */
   start(id: NodeId): boolean {
     const node = this.node(id);
-    assert(!node.isUp, `n${id} runs already`);
+    assert(!node.isUp, `n${id} is already running`);
     node.bootId += 1;
     node.clock.restart(this.nowMs, node.random.ratio() * 1000);
     this.#observer.started(id, node.bootId);
@@ -326,7 +326,7 @@ export class Scheduler {
   /** Copies, swaps or damages a node's disk, and returns a description of what was done. */
   tamper(id: NodeId, call: Extract<HostCall, { readonly kind: 'damage' | 'copy' | 'swap' }>): string {
     const result = this.#host.call(id, call);
-    assert(result.kind === 'done', 'A call on the disk returns what it did');
+    assert(result.kind === 'done', 'Expected the result of a disk call');
     this.hash.text(result.what);
     return result.what;
   }
@@ -518,7 +518,7 @@ export class Scheduler {
   }
 
   #finishTurn(node: ScheduledNode, result: HostResult): void {
-    assert(result.kind === 'up' || result.kind === 'down', 'A turn or a start leaves a node up or down');
+    assert(result.kind === 'up' || result.kind === 'down', 'Expected the result of a turn or a start');
     this.#record(node, result);
     for (const batch of groupOutputBatches(result)) {
       node.delayed.add(batch);
@@ -582,7 +582,7 @@ export class Scheduler {
   ): void {
     const node = this.node(id);
     const result = this.#host.call(id, call);
-    assert(result.kind === 'down', 'A node is down after a crash');
+    assert(result.kind === 'down', 'Expected the node to be down after a crash');
     if (!node.isUp) return;
     this.#record(node, result);
     node.delayed.clear();

@@ -89,7 +89,7 @@ export class SimNode {
         this.#lastStart = call;
         return this.#attempt(() => this.#start(call));
       case 'turn':
-        assert(this.#node !== undefined, 'No node runs');
+        assert(this.#node !== undefined, 'The node is not running');
         return this.#attempt(() => this.#turn(call));
       case 'crash':
         return this.#goDown('requested', 'crashed');
@@ -102,7 +102,7 @@ export class SimNode {
       case 'swap':
         assert(
           this.#node === undefined || call.kind === 'disk' || call.kind === 'copy',
-          'Only the disk of a stopped node is changed',
+          'Cannot change the disk of a running node',
         );
         return { kind: 'done', what: this.disk.execute(call) };
       case 'status':
@@ -125,7 +125,7 @@ export class SimNode {
   }
 
   #start({ plan, bootId, nowMs, clockRate }: Start): void {
-    assert(this.#node === undefined, 'The node runs already');
+    assert(this.#node === undefined, 'The node is already running');
     this.#bootId = bootId;
     this.#clock = { nowMs, clockRate, stalledMs: 0 };
     const { incarnation } = openDataDirectory({

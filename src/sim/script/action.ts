@@ -319,7 +319,7 @@ function formatNode(node: number): string {
   return node === LEADER ? 'leader' : `n${node}`;
 }
 
-/** Executes an action. See `Stage.perform`. */
+/** Executes an action. See `Executor.perform`. */
 export async function performAction<K extends ActionKind>(
   action: Action<K>,
   executor: ActionContext,

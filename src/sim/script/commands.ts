@@ -1,6 +1,6 @@
 /**
- * The commands that control a cluster. One table serves the `:` prompt, scripts, levels and the help. Each line is parsed into an
- * action.
+ * The commands that control a cluster. One table serves the `:` prompt, scripts, lessons and the help. Each line is parsed into
+ * an action.
  */
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { MessageAction, TimeAction } from '../time-travel/api.ts';

@@ -59,7 +59,10 @@ interface ConditionDefinition {
   readonly fact?: (context: ConditionContext) => string | undefined;
 }
 
-/** The numbers in a form are examples. They must differ from each other, so that each can also be replaced in `says`. */
+/**
+ * Matches the example numbers in the syntax of a condition. The numbers of one condition must differ from each other, so that
+ * each can also be replaced in `says`.
+ */
 const NUMBER = /[1-9]\d{0,14}/g;
 
 const DEFINITIONS: readonly ConditionDefinition[] = [

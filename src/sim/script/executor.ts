@@ -191,7 +191,7 @@ export class Executor implements ActionContext {
 
   async expire(word: string): Promise<ActionResult> {
     const client = this.#getClient(0, { kind: 'delete' });
-    assert(client instanceof StoreClient, 'The clients of a cluster can revoke leases');
+    assert(client instanceof StoreClient, 'Expected a client that can revoke leases');
     this.#fullHistory?.missedWrite();
     await expireLease(word, client);
     return { text: '' };

@@ -1,7 +1,7 @@
 /**
  * Checks the replies of a real cluster, whose other clients are invisible. Values prove nothing there, because another program
  * may have written any of them. Revisions, however, order all writes of all clients. A linearizable store therefore never
- * responds with a revision older than one that it showed before the request was sent. Jepsen's tests of etcd check the same
+ * responds with a revision older than one that it returned before the request was sent. Jepsen's tests of etcd check the same
  * property.
  *
  * Each reply is checked once, in bounded time and memory.

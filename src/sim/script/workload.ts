@@ -54,8 +54,8 @@ export class DemoLoad {
   }
 
   /**
-   * Sets the writes per second; 0 switches the load off. A simulated run records only commands, so use the command `load N` there:
-   * rewinding restores the rate of the last one.
+   * Sets the writes per second; 0 switches the load off. In a simulated run, use the command `load N` instead, because only
+   * commands are recorded and rewinding restores the rate of the last `load` command.
    *
    * @throws OxideError `bad_request` unless the rate is a whole number from 0 to {@link RATE_MAX}
    */

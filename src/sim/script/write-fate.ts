@@ -47,7 +47,7 @@ export function updateFollowedWrite(
   return { ...write, entries, fate: findFate(entries, nodes) ?? write.fate };
 }
 
-/** Returns undefined if the ends of the logs do not show the fate. */
+/** Returns undefined if the log entries in the view do not reveal the outcome of the write. */
 function findFate(entries: readonly EntryId[], nodes: readonly NodeView[]): Fate | undefined {
   const committed = nodes.flatMap(
     ({ status }) => status?.local.log.filter(({ index }) => index <= status.raft.commit) ?? [],
@@ -76,7 +76,7 @@ function isSame(a: EntryId, b: EntryId): boolean {
   return a.index === b.index && a.term === b.term;
 }
 
-/** Whether an entry with this summary may be the request. In long summaries, `…` replaces a part. */
+/** Whether the entry with this summary may belong to the request. In long summaries, `…` stands for omitted text. */
 function matchesSummary(request: ClientRequest, summary: string): boolean {
   const parts = summary.split('…');
   const whole = summarizeRequest(request);

@@ -90,7 +90,7 @@ export interface TimeControl extends Clock {
    */
   perform(perform: VirtualAction): void;
   steer(perform: TimeAction): void;
-  /** Resolves when a step that `steer` has begun is complete or interrupted. */
+  /** Resolves when the step that `steer` started is complete or interrupted. */
   waitForStep(): Promise<void>;
   /**
    * Runs for `ms` at full speed, or until `isDone`. Requests of other programs wait until the end, as if those programs had stalled.
@@ -131,7 +131,7 @@ export interface TimeControl extends Clock {
  */
 export type ClientRequestListener = (request: Request) => (response: Reply | 'lost') => void;
 
-/** The part of a cluster that screens use. `time` is set only for a cluster in virtual time. */
+/** The part of a cluster that the user interfaces use. `time` is set only for a cluster in virtual time. */
 export interface ShownCluster extends Omit<
   ClusterHandle,
   'client' | 'dataDir' | 'leader' | 'view' | 'onView' | typeof Symbol.asyncDispose

@@ -84,15 +84,15 @@ export class ClusterProxy implements NodeService {
   readonly #cluster: string = crypto.randomUUID();
   readonly #sessionShift: number = generateSessionId(new Random(crypto.randomUUID()), 'client');
   /**
-   * This session numbers the writes that have none, so that they can be retried at the next leader and still take effect only
-   * once.
+   * The proxy adds this session to writes that have no session, so that they can be retried at the next leader and still take
+   * effect only once.
    */
   readonly #session: ProxySession = new ProxySession((...write) => this.#enqueue(...write), OPEN_SESSION);
   /** The server's memory budget bounds the number of pending requests. */
   readonly #pending: Set<PendingRequest> = new Set();
   readonly #watches: Set<OpenWatch> = new Set();
   #stopTimer: (() => void) | undefined;
-  /** The facts of the node that has served last. */
+  /** The id, term and revisions of the node that was selected last. */
   #last: Omit<NodeFacts, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
   /** The highest revision so far. A node that takes over may be behind it for a moment. */
   #revision = 0;

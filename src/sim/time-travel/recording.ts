@@ -26,7 +26,7 @@ import { parseSelector, formatSelector } from '../engine/selectors.ts';
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { VirtualAction } from './api.ts';
 
-/** This is enough for one hour of the demo's load. */
+/** The maximum number of recorded actions, which is enough for one hour of the demo's load. */
 const ACTIONS_MAX = 100_000;
 /** The maximum total size of the recorded requests. */
 const BYTES_MAX = 32 * 1024 * 1024;

@@ -73,7 +73,10 @@ export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
   },
 };
 
-/** This covers a few minutes of load. It is small because all nodes keep these writes in the memory of one process. */
+/**
+ * The number of writes that nodes keep, which covers a few minutes of load. It is small because all nodes share the memory of one
+ * process.
+ */
 const KEPT_WRITES = 5000;
 /**
  * By default etcd never compacts by itself, and tests rely on that. So the test server compacts only to bound its memory. The limit
@@ -155,7 +158,7 @@ export function buildSchedulerOptions(choice: RunSettings): SchedulerOptions {
 
 type Choices = Pick<RunSettings, 'seed' | 'eager' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'>;
 
-/** Copies only those settings that a level or a shared run may choose. */
+/** Copies only those settings that a lesson or a shared run may choose. */
 export function pickChoices(from: Pick<Choices, 'seed'> & Partial<Choices>): Choices {
   const { seed, eager = [], broken, singleEntries, omitsNoop, extensions } = from;
   return { seed, eager, broken, singleEntries, omitsNoop, extensions };

@@ -1,7 +1,7 @@
 /** Checks the five safety properties of Figure 3 of the paper on the frames of a run, whichever implementation made them. */
 import type { Frame, LogEntry, SafetyProperty, ServerState, Trace, Violation } from './trace.ts';
 
-/** Committed entries, applied entries and leaders are each remembered up to this number. Older ones are no longer checked. */
+/** The checker remembers at most this many committed entries, applied entries and leaders. Older ones are no longer checked. */
 const REMEMBERED_MAX = 20_000;
 
 /** An entry, with the first server that committed or applied it, and that server's term at the time. */
@@ -131,7 +131,10 @@ export function findEntry({ log }: ServerState, index: number): LogEntry | undef
   return log[index - (log[0]?.index ?? 0)];
 }
 
-/** Returns the term at an index. It is also known at the end of the snapshot, and is 0 before the first entry of a whole log. */
+/**
+ * Returns the term at an index. The term is also known for the last index of the snapshot, and is 0 at index 0 if there is no
+ * snapshot.
+ */
 export function findTerm(server: ServerState, index: number): number | undefined {
   const { lastIncludedIndex = 0, lastIncludedTerm = 0 } = server.snapshot ?? {};
   return index === lastIncludedIndex ? lastIncludedTerm : findEntry(server, index)?.term;
@@ -142,7 +145,10 @@ export function isSameEntry(one: LogEntry, other: LogEntry | undefined): boolean
   return one.term === other?.term && one.command === other.command;
 }
 
-/** A snapshot counts as having all entries that it replaces, except that the term of its last one can be compared. */
+/**
+ * Whether a server has an entry. A snapshot is assumed to contain every entry that it replaces; only for its last entry is the
+ * term compared.
+ */
 function hasEntry(server: ServerState, entry: LogEntry): boolean {
   const { lastIncludedIndex = 0, lastIncludedTerm = 0 } = server.snapshot ?? {};
   if (entry.index > lastIncludedIndex) return isSameEntry(entry, findEntry(server, entry.index));

@@ -61,7 +61,7 @@ export class TimeTravel implements TimeControl {
     return this.#isPlaying;
   }
 
-  /** Whether the present events repeat ones that the user has already seen. */
+  /** Whether the run is replaying events that the user has already seen. */
   get isAlreadyShown(): boolean {
     return this.#options.run.isReplaying && !this.isPlaying;
   }

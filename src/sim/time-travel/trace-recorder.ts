@@ -9,7 +9,7 @@ import { TraceServers } from './trace-servers.ts';
 import { TraceTraffic } from './trace-traffic.ts';
 import type { Frame, Occurrence, SafetyProperty, Trace, Violation } from './trace.ts';
 
-/** This is enough for about a minute of heartbeats between five servers. */
+/** The maximum number of frames in a trace, which is enough for about a minute of heartbeats between five servers. */
 export const FRAMES_MAX = 10_000;
 /** Each change of a log copies its list of entries, so a run with long logs keeps fewer frames. */
 const FRAMES_TIMES_ENTRIES_MAX = 10_000_000;
@@ -115,7 +115,8 @@ export class TraceRecorder {
     };
     const hasEvents = received.length + sent.length + frame.occurrences.length > 0;
     if (last !== undefined && !hasEvents && frame.servers === last.servers && frame.links === last.links) {
-      // An arrival gets no frame of its own, since the receiver's turn follows at once. A loss does.
+      // The arrival of a message gets no frame of its own, because the receiver's turn follows at once. The loss of a message
+      // gets one.
       const isArrival =
         cause !== 'act' && nodes.some((node) => node.frames.length > 0 && node.pausedUntilMs <= nowMs);
       const changed = pending.filter((each) => !last.pending.includes(each));

@@ -12,7 +12,10 @@ export class TraceTraffic {
   readonly #host: InProcessHost;
   /** The latest description of every message that is shown. */
   readonly #messages: WeakMap<Envelope, Message> = new WeakMap();
-  /** When each message of the core was sent. The envelope of a duplicate is new, but the message in it is not. */
+  /**
+   * When each Raft message was sent. A duplicate has a new envelope around the same message object, so it keeps the original
+   * time.
+   */
   readonly #sentMs: WeakMap<object, number> = new WeakMap();
   #pending: readonly PendingMessage[] = [];
   /** The ids of the messages that have arrived and wait for a turn of their receiver. */

@@ -1,8 +1,10 @@
 /**
- * A run of a Raft cluster as plain data, in the names of Figure 2 of the paper (Ongaro and Ousterhout, 2014). The page draws only
- * this data, and the safety properties are checked on it, so it may come from our simulator or from any other implementation.
+ * A run of a Raft cluster as plain data, in the names of Figure 2 of the paper (Ongaro and Ousterhout, 2014). The web page draws
+ * only this data, and the safety properties are checked on it, so it may come from our simulator or from any other
+ * implementation.
  *
- * Times are milliseconds of virtual time. Texts may come from a learner or a link, and are never markup.
+ * Times are milliseconds of virtual time. Texts may come from a student's code or a shared URL, and must never be treated as
+ * markup.
  */
 
 /** A log entry. Indexes begin at 1. */
@@ -46,7 +48,7 @@ export interface ServerState {
   readonly trustsLeaderUntilMs?: number | undefined;
   /** Whether the server refuses to vote because its disk may have lost entries. The paper does not consider this case. */
   readonly isAbstaining?: boolean;
-  /** Faults of its disk or clock, such as `slow clock`. */
+  /** The faults of the server's disk or clock, such as `slow clock`. */
   readonly faults: readonly string[];
 }
 
@@ -87,7 +89,7 @@ export interface PendingMessage {
   readonly status: 'inFlight' | 'held' | 'lost';
   /** Selects the message in commands such as `deliver` and `drop`. It is undefined if the user cannot act on the message. */
   readonly selector: string | undefined;
-  /** Whether the receiver would drop it now, because the two servers have not completed their handshake. */
+  /** Whether the receiver would drop the message now, because the two servers have not completed their handshake. */
   readonly lacksHandshake?: boolean;
 }
 

@@ -516,7 +516,7 @@ export class VirtualCluster implements ShownCluster {
 
   #readStatus(id: number): Required<NodeStatus> {
     const response = this.#host.call(id, { kind: 'status' });
-    assert(response.kind === 'status', 'A status call returns a status');
+    assert(response.kind === 'status', 'Expected the result of a status call');
     return response.status;
   }
 

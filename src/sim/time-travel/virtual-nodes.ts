@@ -86,7 +86,7 @@ export class VirtualNodes {
 
   #createMembers(): Members {
     const { clock, clients, shownIndex, logAction } = this.#options;
-    // A change that was under way must not reach into the next run.
+    // A membership change that is still in progress must not affect the next run.
     const guardAgainstRestart = <T>(run: () => T): T => {
       if (this.#members !== members)
         throw new OxideError('closed', 'The run has been replaced: repeat the command');

@@ -237,8 +237,8 @@ export class VirtualRun {
     const options = { ...buildSchedulerOptions(this.#settings), host };
     this.#recorder = undefined;
     if (this.#settings.isTraced !== true) return new Scheduler({ ...options, observer });
-    assert(host instanceof InProcessHost, 'A trace reads the logs and disks of the nodes directly');
-    // The recorder comes first, so that whoever the observer notifies finds the step in the trace.
+    assert(host instanceof InProcessHost, 'A traced run needs an in-process host');
+    // The recorder runs first, so that the step is already in the trace when the observer notifies its listeners.
     const recording: SchedulerObserver = {
       ...observer,
       observed: (id, result) => {

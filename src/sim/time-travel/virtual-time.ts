@@ -65,7 +65,7 @@ export class VirtualTime implements Clock {
   #stepUntilMs = 0;
   #isStepDone = false;
   #hasRunClientCode = false;
-  /** Work outside the run, each with the virtual time that must not be reached before that work is done. */
+  /** Maps each pending task outside the run to a virtual time. The clock must not reach that time before the task is done. */
   readonly #holds: Map<Promise<unknown>, number> = new Map();
   /** The periodic timers, oldest first. */
   readonly #timers: Set<PeriodicTimer> = new Set();
@@ -176,7 +176,8 @@ export class VirtualTime implements Clock {
   /** See `TimeControl.runFor`. */
   async runFor(ms: number, isDone: () => boolean): Promise<boolean> {
     const runsOn = this.#isInstant && this.#motion === 'running';
-    // In an instant run nothing else moves the clock, so a lease that ends at the last moment would stay.
+    // In an instant run, nothing advances the clock after this call. Without the margin, a lease that is due at the last moment
+    // would not expire.
     const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_MS : 0);
     this.#motion = 'toGoal';
     let hasReached = isDone();
@@ -245,7 +246,7 @@ export class VirtualTime implements Clock {
     });
   }
 
-  /** Sends the waiting requests, and runs the events that are due without letting time pass. Returns whether there were any. */
+  /** Sends the waiting requests, and runs the events that are due without letting time pass. Returns whether any event ran. */
   #serve(): boolean {
     this.#advance();
     const scheduler = this.#scheduler;
@@ -321,7 +322,7 @@ export class VirtualTime implements Clock {
       this.nowMs() +
       speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, nowMs - this.#advancedToRealMs);
     this.#advanceTo(Math.min(untilMs, this.#holdMs), sliceEndMs, () => false);
-    // Clients or the end of the slice may have interrupted it. The rest is then due at once.
+    // Client code or the end of the slice may have stopped the clock early. The remaining time is then due at once.
     const restMs = Math.max(0, untilMs - this.nowMs()) / speed;
     this.#advancedToRealMs = nowMs - restMs;
     if (restMs > REST_MS || this.#hasRunClientCode) this.#advanceSoon();
