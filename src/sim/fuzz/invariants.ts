@@ -14,7 +14,7 @@ import type { SentVote, HostResult, Observation } from '../engine/host.ts';
 import { LogHashes, extendHash } from './log-hashes.ts';
 import { fail } from './violation.ts';
 
-/** This is far more indexes than a run has, so that (term, index) fits in one exact number. */
+/** No run has this many entries, so a term and an index can be encoded in one safe integer. */
 const INDEXES = 2 ** 32;
 
 type Up = Extract<HostResult, { readonly kind: 'up' }>;
@@ -397,7 +397,7 @@ function isStillLeader(before: RaftStatus, now: RaftStatus): boolean {
   return before.role === 'leader' && now.role === 'leader' && before.term === now.term;
 }
 
-/** Whether there is nothing to check. This is the usual case, so the test must be fast. */
+/** Whether the node's state is the same as at the last observation. This is the usual case, so the comparison must be fast. */
 function isUnchanged(last: Observation, seen: Observation): boolean {
   const a = last.raft;
   const b = seen.raft;

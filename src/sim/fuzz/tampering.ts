@@ -56,7 +56,7 @@ export function corruptDeposedLeader(run: RunState): void {
     nemesis.disks.injectors.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot',
   );
   scheduler.start(id);
-  // A node that does not know how far its log went abstains until the next term, but it must catch up all the same.
+  // A node that does not know where its log ended abstains from elections until the next term, but it must still catch up.
   const { commit } = observeLeader(run).raft;
   const hasCaughtUp = (): boolean => (scheduler.node(id).observation?.raft.applied ?? 0) >= commit;
   if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp))

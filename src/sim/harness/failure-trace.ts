@@ -33,7 +33,7 @@ export class FailureTrace {
     const lines: string[] = [];
     let again = 0;
     for (const { atMs, who, text } of sortByStoreOrder(this.#events)) {
-      // After a fault a repetition may matter.
+      // Events that repeat after a fault are shown again, because they may explain the failure.
       if (who === 'fault') recent.clear();
       const last = recent.get(who) ?? [];
       recent.set(who, [...last.slice(1 - LOOP_LINES_MAX), text]);

@@ -39,7 +39,10 @@ export class Ids {
   }
 }
 
-/** The group matches what is certainly random: padded base64, and names of temporary files. The rest matches any long word. */
+/**
+ * The capturing group matches text that is certainly random: padded base64, and names of temporary files. The other alternative
+ * matches any long word.
+ */
 const WORD = /([\w+/-]{10,99}={1,2}|(?<=[/\\](?:tmp|[Tt]emp|T)[/\\]+)[\w.-]+)|[\w-]{8,}/g;
 /** Typical ids of nanoid and base64url. */
 const MIXED = /^(?=.*[a-z])(?=.*[A-Z]).{20}/;

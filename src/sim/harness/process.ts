@@ -17,7 +17,7 @@ const CLOCK_OFF_MS_MAX = 5000;
 const READINGS_MAX = 2000;
 const READING_MS = 0.01;
 
-/** This is the limit on Linux. */
+/** The highest process id on Linux. */
 const PID_MAX = 4_194_304;
 
 /** Receives the events of a process. */

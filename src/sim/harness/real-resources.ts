@@ -65,7 +65,7 @@ export class RealResources {
       if (resource instanceof AsyncResource) return;
       // Node.js uses such timers itself.
       if (type === 'Timeout' && !holdsProcess(resource)) return;
-      // Work that Node.js does later for a call has no line of its own.
+      // Work that Node.js starts later on behalf of a call has no user code on its stack, so it inherits the line of that call.
       const line = findCallingLine() ?? this.#lines.get(executionAsyncId());
       if (line !== undefined) this.#lines.set(id, line);
       if (INNER.test(type)) return;

@@ -58,7 +58,10 @@ export interface RunResult {
 
 /** The default number of nodes in the store. */
 export const NODES = 3;
-/** The number of nodes if none of them gets a fault. Clients get the same responses from one node, in half the time. */
+/**
+ * The number of nodes in a run without node faults. A single node gives clients the same responses, and takes half the time to
+ * simulate.
+ */
 export const NODES_WITHOUT_FAULTS = 1;
 /** More virtual time than any test needs. A longer run could not be replayed. */
 const RUN_MS_MAX = 86_400_000;

@@ -17,7 +17,7 @@ const QUIESCE_AFTER_MS = 1;
  * Processes start when the store has had a leader for a while, as in production. A new leader logs the lease clock more often.
  */
 const WARM_UP_MS = 5000;
-/** This is less than the time between any two events. */
+/** A duration that is shorter than the time between any two events. */
 const EPSILON_MS = 1e-6;
 
 /** The store has no `close` method. It stops when its `time` is closed. */

@@ -74,7 +74,7 @@ export interface RecordedRequest {
 interface KeyHistory {
   /** The operations that have ended, in the order of their ends. */
   ended: Operation[];
-  /** Beyond this number, old operations are dropped. */
+  /** When more operations than this have ended, the old ones are dropped. */
   endedMax: number;
   readonly pending: Set<Operation>;
   /** Whether writes that may still take effect were dropped. */

@@ -241,10 +241,10 @@ export class Demand {
 
   /**
    * Whether an uncertain move can make a remaining one possible. If not, it can be left out of every order: take an order that
-   * contains it, and remove it. Only the keys that it wrote then have other values, and only up to the next write of the same key. No move
-   * in between needs its values or depends on them (`looks`), and none needs the key to have another value than now (`avoids`), so all
-   * certain moves read the same as before. A swap without a response may now succeed where it did not. But each step depends on its own key
-   * alone, so the difference is limited to that key and ends with the same write.
+   * contains it, and remove it. Only the keys that it wrote then have other values, and only up to the next write of the same
+   * key. No move in between needs its values or depends on them, and none needs the key to have another value than now, so all
+   * certain moves read the same as before. A swap without a response may now succeed where it did not. But each step depends on
+   * its own key alone, so the difference is limited to that key and ends with the same write.
    */
   isUseful(instructions: readonly Instruction[]): boolean {
     return instructions.some(

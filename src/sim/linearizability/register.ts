@@ -1,11 +1,11 @@
 /**
- * The fast check for one key that was only set and read, each value set once: no search, O(n log n) (Gibbons and Korach,
- * "Testing Shared Memories", 1997).
+ * The fast check for one key that was only set and read, where each value was set once. It needs no search, and takes O(n log n)
+ * time (Gibbons and Korach, "Testing Shared Memories", 1997).
  *
- * A write and the reads that saw it form a "cluster" (not one of nodes). Let f be the earliest end and s the latest start in it.
- * If f < s, the key certainly had this value during the interval [f, s]. Otherwise the cluster fits anywhere within [s, f]. An
- * unread write with an unknown outcome has an infinite f, and conflicts with nothing. The history is linearizable if and only if
- * no two intervals [f, s] overlap, and none contains the [s, f] of another cluster.
+ * A write and the reads that saw it form a group, which the paper calls a cluster. Let f be the earliest end and s the latest
+ * start in a group. If f < s, the key certainly had this value during the interval [f, s]. Otherwise the group fits anywhere
+ * within [s, f]. An unread write with an unknown outcome has an infinite f, and conflicts with nothing. The history is
+ * linearizable if and only if no two intervals [f, s] overlap, and none contains the [s, f] of another group.
  */
 import { at } from '../../lib/assert.ts';
 import { type Move, type Moves, UNKNOWN } from './moves.ts';
@@ -65,7 +65,7 @@ function join(cluster: Cluster, index: number, { start, end }: Move, moves: read
   });
 }
 
-/** Finds two clusters that exclude each other, and returns their members. */
+/** Finds two groups that exclude each other, and returns their members. */
 function findConflict(clusters: readonly Cluster[]): readonly number[] | undefined {
   const certain = clusters.filter(({ firstEnd, lastStart }) => firstEnd < lastStart);
   certain.sort((a, b) => a.firstEnd - b.firstEnd);

@@ -1,6 +1,6 @@
 /** A counter of the events of a run, which can be rewound together with the run. */
 
-/** Times are kept for this many of the latest events, about as many as a run keeps requests. */
+/** The times of this many of the latest events are kept. A recorded run keeps about the same number of requests. */
 const TIMES_MAX = 100_000;
 
 export class RewindableCounter {

@@ -203,7 +203,10 @@ class Search {
     return false;
   }
 
-  /** An observer that is not placed yet is impossible now, unless it can determine the unknown initial value of a key. */
+  /**
+   * Whether a move is worth trying. A read-only move that is not placed yet is impossible now, unless it can determine the
+   * unknown initial value of a key.
+   */
   #isCandidate({ isReadOnly, instructions }: Move): boolean {
     return !isReadOnly || instructions.some(({ key }) => this.#held[key] === UNKNOWN);
   }

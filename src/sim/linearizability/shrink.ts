@@ -20,7 +20,7 @@ export interface Suspect {
  * The maximum number of operations checked and moves tried, in all checks together. Beyond it, the result is not shrunk further.
  */
 const WORK_MAX = 3_000_000;
-/** A check may take this many steps, or twice as many as the first one. Beyond that it counts as "no violation". */
+/** A check may take this many steps, or twice as many as the first check. A check that needs more counts as "no violation". */
 const CHECK_STEPS = 10_000;
 
 /** Operations that are not linearizable. */
@@ -87,7 +87,7 @@ class Shrinker {
     return this.#accept(this.suspects.filter(({ weaker }) => culprits.has(weaker)));
   }
 
-  /** Finds the first end up to which there is no order, and drops the operations after it. */
+  /** Finds the shortest prefix of the history that is not linearizable, and drops the operations after it. */
   #cutEnd(): void {
     const ends = this.suspects.flatMap(({ weaker }) => (weaker.outcome === 'ok' ? [getEnd(weaker)] : []));
     ends.sort(compareTimes);
@@ -103,13 +103,13 @@ class Shrinker {
   }
 
   /**
-   * Finds the last start from which on there is no order for any initial values, and drops the operations that ended before it. All of them
-   * came before all that started later, so the keys had some state when the last of them had ended. Operations that were pending then may
-   * have happened before that, so they become optional.
+   * Finds the shortest suffix of the history that is not linearizable for any initial values, and drops the operations that ended
+   * before it. The dropped operations precede all that start in the suffix, so they only determine the initial values. Operations
+   * that were pending when the suffix began may have taken effect before it, so they become optional.
    */
   #cutBeginning(): void {
     const starts = this.suspects.map(({ weaker }) => weaker.start).toSorted(compareTimes);
-    // Short suffixes are fast to check, so the length is doubled until there is no order, and then bisected.
+    // Short suffixes are fast to check, so the length is doubled until the suffix is not linearizable, and then bisected.
     let length = 1;
     while (length < starts.length && !this.#isViolationSince(starts, length)) length *= 2;
     let low = Math.floor(length / 2);
@@ -125,12 +125,15 @@ class Shrinker {
     this.#accept(cut);
   }
 
-  /** Whether there is no order of the operations since the last `length` starts. */
+  /** Whether the suffix that begins with the last `length` operations is not linearizable. */
   #isViolationSince(starts: readonly bigint[], length: number): boolean {
     return this.#isViolation(takeSuffix(this.suspects, at(starts, starts.length - length)), 'unknown');
   }
 
-  /** Weakens ever smaller parts of the list, and keeps what still has no order (Zeller's delta debugging). */
+  /**
+   * Weakens ever smaller parts of the list, and keeps each change after which the history is still not linearizable (Zeller's
+   * delta debugging).
+   */
   #weakenInParts<T>(
     list: () => readonly T[],
     weaken: (suspect: Suspect, chosen: ReadonlySet<T>) => Suspect,

@@ -37,7 +37,7 @@ function createChecker(...exchanges: readonly (readonly [Request, Reply])[]): Re
   return judge;
 }
 
-describe('one response', () => {
+describe('the invariant "one response"', () => {
   test('detects a second response', () => {
     const judge = createChecker([set(), createPutReply(1)]);
     expectViolation('one response', () => judge.replied(1, createPutReply(1)));
@@ -57,14 +57,14 @@ describe('one response', () => {
   });
 });
 
-describe('classified errors', () => {
+describe('the invariant "classified errors"', () => {
   test('detects an unknown error code', () => {
     const reply: Reply = JSON.parse('{"kind":"error","code":"EIO","message":"i/o error"}');
     expectViolation('classified errors', () => createChecker([set(), reply]));
   });
 });
 
-describe('exactly once', () => {
+describe('the invariant "exactly once"', () => {
   test('requires the same response to a retried command', () => {
     createChecker([set([1, 1]), createPutReply(5)], [set([1, 1]), createPutReply(5)]);
     expectViolation('exactly once', () =>

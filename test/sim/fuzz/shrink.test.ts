@@ -67,7 +67,7 @@ describe('shrink()', () => {
     expect(shrunkScript([3, 30], [5])).toEqual([3, 30]);
   });
 
-  it('returns the best result so far at its limit', () => {
+  it('returns the best result so far when it reaches the limit on runs', () => {
     const run = system([3, 30]);
     const { failure } = run({ seed: 1 });
     if (failure === undefined) throw new Error('the whole script fails');

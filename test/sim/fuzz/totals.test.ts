@@ -20,7 +20,7 @@ function result(seed: number, invariant?: string): RunResult {
   return { report, failure };
 }
 
-describe('add()', () => {
+describe('addTotals()', () => {
   it('gives the same sum in any order and grouping', () => {
     const [a, b, c] = [
       createTotals(result(1), false),

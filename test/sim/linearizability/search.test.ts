@@ -26,7 +26,7 @@ describe('checkHistory() within limits', () => {
     ].join('\n'),
   );
 
-  test('returns undecided at the step limit, deterministically', () => {
+  test('returns `undecided` at the step limit, deterministically', () => {
     const easy = script('1 set e a 0-1');
     const verdict = checkHistory([...hard, ...easy], { stepsMax: 50_000 });
     expect(verdict).toMatchObject({ kind: 'undecided', keys: ['k'] });

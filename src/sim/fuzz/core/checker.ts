@@ -14,7 +14,7 @@ import { type ModelSnapshot, hashAfter, decodeProposalId } from './model-log.ts'
 import type { Replica } from './replica.ts';
 import { fail } from '../violation.ts';
 
-/** This is more entries than any run has, so that a position fits in one small integer. */
+/** No run has this many entries, so a term and an index can be encoded in one small integer. */
 const INDEX_LIMIT = 16_384;
 
 /** A log up to an index, with the term in which it was observed. */

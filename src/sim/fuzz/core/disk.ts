@@ -35,8 +35,8 @@ export class ModelDisk {
 
   /**
    * @param config the initial configuration of the cluster
-   * @param before the end of the committed log, if this disk replaces a lost one. The node lacks that log until it is added
-   * again.
+   * @param before the end of the committed log, if this disk replaces a lost one. The node lacks the committed entries until it
+   * rejoins the cluster.
    */
   constructor(config: Config, before?: { readonly index: LogIndex; readonly hash: number }) {
     this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };

@@ -19,8 +19,8 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', InjectF
     return `fill the disks of ${formatNodes(nodes)} for ${Math.round(forMs)} ms`;
   },
   /**
-   * In one turn, a node receives entries that replace others on its disk, and a snapshot that ends among them. A leader sends both when it
-   * commits and compacts them at the wrong moment.
+   * In one turn, a node receives entries that replace others on its disk, and a snapshot that ends at one of the new entries. A
+   * leader sends both if it commits and compacts those entries just after sending them.
    */
   'early snapshot': (fault) => {
     const { cluster } = fault;

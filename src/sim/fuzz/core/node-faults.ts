@@ -7,7 +7,7 @@ import type { Replica } from './replica.ts';
 import { type InjectFault, type FaultContext, formatNodes } from './fault-context.ts';
 import type { Watcher } from './observers.ts';
 
-/** After such a fast restart the term is usually unchanged. */
+/** A node that restarts within this time usually finds the term unchanged. */
 const FAST_RESTART_MS = 20;
 
 type Trigger = (node: Replica, what: Message | Event) => boolean;

@@ -1,6 +1,6 @@
 /**
- * The real log of a replica (node/log-store.ts) on a simulated disk, which may be full, and whose power may be cut within any call.
- * A checkpoint is only a position here, and durable at once.
+ * The real log of a replica (node/log-store.ts) on a simulated disk, which may be full, and whose power may be cut within any
+ * call. Here a checkpoint consists only of a log position, and is durable at once.
  */
 import { assert } from '../../../lib/assert.ts';
 import { StorageError } from '../../../lib/errors.ts';

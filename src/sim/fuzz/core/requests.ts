@@ -96,7 +96,7 @@ export class RequestTracker {
       );
   }
 
-  /** Records that any leader has committed a proposal. */
+  /** Records that a proposal was committed, by whichever leader. */
   committed(id: number, index: LogIndex): void {
     assert(id >= 1 && id <= this.#all.length, 'An unknown proposal is committed');
     const request = this.get(id);

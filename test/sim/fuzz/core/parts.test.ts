@@ -128,7 +128,7 @@ describe('Replica', () => {
   });
 });
 
-describe('Requests', () => {
+describe('RequestTracker', () => {
   it('detects a read that misses entries committed before it began', () => {
     const requests = new RequestTracker();
     const { id } = requests.begin('read', 1, 7);
