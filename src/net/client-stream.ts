@@ -1,6 +1,7 @@
 /**
  * The private protocol between clients and nodes in different processes. Each connection carries one bidirectional streaming gRPC
- * call, `Clients.NativeTestCall`. The client sends the name of its cluster in a header, and a node of another cluster rejects the call.
+ * call, `/oxide_kv.Clients/Talk`. The client sends the name of its cluster in a header, and a node of another cluster rejects the
+ * call.
  */
 import { isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from './http2/frames.ts';

@@ -46,7 +46,7 @@ async function removeStaleSocket(path: string): Promise<void> {
   if (code === 'ECONNREFUSED' && lstatSync(path).isSocket()) rmSync(path);
 }
 
-/** A port that is kept for a server that starts later. It does not keep the process alive. */
+/** A port that is reserved for a server that starts later. The reservation does not keep the process alive. */
 export interface Reservation {
   readonly port: number;
   release(): void;

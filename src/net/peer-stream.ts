@@ -1,6 +1,6 @@
 /**
- * The protocol between two nodes. Each connection carries one bidirectional streaming gRPC call, `Peers.NativeTestCall`. Each side
- * identifies itself in a handshake header, which holds its protocol number, its node id, a random id of its process, and its
+ * The protocol between two nodes. Each connection carries one bidirectional streaming gRPC call, `/oxide_kv.Peers/Talk`. Each
+ * side identifies itself in a handshake header, which holds its protocol number, its node id, a random id of its process, and its
  * version. `oxide-kv proto` prints the messages for programs in other languages.
  */
 import type { Duplex } from 'node:stream';

@@ -3,7 +3,9 @@ import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { CommandSession } from '../kv/command.ts';
 
-/** Ids from this one up belong to the sessions of nodes (node/proxy-session.ts), and lower ids to the sessions of clients. */
+/**
+ * Ids at or above this value belong to the sessions of nodes (node/proxy-session.ts), and lower ids to the sessions of clients.
+ */
 export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 
 /** The ids of clients have at most 14 digits, because Lua's JSON encoder rounds longer numbers. */

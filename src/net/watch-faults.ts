@@ -42,9 +42,9 @@ export class WatchFaults {
   }
 
   /**
-   * `disconnect` ends all watches with `unavailable`, after which clients resume them. `hold` keeps changes from all watches, also
-   * from later ones, until `release`. A held watch is like one that has fallen behind in etcd: if the revision that it needs next
-   * is below `compactedRevision` at the release, it ends with the compaction error.
+   * `disconnect` ends all watches with `unavailable`, after which clients resume them. `hold` withholds changes from all watches,
+   * including those opened later, until `release`. A held watch is like one that has fallen behind in etcd: if the revision that
+   * it needs next is below `compactedRevision` at the release, it ends with the compaction error.
    */
   inject(fault: WatchFault, compactedRevision: number): void {
     if (fault !== 'disconnect') this.#isHolding = fault === 'hold';

@@ -61,7 +61,7 @@ export function* encodeBoltFile(buckets: readonly BoltBucket[]): Generator<BoltP
   const root = yield* writeBuckets(plan, buckets);
   const pages = new PageWriter({ root, pageCount: plan.next });
   const found = yield* writeBuckets(pages, buckets);
-  assert(found === root && pages.next === plan.next, 'The same rows give the same pages');
+  assert(found === root && pages.next === plan.next, 'Expected both passes to produce the same pages');
   yield pages.take();
 }
 

@@ -36,7 +36,7 @@ export class CheckpointSteps implements CheckpointWriter {
     try {
       while (!this.advance());
     } catch (error) {
-      assert(this.#failure?.error === error, 'A checkpoint remembers why it failed');
+      assert(this.#failure?.error === error, 'Expected the failure to be recorded');
     }
   }
 

@@ -94,7 +94,7 @@ export interface CheckpointStore {
   readonly engine: VersionEngine;
   /** The newest durable checkpoint; undefined when there is none. */
   readonly newest: Checkpoint | undefined;
-  /** Whether opening the store dropped bytes that failed their checksum and may have referred to a newer checkpoint. */
+  /** Whether opening the store dropped bytes that failed their checksum. Those bytes may have referred to a newer checkpoint. */
   readonly mayHaveLostNewer?: boolean;
   /** Whether the engine holds so much in memory that a checkpoint is due. It is always false for the in-memory engine. */
   readonly isDue: boolean;

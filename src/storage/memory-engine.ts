@@ -194,7 +194,7 @@ export class MemoryEngine implements VersionEngine {
       this.#lastSub = sub;
     }
     if (linked === undefined) return;
-    assert(!this.#newest.has(linked.key), 'A key comes once');
+    assert(!this.#newest.has(linked.key), 'The versions of a key must be adjacent');
     this.#newest.set(linked.key, linked);
     this.#keys.insert(linked.key);
   }

@@ -67,9 +67,9 @@ export class MemoryStore implements CheckpointStore {
   }
 
   openSource(): SnapshotSource {
-    assert(this.newest !== undefined, 'There is a checkpoint to send');
+    assert(this.newest !== undefined, 'Expected a checkpoint to send');
     const file = this.#snapshots.open(this.newest.meta.index);
-    assert(file !== undefined, 'The newest checkpoint is on disk');
+    assert(file !== undefined, 'Expected the newest checkpoint on disk');
     return file;
   }
 
@@ -78,8 +78,8 @@ export class MemoryStore implements CheckpointStore {
   }
 
   install(incoming: IncomingCheckpoint): Checkpoint {
-    assert(this.#writing === undefined, 'No checkpoint is written while another is installed');
-    assert(incoming instanceof IncomingSnapshot, 'An installed checkpoint was received here');
+    assert(this.#writing === undefined, 'Cannot install a checkpoint while writing one');
+    assert(incoming instanceof IncomingSnapshot, 'Expected a checkpoint that this store received');
     assert(incoming.identity.index > (this.newest?.meta.index ?? -1), 'Checkpoints only go forward');
     const file = this.#snapshots.install(incoming);
     try {

@@ -66,7 +66,7 @@ export function* encodeSnapshot(
   let crc = 0;
   let count = state.length;
   let text = `${JSON.stringify({ format: SNAPSHOT_FORMAT, stateLines: state.length, ...meta })}\n`;
-  assert(Buffer.byteLength(text) < SNAPSHOT_SLICE_BYTES, 'A snapshot header fits into the first slice');
+  assert(Buffer.byteLength(text) < SNAPSHOT_SLICE_BYTES, 'The snapshot header must fit in one slice');
   const takeChunk = (): Uint8Array => {
     const chunk = Buffer.from(text);
     text = '';
@@ -74,8 +74,8 @@ export function* encodeSnapshot(
     return chunk;
   };
   for (const line of state) {
-    assert(!line.includes('\n'), 'A snapshot line holds no line break');
-    assert(!/\p{Surrogate}/u.test(line), 'A snapshot line is well-formed text');
+    assert(!line.includes('\n'), 'A snapshot line must not contain a line break');
+    assert(!/\p{Surrogate}/u.test(line), 'A snapshot line must be well-formed text');
     text += `${line}\n`;
     if (text.length >= SNAPSHOT_SLICE_BYTES) yield takeChunk();
   }
@@ -143,23 +143,23 @@ export class SnapshotFile {
 
   /** The checksum of the whole file. This getter and the members below it require a verified file. */
   get crc32(): number {
-    assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
+    assert(this.#verdict.kind === 'whole', 'Expected a verified snapshot');
     return at(this.#checksums, this.#checksums.length - 1);
   }
 
   /** The fields of the header. Readers must validate those other than `index` and `term`. */
   get meta(): SnapshotFields {
-    assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
+    assert(this.#verdict.kind === 'whole', 'Expected a verified snapshot');
     const { format: _, stateLines: _lines, ...meta } = defined(this.#header, 'header of a verified snapshot');
-    assert(hasPosition(meta), 'A verified snapshot has a position');
+    assert(hasPosition(meta), 'Expected an index and a term in the header');
     return meta;
   }
 
   /** The number of state lines. The lines after them are versions. */
   get stateLines(): number {
-    assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
+    assert(this.#verdict.kind === 'whole', 'Expected a verified snapshot');
     const stateLines = this.#header?.['stateLines'];
-    assert(isNatural(stateLines), 'A verified snapshot says how many lines are state');
+    assert(isNatural(stateLines), 'Expected stateLines in the header');
     return stateLines;
   }
 
@@ -169,7 +169,7 @@ export class SnapshotFile {
    * @throws DiskDamageError if the bytes have changed since they were verified
    */
   read(offset: number): Uint8Array {
-    assert(this.#verdict.kind === 'whole', 'Only a verified snapshot is used');
+    assert(this.#verdict.kind === 'whole', 'Expected a verified snapshot');
     assert(offset >= 0 && offset < this.totalBytes, 'Offset past the end of a snapshot');
     const slice = Math.floor(offset / SNAPSHOT_SLICE_BYTES);
     const start = slice * SNAPSHOT_SLICE_BYTES;

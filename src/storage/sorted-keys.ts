@@ -27,7 +27,7 @@ export class SortedKeys {
     // Keys often arrive in ascending order. In that case a split leaves the left chunk full instead of halving it.
     const isLast = c === this.#chunks.length - 1;
     const i = isLast && at(chunk, chunk.length - 1) < key ? chunk.length : lowerBound(chunk, key);
-    assert(chunk[i] !== key, 'A key is listed once');
+    assert(chunk[i] !== key, 'The key is already in the set');
     const isAppending = isLast && i === chunk.length;
     if (i === chunk.length) chunk.push(key);
     else chunk.splice(i, 0, key);
@@ -41,7 +41,7 @@ export class SortedKeys {
     const c = this.#findChunk(key);
     const chunk = at(this.#chunks, c);
     const i = lowerBound(chunk, key);
-    assert(chunk[i] === key, 'A key to remove is listed');
+    assert(chunk[i] === key, 'The key is not in the set');
     chunk.splice(i, 1);
     if (chunk.length === 0) {
       this.#chunks.splice(c, 1);

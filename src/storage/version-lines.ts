@@ -32,7 +32,7 @@ export function formatVersion({ key, value, revision, sub, created, version, lea
 }
 
 /**
- * Reads the lines of a checkpoint. It pushes the first `stateLines` lines to `reason`, and yields the rest as versions.
+ * Reads the lines of a checkpoint. It pushes the first `stateLines` lines to `state`, and yields the rest as versions.
  *
  * @throws CorruptionError if a line is invalid or out of order
  */

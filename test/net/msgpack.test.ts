@@ -117,14 +117,14 @@ function packNestedTransaction(depth: number): Uint8Array {
   return pack([[9, 1, [3, txn, null]]]);
 }
 
-test('transactions may be nested only as deep as their declaration allows', () => {
+test('transactions may be nested only as deep as the schema allows', () => {
   expect(unpackFrame(packNestedTransaction(100))).toHaveLength(1);
   expect(unpackFrame(packNestedTransaction(200))).toBeUndefined();
 });
 
 test.each<[string, unknown]>([
   ['a value that is not bytes', [[7, 1, 2, 3]]],
-  ['the binary form', ENVELOPES.encode([ACK])],
+  ['the encoding of codec.ts', ENVELOPES.encode([ACK])],
   ['an unknown kind', pack([[11, 1, 2, 3]])],
   ['one bad message among good ones', pack([[7, 1, 2, 3], [7]])],
   ['a map', pack([{ 0: 7, 1: 1, 2: 2, 3: 3, length: 4 }])],

@@ -58,7 +58,7 @@ export class Http2Connection {
   /** The open streams, keyed by half their identifier. All identifiers are odd, since only clients open streams. */
   readonly #streams: InFlight<Http2Stream> = new InFlight();
   #lastId = -1;
-  /** No new streams are accepted from `finishing` on, and nothing is read in the state `over`. */
+  /** No new streams are accepted in the states `finishing` and `over`, and nothing is read in the state `over`. */
   #state: 'preface' | 'settings' | 'open' | 'finishing' | 'over';
   readonly #fields = new FieldReader();
   /** A field block that awaits CONTINUATION frames. */

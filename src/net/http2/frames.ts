@@ -41,7 +41,7 @@ export class Http2Error extends Error {
   }
 }
 
-/** Throws an {@link Http2Error} unless `condition`, which tells whether the peer has followed a rule of the protocol. */
+/** Throws an {@link Http2Error} if `condition` is false, which means that the peer has violated the protocol. */
 export function checkProtocol(condition: boolean, code: number, message: string): asserts condition {
   if (!condition) throw new Http2Error(code, message);
 }

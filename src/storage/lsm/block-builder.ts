@@ -81,7 +81,7 @@ export class BlockBuilder {
    * @returns a view that the next {@link add} overwrites
    */
   seal(kind: BlockKind, offset: number): Uint8Array {
-    assert(this.#length > 0, 'A block has at least one entry');
+    assert(this.#length > 0, 'Cannot seal an empty block');
     const total = this.bytes;
     this.#ensureCapacity(total);
     for (const restart of this.#restarts) {

@@ -35,7 +35,7 @@ export class BlockCache {
   readonly #clock: CachedBlock[] = [];
   #hand = 0;
 
-  /** @param bytesMax the limit for all blocks, including their overhead. With 0, nothing is cached. */
+  /** @param bytesMax the limit for all blocks, including their overhead. A limit of 0 disables the cache. */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
@@ -91,7 +91,7 @@ export class BlockCache {
 
   /** Evicts one block, and returns its buffer if that can be reused. */
   #evict(): Uint8Array | undefined {
-    assert(this.#clock.length > 0, 'An empty cache is over its budget');
+    assert(this.#clock.length > 0, 'Cannot evict from an empty cache');
     for (;;) {
       if (this.#hand >= this.#clock.length) this.#hand = 0;
       const entry = at(this.#clock, this.#hand);
@@ -125,7 +125,7 @@ export class CacheSlots {
 
   /** Caches a block, if it fits. `memory` is the result of {@link BlockCache.allocate}. */
   set(ordinal: number, block: Block, memory: Uint8Array | undefined): void {
-    assert(this.#entries[ordinal] === undefined, 'A block is read once');
+    assert(this.#entries[ordinal] === undefined, 'The block is already cached');
     while (this.#entries.length <= ordinal) this.#entries.push(undefined);
     this.#entries[ordinal] = this.#cache.insert(this, ordinal, block, memory);
   }

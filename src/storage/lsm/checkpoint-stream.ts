@@ -3,7 +3,7 @@
  *
  *   offset  size  field
  *   0       8     "OXIDECKP"
- *   8       4     format, u32 little-endian (so are all)
+ *   8       4     format, u32; all integers are little-endian
  *   12      4     length n of the JSON
  *   16      4     CRC-32 of the 16 bytes before and of the JSON
  *   20      n     JSON: position, size and checksum of the state file, tables with their levels
@@ -60,7 +60,7 @@ export type HeaderRejection = Extract<VerifyResult, { readonly kind: 'damaged' |
 /** Builds and encodes the header for the checkpoint of a tree. */
 export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; readonly bytes: Uint8Array } {
   const { checkpoint, levels } = tree;
-  assert(checkpoint !== undefined, 'Only a checkpoint is sent');
+  assert(checkpoint !== undefined, 'Expected the tree to have a checkpoint');
   const { index, term } = checkpoint;
   const state = { bytes: checkpoint.bytes, crc32: checkpoint.crc32 };
   const header = { index, term, state, tables: [...allTables(levels)] };
@@ -90,7 +90,7 @@ export function computeStreamChecksum(headerBytes: Uint8Array, files: readonly S
 
 /** Reads the length of the JSON from the fixed part of the header. Returns 0 if the length is out of range. */
 export function readJsonLength(prefix: Uint8Array, totalBytes: number): number {
-  assert(prefix.length === PREFIX_BYTES, 'The fixed part has arrived');
+  assert(prefix.length === PREFIX_BYTES, 'Expected the complete fixed part of the header');
   const bytes = new DataView(prefix.buffer, prefix.byteOffset, PREFIX_BYTES).getUint32(12, true);
   return bytes <= Math.min(STREAM_HEADER_BYTES_MAX, totalBytes - PREFIX_BYTES) ? bytes : 0;
 }

@@ -1,6 +1,6 @@
 /**
- * Writes a checkpoint: the memtable becomes a table of level 0, and the state a file of its own. One edit of the manifest names
- * both, which makes the checkpoint atomic.
+ * Writes a checkpoint. The memtable becomes a table of level 0, and the rest of the state machine goes into a state file. One
+ * edit of the manifest adds both files, which makes the checkpoint atomic.
  */
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import type { Checkpoint } from '../checkpoint.ts';

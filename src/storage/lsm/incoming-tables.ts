@@ -77,7 +77,7 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 
   write(offset: number, bytes: Uint8Array): void {
-    assert(!this.#isDone, 'A closed checkpoint receives no bytes');
+    assert(!this.#isDone, 'Cannot write to a closed checkpoint');
     let added = sliceNewBytes(this, offset, bytes);
     if (added.length > 0 && this.#files === undefined) added = this.#writeHeader(added);
     while (added.length > 0) added = this.#writeFile(added);
@@ -110,7 +110,7 @@ export class IncomingTables implements IncomingCheckpoint {
    */
   take(): VerifiedTables {
     const isReady = this.#isTaken || !this.#isDone;
-    assert(isReady && this.#verdict.kind === 'whole', 'Only a whole checkpoint is installed');
+    assert(isReady && this.#verdict.kind === 'whole', 'Cannot install an unverified checkpoint');
     this.#isTaken = true;
     const files = defined(this.#files, 'the header of a whole checkpoint');
     this.close();
@@ -201,7 +201,7 @@ export class IncomingTables implements IncomingCheckpoint {
 
   #beginFile(): OutputFile {
     const { fs, directory } = this.#tree;
-    const files = defined(this.#files, 'the header of what is written');
+    const files = defined(this.#files, 'the header of the incoming checkpoint');
     const path = at(listIncomingPaths(directory, files), this.#completeFiles);
     removeQuietly(fs, path);
     const bytesMax = at(listStreamFiles(files.header), this.#completeFiles).bytes;

@@ -125,7 +125,7 @@ export function sumTableBytes(tables: readonly LevelTable[]): number {
 
 /** Returns the size limit of a level. The deepest level has no limit. */
 export function computeLevelLimit(level: number, options: LsmOptions): number {
-  assert(level >= 1 && level < LEVELS_MAX, 'Only the sorted levels have a size');
+  assert(level >= 1 && level < LEVELS_MAX, 'Expected a sorted level');
   return level === LEVELS_MAX - 1 ? Infinity : options.level1Bytes * options.levelFactor ** (level - 1);
 }
 

@@ -4,7 +4,7 @@
  * contents of the memtable are applied again from the Raft log.
  *
  * A read starts with the newest versions: memtable, memtables being flushed, level 0 from the newest table to the oldest, then one table
- * of each level. The first result is the answer.
+ * of each level. The first version found is returned.
  */
 import { assert, at } from '../../lib/assert.ts';
 import { ALL_KEYS, type KeyRange } from '../../lib/key-range.ts';
@@ -23,7 +23,10 @@ import type { Compactor, Run } from './table-format.ts';
 import type { Tree } from './tree.ts';
 import type { TreeState } from './tree-state.ts';
 
-/** Writes are throttled once the memtable reaches the first of these multiples of its size limit, and rejected at the second. */
+/**
+ * Writes are throttled once the memtable reaches `MEMTABLE_FACTOR_SLOW` times its size limit, and rejected at
+ * `MEMTABLE_FACTOR_MAX` times that limit.
+ */
 const MEMTABLE_FACTOR_SLOW = 1.5;
 const MEMTABLE_FACTOR_MAX = 2;
 
@@ -133,15 +136,14 @@ export class LsmEngine implements VersionEngine {
   }
 
   /**
-   * The compaction takes effect with the next durable checkpoint. Until then, a restart may replay entries that read the old
-   * history.
+   * Old revisions are dropped only after the next durable checkpoint. Until then, a restart may replay entries that read them.
    */
   compact(revision: number): void {
     this.#horizon = Math.max(this.#horizon, revision);
   }
 
   work(): boolean {
-    assert(!this.#isClosed && !this.#isSuspended, 'The engine is open, and not being replaced');
+    assert(!this.#isClosed && !this.#isSuspended, 'The engine is closed or suspended');
     return this.#compactions.work();
   }
 
@@ -175,7 +177,7 @@ export class LsmEngine implements VersionEngine {
 
   /** Stops compactions and writes nothing until {@link restart}, because the tree is about to be replaced. */
   suspend(): void {
-    assert(this.#flush === undefined, 'No checkpoint is written while another is installed');
+    assert(this.#flush === undefined, 'Cannot install a checkpoint while writing one');
     this.#isSuspended = true;
     this.#compactions.stop();
   }
@@ -243,8 +245,8 @@ export class LsmEngine implements VersionEngine {
 }
 
 /**
- * Maps `value` to a back-pressure from 0 at `none` to 100 at `all`, and returns 100 only from `all` on. The curve is quadratic,
- * so it rises slowly at first and steeply at the end.
+ * Maps `value` to a back-pressure between 0 and 100. The result is 0 up to the low threshold, and 100 only at or above the high
+ * threshold. The curve is quadratic, so it rises slowly at first and steeply at the end.
  */
 function computePressure(value: number, none: number, all: number): number {
   const part = Math.min(1, Math.max(0, (value - none) / (all - none)));

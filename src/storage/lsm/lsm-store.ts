@@ -85,7 +85,7 @@ export class LsmStore implements CheckpointStore {
   }
 
   openSource(): TablesSource {
-    assert(this.newest !== undefined, 'There is a checkpoint to send');
+    assert(this.newest !== undefined, 'Expected a checkpoint to send');
     return new TablesSource(this.#tree);
   }
 
@@ -102,11 +102,11 @@ export class LsmStore implements CheckpointStore {
   }
 
   install(incoming: IncomingCheckpoint): Checkpoint {
-    assert(incoming instanceof IncomingTables, 'An installed checkpoint was received here');
+    assert(incoming instanceof IncomingTables, 'Expected a checkpoint that this store received');
     assert(incoming.identity.index > (this.newest?.meta.index ?? -1), 'Checkpoints only go forward');
     const { tables, stateFile, checkpoint, headerPath } = incoming.take();
     const levels = editLevels(EMPTY_LEVELS, { added: tables, removed: [] });
-    if (typeof levels === 'string') assert(false, `A verified checkpoint has sound tables: ${levels}`);
+    if (typeof levels === 'string') assert(false, `A verified checkpoint has invalid tables: ${levels}`);
     // The engine is suspended because, if this edit fails, the next successful edit deletes the failed edit's files. A flush or a
     // compaction would thus delete the received files before the installation is retried.
     this.engine.suspend();

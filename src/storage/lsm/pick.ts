@@ -13,13 +13,13 @@ import {
 } from './levels.ts';
 import { LEVELS_MAX, type LsmOptions } from './table-format.ts';
 
-/** A table is rewritten for its history only if it would probably lose this fraction of its versions. */
+/** A table is rewritten to drop old history only if that would probably remove at least this fraction of its versions. */
 const OBSOLETE_RATIO_MIN = 1 / 4;
 
 /** A merge of sorted levels reads at most about this many full tables, since level 0 may have to wait for it. */
 const MERGED_TABLES_MAX = 16;
 
-/** With this fraction of its maximum number of tables, level 0 has priority. */
+/** Level 0 is compacted first once it has this fraction of its maximum number of tables. */
 const URGENT_RATIO = 3 / 4;
 
 export interface PickInput {

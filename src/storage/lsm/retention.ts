@@ -31,7 +31,7 @@ export class Retention {
   /** Unregisters a reader. The next {@link sweep} deletes the files that only this reader kept. */
   release(epoch: number): void {
     const count = this.#held.get(epoch);
-    assert(count !== undefined, 'An epoch is released once for each hold');
+    assert(count !== undefined, 'Cannot release an epoch that is not held');
     if (count === 1) this.#held.delete(epoch);
     else this.#held.set(epoch, count - 1);
   }

@@ -1,7 +1,7 @@
 /**
- * The history of a tree, which may be larger than memory: sorted runs go to tables of their own, and are merged when they are read
- * (external merge sort). In those tables each key is prefixed with its revision and `sub`, so that key order is revision order.
- * No manifest names these tables, so the next start removes them after a crash.
+ * Sorts the history of a tree, which may be larger than memory, with an external merge sort. Sorted runs are written to temporary
+ * tables, and are merged when they are read. In those tables each key is prefixed with its revision and `sub`, so that key order
+ * is revision order. No manifest names these tables, so the next start removes them after a crash.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';

@@ -1,5 +1,6 @@
 /**
- * The tables of a tree by number, with a limit for open files: a table whose file was closed opens it again when it is read.
+ * Holds the tables of a tree by file number, and limits how many of their files are open. A table whose file was closed reopens
+ * the file on the next read.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { StorageError } from '../../lib/errors.ts';
@@ -30,7 +31,7 @@ export class TableCache {
   #reserve: File | undefined;
 
   constructor(options: TableCacheOptions) {
-    assert(options.openTablesMax >= 1, 'At least one table can be open');
+    assert(options.openTablesMax >= 1, 'openTablesMax must be at least 1');
     this.#options = options;
     this.#keepReserve();
   }

@@ -31,7 +31,7 @@ export interface TableMeta {
   readonly obsolete: number;
 }
 
-/** The description of a table in the table itself. */
+/** The description of a table that is stored in the table's own properties block. */
 export type Properties = Omit<TableMeta, 'number' | 'bytes' | 'crc32'> & { readonly blocks: number };
 
 const key: Schema<string> = custom(latin1, {

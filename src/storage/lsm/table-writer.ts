@@ -149,7 +149,7 @@ export class TableFileWriter {
 
   /** Creates the file. Throws {@link StorageError}. */
   constructor(options: TableWriterOptions) {
-    assert(options.blockBytes >= 64, 'A block holds more than its trailer');
+    assert(options.blockBytes >= 64, 'blockBytes must be at least 64');
     this.#options = options;
     this.#path = getTablePath(options.directory, options.number);
     this.#block = new BlockBuilder(options.blockBytes + 4096);

@@ -1,6 +1,7 @@
 /**
- * The content of the manifest: the durable state of a tree and its edits, also as JSON. Keys are latin-1 strings, which JSON
- * keeps as they are. All fields are checked on reading: they may come from a damaged disk or, for tables, from a peer.
+ * The content of the manifest: the durable state of a tree, the edits of that state, and their JSON encoding. Keys are latin-1
+ * strings, which JSON preserves. All fields are validated when they are read, because they may come from a damaged disk or, for
+ * tables, from a peer.
  */
 import {
   type Validator,

@@ -57,8 +57,9 @@ export function findDamage(fs: FileSystem, directory: string): WalDamage | undef
 }
 
 /**
- * Truncates the log at `place`, durably, and moves the segments after it to the directory `aside`, which it creates. The damaged
- * segment is copied there if there is space. If a crash interrupts this call, repeating the call completes it.
+ * Durably truncates the log at the truncation point, and moves the later segments to the quarantine directory, which this
+ * function creates. The damaged segment is copied there if there is space. If a crash interrupts this call, repeating the call
+ * completes it.
  */
 export function quarantineDamage(
   fs: FileSystem,

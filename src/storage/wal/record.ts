@@ -2,7 +2,7 @@
  * The binary form of log records.
  *
  *   offset  size  field
- *   0       4     length of the payload, u32 little-endian (so are all)
+ *   0       4     length of the payload, u32; all integers are little-endian
  *   4       4     checksum: CRC-32 of [segment number u32, offset of the record u32, length u32], then of all that follows
  *   8       1     type, 1..255
  *   9       2     shard, u16

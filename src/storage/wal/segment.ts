@@ -4,7 +4,7 @@
  *
  *   offset  size  field
  *   0       8     magic, "OXIDEWAL"
- *   8       4     format version, u32 little-endian (so are all)
+ *   8       4     format version, u32; all integers are little-endian
  *   12      4     number of this segment
  *   16      4     final size of the segment before, which shows whether records are missing at its end; 0 for segment 1
  *   20      4     CRC-32 of the bytes before
@@ -201,7 +201,7 @@ export function readSegment(
  * reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not), so a later valid
  * record is no proof of damage, unless it was written when the bytes at `bad` were known durable (`synced`).
  *
- * @returns `torn`, or why it counts as damage. `isProven` false: the search for a proof took too long
+ * @returns `torn`, or why it counts as damage. `isProven` is false if the search for a proof took too long
  */
 export function classifyTail(
   bytes: Uint8Array,

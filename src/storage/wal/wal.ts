@@ -45,8 +45,8 @@ export interface OpenWalResult {
 }
 
 /**
- * After a failure every method throws {@link StorageError}, because the contents of the disk are unknown and a retry could seem
- * to succeed without writing anything.
+ * After a permanent failure every method throws {@link StorageError}, because the contents of the disk are unknown and a retry
+ * could seem to succeed without writing anything.
  *
  * Resource exhaustion (of disk space, file descriptors or memory) is not a permanent failure, and {@link Wal.hasFailed} stays
  * false. {@link Wal.append} and {@link Wal.roll} undo what they had begun, and may be called again. A failed sync is always
@@ -134,7 +134,7 @@ export class Wal {
     return total;
   }
 
-  /** Whether the current segment has reached its size, or `bytesMax`, so that the caller should {@link roll}. */
+  /** Whether the current segment has reached its size limit, or `bytesMax`, so that the caller should {@link roll}. */
   shouldRoll(bytesMax: number = Infinity): boolean {
     return this.#size >= Math.min(this.#segmentBytesMax, bytesMax);
   }
@@ -166,7 +166,7 @@ export class Wal {
       this.#undo();
       const fields = { segment: this.segment, offset: this.#size, type, shard, synced: this.#synced };
       const record = this.#encoder.encode(fields, parts);
-      assert(this.#size + record.length <= OFFSET_MAX, 'Segment over the size that an offset can name');
+      assert(this.#size + record.length <= OFFSET_MAX, 'The segment is too large for 32-bit offsets');
       this.#isTorn = true;
       runRetryable(
         () => {
@@ -224,7 +224,7 @@ export class Wal {
     this.#run('remove segments of', () => {
       assert(
         !this.isDirty || this.firstSegment >= segment,
-        'What replaces removed segments must be durable first',
+        'The log must be synced before segments are removed',
       );
       // The directory is synced after each removal. A power cut may undo any of the removals since the last sync, and a gap
       // between segments counts as corruption.
@@ -240,7 +240,7 @@ export class Wal {
     });
   }
 
-  /** Syncs, unless something failed before, and closes. A second call does nothing. */
+  /** Syncs and closes the log. The sync is skipped if the log has failed. A second call does nothing. */
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;

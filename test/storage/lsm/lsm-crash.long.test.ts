@@ -42,7 +42,10 @@ const OPTIONS: LsmOptions = {
   openTablesMax: 50,
 };
 const REVISIONS = 40;
-/** The average distance between the calls that are made to fail. Failures vary less from call to call than power cuts do. */
+/**
+ * The average distance between the calls that are made to fail. Errors at neighbouring calls have similar effects, so only some
+ * calls are tested.
+ */
 const STRIDE = 8;
 
 function writeRound(engine: ConstructorParameters<typeof VersionWriter>[0], round: number): void {
@@ -125,8 +128,8 @@ const SCENARIOS: readonly Scenario[] = [
 const RECOVERED: Map<string, Contents> = new Map();
 
 /**
- * Returns the contents that a restart finds. The result is cached by the files, since most calls leave the same files as the
- * previous one.
+ * Returns the contents that a restart finds. The result is cached under a hash of the files, since most calls leave the same
+ * files as the previous call.
  */
 function recoverCached(fs: CrashFileSystem): Contents {
   const files = createHash('sha256')
@@ -201,7 +204,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
   ).flatMap((errno: Errno) => [
     [`${errno} once`, (n: number) => nthCall(n, { kind: 'error', errno })] as const,
     [
-      `${errno} from a call on`,
+      `${errno} on every call from the nth`,
       (n: number) => (call: { readonly number: number }) =>
         call.number >= n ? { kind: 'error', errno } : undefined,
     ] as const,

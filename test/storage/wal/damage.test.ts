@@ -10,11 +10,11 @@ import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
 import { newDisk, openWal, put, recoverTexts, texts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
-/** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. `at` has the offset of each record. */
-function threeSegments(): { readonly fs: CrashFileSystem; readonly at: ReadonlyMap<string, number> } {
+/** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each record. */
+function threeSegments(): { readonly fs: CrashFileSystem; readonly offsets: ReadonlyMap<string, number> } {
   const fs = newDisk();
   const { wal } = openWal(fs);
-  const at = new Map<string, number>();
+  const offsets = new Map<string, number>();
   let finished = 0;
   for (const number of [1, 2, 3]) {
     if (number > 1) {
@@ -22,13 +22,13 @@ function threeSegments(): { readonly fs: CrashFileSystem; readonly at: ReadonlyM
       wal.roll();
     }
     for (const letter of 'abc') {
-      at.set(`${letter}${number}`, wal.bytes - finished);
+      offsets.set(`${letter}${number}`, wal.bytes - finished);
       put(wal, `${letter}${number}`);
       wal.sync();
     }
   }
   wal.close();
-  return { fs, at };
+  return { fs, offsets };
 }
 
 function flip(fs: CrashFileSystem, path: string, offset: number): void {
@@ -53,8 +53,8 @@ const log = (
 
 describe('findDamage()', () => {
   test('returns the records before and after a damaged record, within a segment and across segments', () => {
-    const { fs, at } = threeSegments();
-    const offset = at.get('b2') ?? 0;
+    const { fs, offsets } = threeSegments();
+    const offset = offsets.get('b2') ?? 0;
     flip(fs, 'wal/000002.wal', offset + 15);
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(summarizeDamage(fs)).toEqual([
@@ -65,10 +65,10 @@ describe('findDamage()', () => {
   });
 
   test('returns the records after the last of several gaps as the newest', () => {
-    const { fs, at } = threeSegments();
-    const offset = at.get('b1') ?? 0;
+    const { fs, offsets } = threeSegments();
+    const offset = offsets.get('b1') ?? 0;
     flip(fs, 'wal/000001.wal', offset + 15);
-    flip(fs, 'wal/000003.wal', (at.get('a3') ?? 0) + 15);
+    flip(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
     expect(summarizeDamage(fs)).toEqual([{ segment: 1, offset }, ['a1'], ['b3', 'c3']]);
   });
 
@@ -83,8 +83,8 @@ describe('findDamage()', () => {
   });
 
   test('notices records that are missing at the end of a segment', () => {
-    const { fs, at } = threeSegments();
-    const offset = at.get('c2') ?? 0;
+    const { fs, offsets } = threeSegments();
+    const offset = offsets.get('c2') ?? 0;
     fs.poke('wal/000002.wal', fs.peek('wal/000002.wal').slice(0, offset));
     expect(summarizeDamage(fs)).toEqual([
       { segment: 2, offset },
@@ -94,14 +94,14 @@ describe('findDamage()', () => {
   });
 
   test('returns undefined when the newest record may be damaged', () => {
-    for (const broken of ['end', 'tail', 'bare']) {
-      const { fs, at } = threeSegments();
-      flip(fs, 'wal/000003.wal', (at.get('a3') ?? 0) + 15);
-      if (broken === 'end') flip(fs, 'wal/000003.wal', (at.get('c3') ?? 0) + 15);
+    for (const broken of ['lastRecord', 'trailingBytes', 'headerOnly']) {
+      const { fs, offsets } = threeSegments();
+      flip(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
+      if (broken === 'lastRecord') flip(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
       const bytes = fs.peek('wal/000003.wal');
-      if (broken === 'tail') fs.poke('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
-      if (broken === 'bare') {
-        flip(fs, 'wal/000002.wal', (at.get('c2') ?? 0) + 15);
+      if (broken === 'trailingBytes') fs.poke('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
+      if (broken === 'headerOnly') {
+        flip(fs, 'wal/000002.wal', (offsets.get('c2') ?? 0) + 15);
         fs.poke('wal/000003.wal', bytes.slice(0, SEGMENT_HEADER_BYTES));
       }
       expect(() => openWal(fs), broken).toThrow(CorruptionError);
@@ -110,19 +110,19 @@ describe('findDamage()', () => {
   });
 
   test('returns undefined for a log that is intact or only has a torn tail', () => {
-    const { fs, at } = threeSegments();
+    const { fs, offsets } = threeSegments();
     expect(summarizeDamage(fs)).toBeUndefined();
-    flip(fs, 'wal/000003.wal', (at.get('c3') ?? 0) + 15);
+    flip(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
     expect(summarizeDamage(fs)).toBeUndefined();
     expect(recoverTexts(fs)).toHaveLength(8);
   });
 
   test('for any flipped bit before the last record, the log opens after truncation at that point, or no damage is returned', () => {
-    const { fs: sound, at } = threeSegments();
+    const { fs: sound, offsets } = threeSegments();
     const all = recoverTexts(sound);
     for (const name of ['000001.wal', '000002.wal', '000003.wal']) {
       const size = sound.peek(`wal/${name}`).length;
-      const end = name === '000003.wal' ? (at.get('c3') ?? 0) : size;
+      const end = name === '000003.wal' ? (offsets.get('c3') ?? 0) : size;
       for (let offset = 0; offset < end; offset++) {
         const fs = crashWorstCase(threeSegments().fs);
         flip(fs, `wal/${name}`, offset);
