@@ -1,5 +1,5 @@
 /**
- * Plays one run against the learner's nodes. Random steps almost never reach a bug such as Figure 8 of the paper, so the
+ * Plays one run against the student's nodes. Random steps almost never reach a bug such as Figure 8 of the paper, so the
  * adversary pursues goals. For example, it lets a node win an election and then isolates it, or lets a leader replicate until it
  * commits. The adversary knows no message and no timer by name, and acts only on the role, term, log and commitIndex of the
  * nodes.
@@ -78,7 +78,7 @@ export class Adversary {
       }
       this.#actAsLeader(leader, isStarved);
       this.#electNodesThatLackCommit();
-      // Among three nodes, an acknowledged entry is on a majority and hardly ever overwritten.
+      // In a cluster of three nodes, an acknowledged entry is on a majority and is hardly ever overwritten.
       if (nodes.length > 3 && random.chance(0.5)) this.#reinstateOverwrittenLeader();
     }
   }
@@ -325,7 +325,7 @@ export class Adversary {
    */
   #exploitLoss(victim: WorldNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#world;
-    // Nodes of earlier terms must not hear of this one, because they are needed as rivals.
+    // Nodes that are in earlier terms must not learn of the crashed node's term, because they are needed as rivals.
     for (const message of sent)
       if (this.#world.node(message.to).state.currentTerm >= term) this.#deliver(message);
     const behind = nodes.filter(({ state }) => state.currentTerm < term);

@@ -1,4 +1,4 @@
-/** Reports mistakes in the learner's code that are not about Raft, and formats the learner's values as bounded texts. */
+/** Reports mistakes in the student's code that are not about Raft, and formats the student's values as bounded texts. */
 import { inspect } from 'node:util';
 import { sanitize } from '../../lib/text.ts';
 import type { CodeError } from './protocol.ts';
@@ -15,7 +15,7 @@ export const INSPECT_OPTIONS = {
   maxArrayLength: 20,
 } as const;
 
-/** Carries a {@link CodeError} out of the learner's code. If it has no location, its stack provides one. */
+/** Carries a {@link CodeError} out of the student's code. If it has no location, its stack provides one. */
 export class Mistake extends Error {
   readonly details: CodeError;
 
@@ -29,12 +29,12 @@ export function createConventionError(message: string, remedy: string, location?
   return new Mistake({ kind: 'convention', message, remedy, ...(location && { location }) });
 }
 
-/** Shortens a text that comes from the learner's code, and makes it safe for a terminal. */
+/** Shortens a text that comes from the student's code, and makes it safe for a terminal. */
 export function clip(text: string): string {
   return sanitize(text.length > TEXT_CHARACTERS_MAX ? `${text.slice(0, TEXT_CHARACTERS_MAX)}…` : text);
 }
 
-/** Formats any value from the learner's code as a short text that is safe for a terminal. */
+/** Formats any value from the student's code as a short text that is safe for a terminal. */
 export function formatValue(value: unknown): string {
   return clip(inspect(value, INSPECT_OPTIONS));
 }

@@ -43,7 +43,7 @@ const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
   'No exception': [],
 };
 
-// One mistake makes later steps of correct code look wrong, so each list has causes before their consequences. Only the mistakes
+// One mistake makes later steps of correct code look wrong, so each list puts causes before their consequences. Only the mistakes
 // that can break the violated property are searched for, because an unfinished solution still lacks the rules of later stages.
 const ELECTION_MISTAKES = [detectLostState, detectKeptRole, detectSecondVote, detectWinWithoutMajority];
 const LOG_MISTAKES = [

@@ -1,4 +1,4 @@
-/** Writes the page in which a learner steps through a failure. */
+/** Writes the page in which a student steps through a failure. */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join, parse } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -7,11 +7,11 @@ import { createFailureAddress } from './failure-link.ts';
 import type { Failure } from './protocol.ts';
 
 /**
- * Writes a copy of the page that opens with a failure, beside the learner's file, and returns its `file:` URL. The next failure
+ * Writes a copy of the page that opens with a failure, beside the student's file, and returns its `file:` URL. The next failure
  * replaces the copy, so the link is always the same, and reloading it shows the latest run.
  *
  * A link with the run in its fragment would fill the terminal, and the programs that open `file:` URLs often drop fragments. The
- * copy also works without the package, so that a learner can send it to a teacher.
+ * copy also works without the package, so that a student can send it to a teacher.
  *
  * @throws if the file cannot be written, or the state of the nodes is too large for the page
  * @example

@@ -1,6 +1,6 @@
 /**
  * Converts a failure of the lab to a trace that the page can draw. The trace contains only what the lab has observed of the
- * learner's nodes.
+ * student's nodes.
  */
 import { isObject, parseJson } from '../../lib/validate.ts';
 import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/time-travel/trace.ts';
@@ -97,7 +97,7 @@ function createServer(id: number, state: NodeState, isDown = false): ServerState
 }
 
 /**
- * Keeps the learner's own name and fields. The learner may use any format, so only the shape and colour of a message are guessed
+ * Keeps the student's own name and fields. The student may use any format, so only the shape and colour of a message are guessed
  * from them.
  */
 function describeMessage(message: SentMessage, senderTerm: number): Omit<Message, 'sentMs' | 'dueMs'> {

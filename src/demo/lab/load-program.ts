@@ -1,4 +1,4 @@
-/** Wraps the learner's class in a {@link Program}, which maps events to effects and returns every mistake as data. */
+/** Wraps the student's class in a {@link Program}, which maps events to effects and returns every mistake as data. */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
@@ -56,7 +56,7 @@ class LoadedProgram implements Program {
     if (event.kind === 'start') this.#instances[slot] = undefined;
     try {
       if (event.kind === 'start') this.#instances[slot] = this.#construct(node, event.peers, event.saved);
-      const instance = defined(this.#instances[slot], 'a node that has started');
+      const instance = defined(this.#instances[slot], 'the instance of a started node');
       this.#dispatch(instance.object, event);
       if (sandbox.mistake !== undefined) throw sandbox.mistake;
       this.#reader ??= new StateReader(instance.object, this.#sources);
@@ -82,9 +82,10 @@ class LoadedProgram implements Program {
         this.#sources.findClass(),
       );
     const io = this.#sandbox.createIo(id, peers);
-    // Fields are initialized before parameter properties. This lets `size = this.io.peers.length + 1` work all the same.
+    // JavaScript initializes fields before parameter properties. Putting `io` on the prototype lets an initializer such as `size
+    // = this.io.peers.length + 1` work anyway.
     const prototype: object = NodeClass.prototype;
-    // If the learner's class defines `io` as a getter, that property is not enumerable and is left unchanged.
+    // If the student's class defines `io` as a getter, that property is not enumerable and is left unchanged.
     const isLent = !('io' in prototype) || Object.keys(prototype).includes('io');
     if (isLent) Reflect.set(prototype, 'io', io);
     const object: LearnerObject = Reflect.construct(NodeClass, [
@@ -160,7 +161,10 @@ class LoadedProgram implements Program {
   }
 }
 
-/** An entry that keeps its command under another name would pass for a no-op, and the command would seem to be lost. */
+/**
+ * Rejects a new entry that stores its command in a field other than `command`. The lab would read such an entry as a no-op, and
+ * the command would seem to be lost.
+ */
 function checkCommandField(log: unknown, command: string): void {
   const entry: unknown = Array.isArray(log) ? log.at(-1) : undefined;
   if (

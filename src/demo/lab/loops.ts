@@ -1,5 +1,5 @@
 /**
- * Ends endless loops in the learner's code. Unlike a time limit, an iteration limit ends a loop at the same point on every
+ * Ends endless loops in the student's code. Unlike a time limit, an iteration limit ends a loop at the same point on every
  * machine.
  */
 import { at } from '../../lib/assert.ts';
@@ -9,7 +9,7 @@ import { type Location, Mistake } from './code-error.ts';
 const ITERATIONS_MAX = 100_000;
 /** A loop that was found to be endless before gets this lower limit, because shrinking repeats a failure hundreds of times. */
 const REPEATED_ITERATIONS_MAX = 1000;
-/** Most events need fewer iterations than this, and are not worth observing. */
+/** The first iterations of an event, up to this number, are not reported to `onIteration`. Most events need fewer. */
 const UNOBSERVED_ITERATIONS = 12;
 
 export interface Token {

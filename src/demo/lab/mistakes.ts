@@ -223,7 +223,7 @@ export const detectWrongMerge: Detector = (step) => {
   }
   const previous = readField(received, 'prevLogIndex');
   const isAccepted = keptCount < state.log.length || readField(step.sent[0], 'success') === true;
-  // If the learner counts from 0, this overlooks a mismatch at the last entry, but it never reports a false one.
+  // If the student counts from 0, this overlooks a mismatch at the last entry, but it never reports a false one.
   if (
     isAccepted &&
     typeof previous === 'number' &&

@@ -1,6 +1,6 @@
 /**
- * The plain data that the parts of the lab exchange. A learner's node is a function from events to effects. Events, effects and
- * results can all be encoded as JSON, so that a pipe or a link can carry them. All texts may come from the learner's code, and
+ * The plain data that the parts of the lab exchange. A student's node is a function from events to effects. Events, effects and
+ * results can all be encoded as JSON, so that a pipe or a link can carry them. All texts may come from the student's code, and
  * are never treated as markup.
  */
 
@@ -17,7 +17,7 @@ export interface NodeState {
   readonly votedFor: number | null;
   /** The entries without any placeholder, so the entry with index 1 comes first. */
   readonly log: readonly Entry[];
-  /** The number of committed entries, however the learner's code counts. */
+  /** The number of committed entries, regardless of whether the student's code counts indexes from 0 or from 1. */
   readonly commitIndex: number;
   /** For each peer's id, the number of entries that the leader believes to match. It is absent if the node has no such field. */
   readonly matchIndex?: Readonly<Record<number, number>>;
@@ -56,7 +56,7 @@ export type Reaction =
   | { readonly kind: 'ok'; readonly effects: readonly Effect[]; readonly state: NodeState }
   | { readonly kind: 'error'; readonly effects: readonly Effect[]; readonly error: CodeError };
 
-/** The learner's code. A program keeps one instance of the learner's class per slot. */
+/** The student's code. A program keeps one instance of the student's class per slot. */
 export interface Program {
   /**
    * @param node the id that the node is given, from 1

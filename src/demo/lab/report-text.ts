@@ -1,4 +1,4 @@
-/** Formats the lines of a report, and the logs and messages in them. Any text may come from the learner's code. */
+/** Formats the lines of a report, and the logs and messages in them. Any text may come from the student's code. */
 import { clip, makePrintable, measure } from '../tui/text.ts';
 import type { Entry, SentMessage } from './protocol.ts';
 import { formatEntry } from './safety.ts';

@@ -40,7 +40,7 @@ const COLORS: Readonly<Record<NonNullable<Line['style']>, string>> = {
 
 const BLANK: Line = { text: '' };
 
-/** Returns the report as lines that each end with a line break. It has no control characters from the learner's code. */
+/** Returns the report as lines that each end with a line break. It has no control characters from the student's code. */
 export function formatReport({ seed, passed, notes, outcome }: LabResult, options: ReportOptions): string {
   const { width, isColored } = options;
   const wrap = (lines: readonly Line[]): readonly Line[] => lines.flatMap((line) => wrapLine(line, width));

@@ -1,5 +1,5 @@
 /**
- * Checks the learner's code in a worker, and stops the worker if it takes too much time or memory. The worker is a process rather
+ * Checks the student's code in a worker, and stops the worker if it takes too much time or memory. The worker is a process rather
  * than a thread, because V8 ends the whole process when a thread runs out of memory in one large allocation.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';

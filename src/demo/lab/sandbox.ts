@@ -1,5 +1,5 @@
 /**
- * Provides `io` to the learner's code, and replaces the globals that would make a run nondeterministic. This protects against
+ * Provides `io` to the student's code, and replaces the globals that would make a run nondeterministic. This protects against
  * mistakes but not against malice, because the code runs with the rights of the user.
  */
 import { formatWithOptions } from 'node:util';
@@ -41,7 +41,7 @@ const FORBIDDEN = {
 /** Records what a node does while it handles one event. */
 export class Sandbox {
   effects: Effect[] = [];
-  /** The first mistake of the current event. It is kept here because the learner's code may catch what is thrown. */
+  /** The first mistake of the current event. It is kept here because the student's code may catch what is thrown. */
   mistake: Mistake | undefined;
   isMuted = false;
   #randomValue = 0;

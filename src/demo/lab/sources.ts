@@ -1,4 +1,4 @@
-/** Finds, compiles and evaluates the learner's files. Compiling keeps all line numbers, so errors need no source map. */
+/** Finds, compiles and evaluates the student's files. Compiling keeps all line numbers, so errors need no source map. */
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, relative, resolve } from 'node:path';
@@ -40,7 +40,7 @@ export class Sources {
   #exports: unknown;
 
   /**
-   * @param globals the values that replace global variables in the learner's code
+   * @param globals the values that replace global variables in the student's code
    * @param onFile receives the path of each file of the solution, including imported files that are missing
    */
   constructor(
@@ -80,7 +80,7 @@ export class Sources {
     return this.#exports;
   }
 
-  /** Returns the lines of the learner's code in the stack of an error, the innermost first. */
+  /** Returns the lines of the student's code in the stack of an error, the innermost first. */
   readStack(error: unknown): readonly Location[] {
     const frames = String(getValueAtPath(error, 'stack')).matchAll(
       /^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm,
@@ -169,7 +169,7 @@ export class Sources {
         transforms: ['typescript', 'imports'],
         disableESTransforms: true,
       });
-      // The inner function lets the learner declare variables with the names of globals.
+      // The inner function lets the student declare variables with the names of globals.
       const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];
       const run: ModuleFunction = runInThisContext(`(${names.join(', ')}) => (function () {${code}\n})()`, {
         filename: `lab-file-${[...this.#texts.keys()].indexOf(path)}`,

@@ -1,4 +1,4 @@
-/** Reads the state of Figure 2 from the learner's object, in whichever of the usual ways it is written. */
+/** Reads the state of Figure 2 from the student's object, in whichever of the usual ways it is written. */
 import { computeEditDistance } from '../../lib/nearest.ts';
 import { isNatural, isObject, getValueAtPath } from '../../lib/validate.ts';
 import { Mistake, clip, createConventionError, formatValue } from './code-error.ts';
@@ -151,7 +151,10 @@ export class StateReader {
     return matches;
   }
 
-  /** The lab sees a wrong value only after the step, so it names a line only if no other line can be the cause. */
+  /**
+   * Creates the error for an invalid field. The lab sees a wrong value only after the step, so the error names a source line only
+   * if no other line can be the cause.
+   */
   #reject(
     field: string,
     value: unknown,

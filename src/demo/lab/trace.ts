@@ -1,6 +1,6 @@
 /**
  * Prepares a failing run for diagnosis. The purpose of a message is inferred from the step that sent it, so the names and fields
- * that a learner has chosen do not matter.
+ * that a student has chosen do not matter.
  */
 import type { Entry, NodeState } from './protocol.ts';
 import { formatEntry } from './safety.ts';
@@ -114,7 +114,7 @@ export function listEarlierSteps({ steps }: Trace, step: TracedStep): readonly T
 }
 
 /**
- * Returns a field of a message if the learner has named it as Figure 2 does. The value may improve a hint, but must never decide
+ * Returns a field of a message if the student has named it as Figure 2 does. The value may improve a hint, but must never decide
  * whether a run passes.
  */
 export function readField(message: Message | undefined, name: string): number | boolean | undefined {

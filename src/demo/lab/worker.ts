@@ -26,8 +26,8 @@ export type WorkerReport =
   | { readonly kind: 'file'; readonly path: string }
   | { readonly kind: 'progress'; readonly progress: Progress }
   /**
-   * A pulse is a sign of life. With a `loop`, it comes from the middle of a slow event. Without one, it says that the last event
-   * has ended.
+   * A pulse tells the parent that the worker is alive. A pulse with a `loop` is sent during a slow event, and one without a
+   * `loop` means that the last event has ended.
    */
   | { readonly kind: 'pulse'; readonly memoryBytes: number; readonly loop: Location | undefined }
   | { readonly kind: 'slowError'; readonly error: CodeError }

@@ -1,5 +1,5 @@
 /**
- * A cluster of the learner's nodes without a common clock. Only actions make anything happen, and the safety properties are
+ * A cluster of the student's nodes without a common clock. Only actions make anything happen, and the safety properties are
  * checked after each action. Messages are opaque. Loss is simulated by never delivering a message, and duplication by delivering
  * it twice.
  */
@@ -212,7 +212,10 @@ export class World {
     node.savedAtCrash = last.saved;
   }
 
-  /** Lets time pass for one node until it acts, so that a timer which only counts ticks makes no difference. */
+  /**
+   * Fires the timers of one node until it sends a message or changes its role. A node that counts ticks therefore behaves like
+   * one that sets a single long timer.
+   */
   #fireTimers(node: WorldNode, action: Action): Step | undefined {
     let step: Step | undefined;
     for (let left = action.atMs === undefined ? TICKS_MAX : 1; left > 0; left--) {

@@ -1,19 +1,19 @@
-/** The progress that learners' browsers report to the classroom server, and the counts that the teacher sees. */
+/** The progress that students' browsers report to the classroom server, and the counts that the teacher sees. */
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './address.ts';
 
-/** The progress of one learner. Steps of the tour and levels are identified by their names in links. */
+/** The progress of one student. Steps of the tour and levels are identified by their names in links. */
 export interface Report {
   /** The step or level that is open, or {@link FREE_PLAY_NAME} for anything else. */
   readonly place: string;
   readonly solved: readonly string[];
-  /** Maps the name of each step that has a question to the key of the answer that the learner chose. */
+  /** Maps the name of each step that has a question to the key of the answer that the student chose. */
   readonly answers: ReadonlyMap<string, string>;
 }
 
-/** Maps a key to a number of learners. A missing key means zero. */
+/** Maps a key to a number of students. A missing key means zero. */
 export type Counts = Record<string, number>;
 
-/** The summary of a class that the teacher sees. It identifies no learner. */
+/** The summary of a class that the teacher sees. It identifies no student. */
 export interface ClassSummary {
   readonly learnerCount: number;
   readonly places: Counts;
@@ -54,13 +54,13 @@ function isChoice(name: string, key: string): boolean {
 }
 
 /**
- * Holds the reports of all learners. A learner who closes the page is kept, so that a phone that goes to sleep keeps its votes.
+ * Holds the reports of all students. A student who closes the page is kept, so that a phone that goes to sleep keeps its votes.
  */
 export class Classroom {
-  /** The learners by their random ids, in the order in which they joined. `source` is the IP address. */
+  /** The students by their random ids, in the order in which they joined. `source` is the IP address. */
   readonly #learners: Map<string, Report & { readonly source: string }> = new Map();
 
-  /** Records a report. Only a learner's first answer to a question counts, and a solved level stays solved. */
+  /** Records a report. Only a student's first answer to a question counts, and a solved level stays solved. */
   record(id: string, source: string, { place, solved, answers }: Report): void {
     const known = this.#learners.get(id);
     this.#learners.set(id, {
@@ -83,7 +83,7 @@ export class Classroom {
   }
 
   /**
-   * Removes the newest learner of the IP address that has the most learners, so that a machine that registers fake learners
+   * Removes the newest student of the IP address that has the most students, so that a machine that registers fake students
    * evicts only its own.
    */
   #evict(): void {

@@ -1,6 +1,6 @@
 /** The terms of the Raft paper (Ongaro and Ousterhout, 2014). "Thesis" is Ongaro's dissertation of the same year. */
 
-/** The terms by topic, in the order in which learners meet them. */
+/** The terms by topic, in the order in which students meet them. */
 export const GLOSSARY: readonly {
   readonly title: string;
   readonly words: ReadonlyMap<string, string>;

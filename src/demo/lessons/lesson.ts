@@ -10,7 +10,7 @@ import { type Condition, parseCondition } from '../../sim/script/conditions.ts';
 import { waitForNextLine } from '../../sim/script/script.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 
-/** A question that asks the learner for a prediction. The run then shows which answer is right. */
+/** A question that asks the student for a prediction. The run then shows which answer is right. */
 export interface Question {
   readonly text: string;
   /** The answers, by their keys. */
@@ -26,7 +26,7 @@ export interface LessonSetup extends RunSetup {
   readonly title: string;
   /** Whether time runs when the lesson opens. By default, time is stopped. */
   readonly isRunning?: true;
-  /** The prelude, which consists of the script lines that run before the learner can act. */
+  /** The prelude, which consists of the script lines that run before the student can act. */
   readonly before: readonly string[];
   /** The text beside the picture, of at most 320 characters. It may contain `code` and **bold** terms. */
   readonly text: string;

@@ -20,7 +20,7 @@ export interface LevelFinding {
 const TEXT_CHARACTERS_MAX = 320;
 const HINT_CHARACTERS_MAX = 160;
 
-/** A request or a change that the cluster keeps rejecting is retried for less than this. */
+/** A client retries a rejected request or membership change for less than this time. */
 const RETRY_MS_MAX = 40_000;
 
 /** Checks a level. Each finding is yielded as soon as it is known, because playing the level takes a noticeable time. */

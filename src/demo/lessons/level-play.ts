@@ -31,7 +31,7 @@ interface Outcome {
 
 /**
  * Plays script lines until the level is solved or the lines end. A failed line does not stop the run, just as it would not stop a
- * learner.
+ * student.
  */
 export async function playLevel(
   level: Level,

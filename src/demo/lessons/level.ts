@@ -1,6 +1,6 @@
 /**
- * Parses levels. The text of a level consists of headers (`# name: value`), the commands of the prelude, the line `# you`, and
- * the commands of the solution. Scripts use the same commands, so a level also runs as a script.
+ * Parses levels. The text of a level consists of headers (`# name: value`), the commands that set up the cluster (the prelude),
+ * the line `# you`, and the commands of the solution. Scripts use the same commands, so a level also runs as a script.
  */
 import { at } from '../../lib/assert.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
@@ -12,13 +12,13 @@ import { EXTENSIONS } from '../../sim/time-travel/api.ts';
 import { type LessonSetup, type Question, RIGHT_MARK, parseAction, createQuestion } from './lesson.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';
 
-/** A lesson that the learner solves with a few actions. A level may switch off one rule of Raft. */
+/** A lesson that the student solves with a few actions. A level may switch off one rule of Raft. */
 export interface Level extends LessonSetup {
   /** The chapter of a built-in level. It is empty for a level that a teacher has written. */
   readonly chapter: string;
   /** The section of the Raft paper that the level is about. */
   readonly rule: string;
-  /** The commands that the level offers to the learner, in the order in which it lists them. */
+  /** The commands that the level offers to the student, in the order in which it lists them. */
   readonly tools: readonly CommandDefinition[];
   /** Typical wrong attempts, none of which solves the level. */
   readonly tries: readonly WrongAttempt[];
@@ -31,7 +31,7 @@ export interface Level extends LessonSetup {
 export interface NearMiss {
   /** Conditions in script syntax, all of which hold in that state. */
   readonly conditions: readonly string[];
-  /** The feedback that tells the learner what is still missing. */
+  /** The feedback that tells the student what is still missing. */
   readonly text: string;
 }
 
@@ -67,7 +67,7 @@ type Part = HeaderName | 'before' | 'solution';
 /** The size limit of a level, which may come from a link. */
 export const CHARACTERS_MAX = 20_000;
 /**
- * The limit on the virtual time of a prelude. Under a write load, simulating it makes the learner wait for about twenty seconds.
+ * The limit on the virtual time of a prelude. Under a write load, simulating it makes the student wait for about twenty seconds.
  */
 const PRELUDE_MS_MAX = 600_000;
 const NODES_MAX = 9;

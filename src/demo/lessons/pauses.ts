@@ -1,6 +1,6 @@
 /**
- * Stops time in a level when the learner may want to act, so that no level needs quick reactions. It also chooses the feedback on
- * the learner's moves.
+ * Stops time in a level when the student may want to act, so that no level needs quick reactions. It also chooses the feedback on
+ * the student's moves.
  */
 import { at } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
@@ -11,7 +11,7 @@ import type { ServerState } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from './lesson.ts';
 import { isAction, type Level } from './level.ts';
 
-/** The learner's moves, oldest first. */
+/** The student's moves, oldest first. */
 type Moves = readonly TimedCommand[];
 
 /** Moves with less time between them count as simultaneous. */
@@ -27,7 +27,7 @@ const QUIET_MS = 1500;
  */
 const RUN_MS_MAX = 6000;
 
-/** The reason for a pause when nothing will change until the learner acts. */
+/** The reason for a pause when nothing will change until the student acts. */
 export const QUIET = 'Nothing more happens by itself.';
 
 /** This sentence is appended to the reason for a pause if the solution would make its next move now. */
@@ -83,7 +83,7 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
 export function commentOnPause(level: Level, executor: Executor, moves: Moves, reason: string): string {
   const feedback =
     reason === '' ? undefined : level.tries.find(({ actions }) => matchesAttempt(actions, moves))?.feedback;
-  // A wrong attempt can have the same moves as the solution. Then only its end shows that it has failed.
+  // A wrong attempt can have the same moves as the solution. In that case, its feedback is shown only once the cluster is quiet.
   const early = findNextStep(level, moves, executor) === undefined ? feedback : undefined;
   const comment = (reason.endsWith(QUIET) ? feedback : undefined) ?? findNearMiss(level, executor) ?? early;
   if (comment === undefined) return reason;

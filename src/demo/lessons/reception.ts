@@ -6,7 +6,7 @@ import { RULE_MUTANTS } from '../../sim/mutants/raft.ts';
 import { findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, Message, Reception, ServerState } from '../../sim/time-travel/trace.ts';
 
-/** How the servers of the run differ from the paper. A `Beginning` or a `Position` can be passed as it is. */
+/** Describes how the servers of the run differ from the paper. A `LessonSetup` can be passed directly. */
 export interface ReceptionContext {
   /** The name of the rule that is switched off. */
   readonly broken?: string | undefined;
@@ -89,7 +89,7 @@ function predict(delivery: Delivery): string {
   }
 }
 
-/** Figure 2, RequestVote RPC. */
+/** Predicts the response to a RequestVote or a PreVote (Figure 2, RequestVote RPC). */
 function predictVote({ message, server, frame, rules, isSticky, check }: Delivery): string {
   const { term, from } = message;
   const { currentTerm, trustsLeaderUntilMs = -Infinity } = server;
@@ -153,7 +153,7 @@ function predictFromLeader(delivery: Delivery, accept: (delivery: Delivery) => s
   );
 }
 
-/** Figure 2, AppendEntries RPC, steps 2 to 4. */
+/** Predicts how a follower changes its log (Figure 2, AppendEntries RPC, steps 2 to 4). */
 function predictAppend({ message, server, rules, check }: Delivery): string {
   const [prevIndex, prevTerm] = [readField(message, 'prevLogIndex'), readField(message, 'prevLogTerm')];
   const baseIndex = server.snapshot?.lastIncludedIndex ?? 0;
@@ -192,7 +192,7 @@ function predictAppend({ message, server, rules, check }: Delivery): string {
     : `append ${count === 1 ? 'the entry' : `${count} entries`}`;
 }
 
-/** Figure 13, InstallSnapshot RPC. */
+/** Predicts whether a follower installs a snapshot (Figure 13, InstallSnapshot RPC). */
 function predictInstall({ message, server, rules, check }: Delivery): string {
   const index = readField(message, 'lastIncludedIndex');
   const { commitIndex } = server;
@@ -250,7 +250,7 @@ function countVote({ message, server, frame, rules, check }: Delivery): string {
   return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
 }
 
-/** Figure 2, Rules for Servers, Leaders. */
+/** Predicts how a leader handles the reply of a follower (Figure 2, Rules for Servers, Leaders). */
 function trackFollower({ message, server, frame, rules, check }: Delivery): string {
   const { from, kind, rpc } = message;
   const progress = server.progress.find(({ id }) => id === from);

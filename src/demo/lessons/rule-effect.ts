@@ -14,7 +14,7 @@ import type { Level } from './level.ts';
 /** Describes the first step that the rule prevented, and when that happened. */
 export interface RuleEffect {
   readonly atMs: number;
-  /** A sentence or two of lesson markup. It may contain keys and values that the learner chose. */
+  /** A sentence or two of lesson markup. It may contain keys and values that the student chose. */
   readonly text: string;
 }
 
@@ -37,7 +37,7 @@ interface ServerStep {
 }
 
 /**
- * Repeats the learner's moves with the rule on. The executor must hold the run that solved the level, and that run is replaced.
+ * Repeats the student's moves with the rule on. The executor must hold the run that solved the level, and that run is replaced.
  *
  * @returns undefined when the rule makes no difference to these moves
  */
@@ -79,7 +79,7 @@ function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffe
     )
       continue;
     const past = trace.filter(({ atMs }) => atMs <= stepMs + SETTLE_MS);
-    // Several frames may have the time of the step, because the learner's next move, such as a crash, can follow at the same
+    // Several frames may have the time of the step, because the student's next move, such as a crash, can follow at the same
     // instant.
     const moment = past.filter(
       ({ atMs }, i) =>

@@ -36,7 +36,7 @@ export interface Step extends ServerAtFrame {
 }
 
 /**
- * Formats a text as inline code. Backticks are replaced, because the text may come from a learner and must not break the markup.
+ * Formats a text as inline code. Backticks are replaced, because the text may come from a student and must not break the markup.
  */
 export function quote(text: string): string {
   return `\`${text.replaceAll('`', "'")}\``;

@@ -214,7 +214,7 @@ const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex: a
 const analyzeIncompleteLeader: Analyzer = (history, servers, { entry }) => {
   const leader = entry && servers.find((server) => isLeading(server) && !hasEntry(server, entry));
   if (entry === undefined || leader === undefined) return undefined;
-  // An entry that the leader has appended in its new term explains nothing.
+  // An entry that the leader has appended in its new term is left out, because it did not contribute to the violation.
   const rivals = leader.log.filter(({ index, term }) => index === entry.index && term < leader.currentTerm);
   return {
     title: 'A leader lacks a committed entry',

@@ -10,14 +10,14 @@ import { makePrintable } from './text.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
 
-/** The changes of the controls, and what the session has to do. */
+/** The effect of a key, which consists of changes to the controls and of work for the session. */
 export interface KeyResult extends Partial<Controls> {
   readonly commands?: readonly string[];
   readonly tour?: 'open' | 'turnPage' | 'leave';
   readonly shouldQuit?: true;
 }
 
-/** Ink has a flag for each of these, and one for each named key, such as `pageUp`. */
+/** Ink's key object has a flag for each of these modifiers, and one for each named key, such as `pageUp`. */
 const MODIFIERS = new Set(['ctrl', 'shift', 'meta', 'super', 'hyper', 'capsLock', 'numLock']);
 const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
   '\r': 'return',

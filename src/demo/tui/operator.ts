@@ -9,7 +9,7 @@ import { Tour } from './tour.ts';
 /** Commands do not wait for each other, because a write may need a later command, such as `heal`, to complete. */
 const PENDING_MAX = 20;
 
-/** The action with its response, which may be empty, or the reason why the command has failed. */
+/** The outcome of a command is either its action and response, which may be empty, or the reason why the command failed. */
 export type Outcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
 
 export class Operator {

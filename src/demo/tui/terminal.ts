@@ -70,7 +70,7 @@ class AlternateScreen {
     // Windows has no job control.
     if (process.platform !== 'win32') {
       this.#listen(process, 'SIGTSTP', this.#onStopSignal);
-      // SIGSTOP cannot be handled, so the shell has written on the alternate screen.
+      // SIGSTOP cannot be handled, so the process was stopped on the alternate screen and the shell may have written there.
       this.#listen(process, 'SIGCONT', () => this.#reenter(stdin.isRaw, LEAVE + ENTER));
       // A paused stream emits only what Ink reads, so this listener takes no key away from Ink.
       stdin.pause();
@@ -95,7 +95,7 @@ class AlternateScreen {
 
   /** Takes the terminal back from the shell, which has changed its mode and its screen. */
   #reenter(isRaw: boolean, sequence: string): void {
-    // This comes first, because it stops a job that was continued in the background before the job can draw.
+    // The mode is set first, because setting it stops a job that was continued in the background before that job can draw.
     process.stdin.setRawMode(!isRaw).setRawMode(isRaw);
     process.stdout.write(sequence);
     // The application draws a whole frame after a resize, and the size may indeed have changed.

@@ -7,11 +7,14 @@ import { sanitize } from '../../lib/text.ts';
 /** Longer texts are cut, since they would not fit on the screen. */
 const CHARACTERS_MAX = 256;
 
-/** These are two cells wide everywhere: Han, kana, Hangul syllables, Yi and full-width forms. */
+/** These characters are two cells wide in every terminal: Han, kana, Hangul syllables, Yi and full-width forms. */
 const WIDE =
   '\\u3001-\\u3029\\u3030-\\u303e\\u3041-\\u3096\\u309b-\\u30ff\\u3105-\\u312f\\u3131-\\u3163\\u3165-\\u318e' +
   '\\u31a0-\\u31bf\\u31f0-\\u31ff\\u3400-\\u4dbf\\u4e00-\\u9fff\\ua000-\\ua48c\\uac00-\\ud7a3\\uf900-\\ufaff\\uff01-\\uff60\\uffe0-\\uffe6\\u{20000}-\\u{2fffd}';
-/** These are one cell wide: all other letters and digits, punctuation, arrows, operators, and the signs that `sanitize` makes. */
+/**
+ * These characters are one cell wide: all other letters and digits, punctuation, arrows, operators, and the symbols that
+ * `sanitize` inserts.
+ */
 const NARROW =
   '\\p{L}\\p{Nd}\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u2070\\u2074-\\u2079\\u20a0-\\u20bf' +
   '\\u2100-\\u218b\\u2190-\\u2319\\u2400-\\u2426\\u2500-\\u25fc\\u27e8\\u27e9\\uff61-\\uff9d';

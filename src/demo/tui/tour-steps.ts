@@ -33,7 +33,10 @@ interface Experiment {
   readonly watch: (before: ShownView, input: TourInput) => Progress | undefined;
 }
 
-/** A step that undoes the fault of the previous one. `before` is the view that the previous step has explained. */
+/**
+ * A step that undoes the fault of the previous step, for example by restarting a node. `before` is the view that the previous
+ * step explained.
+ */
 interface Repair {
   readonly title: string;
   readonly repair: (before: ShownView, input: TourInput) => Progress;
@@ -41,7 +44,7 @@ interface Repair {
 
 /** A view has the last 16 entries of a log. Above this load, the user's entry may drop out of the view before it is applied. */
 const WRITES_PER_SECOND_MAX = 5;
-/** The clock is read once for a view and once for each of its nodes. */
+/** The clock is read separately for a view and for each of its nodes, so their times may differ by this much. */
 const CLOCK_SLACK_MS = 50;
 
 export const STEPS: readonly (Experiment | Repair)[] = [

@@ -38,7 +38,10 @@ export class Tour {
     this.#goTo(STEPS.length);
   }
 
-  /** Turns the page of an explanation. Before the explanation, it skips the step together with its repair. */
+  /**
+   * Turns the page of an explanation. If no explanation is shown yet, it skips the step, and also the next step if that one would
+   * undo the fault.
+   */
   turnPage(): void {
     if (this.#step === undefined) return;
     const next = this.#step + 1;

@@ -82,7 +82,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
 /** Returns the story of the diagram while that is shown, and a function that shows or hides it. */
 function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isShown: boolean) => void] {
   const { scene, trace, violation, isPlaying } = view;
-  // A violation opens the diagram. The learner's own choice lasts until the scene or the violation changes.
+  // A violation opens the diagram. The student's own choice lasts until the scene or the violation changes.
   const situation = `${scene?.address} ${violation?.text}`;
   const [choice, setChoice] = useState({ situation, isShown: false });
   const isWanted = choice.situation === situation ? choice.isShown : violation !== undefined;
@@ -99,7 +99,7 @@ function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isSh
   return [story, setDiagram];
 }
 
-/** Takes the place of a scene that is still being played to its start, or that has failed to open. */
+/** Is shown instead of a scene while its setup commands run, or if the scene failed to open. */
 export function Placeholder({ failure }: { failure: string }): ReactNode {
   if (failure === '') return <main className="placeholder">Starting the servers…</main>;
   return (
@@ -119,7 +119,7 @@ function Picture(props: PanelProps & { frameIndex: number; toggle: ReactNode }):
   const { trace, nowMs } = view;
   const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
   const select = (next: Selection): void => {
-    // Time is paused, because the message would otherwise be delivered before the learner has read its fields.
+    // Time is paused, because the message would otherwise be delivered before the student has read its fields.
     if (next?.kind === 'message') player.setPlaying(false);
     setSelection(next);
   };

@@ -1,4 +1,4 @@
-/** The browser's side of the classroom: a learner's reports to the server, and the teacher's view for the projector. */
+/** The browser's side of the classroom: a student's reports to the server, and the teacher's view for the projector. */
 import { type ReactNode, useEffect, useState } from 'react';
 import { encode } from 'uqr';
 import { defined } from '../../lib/assert.ts';
@@ -31,7 +31,7 @@ function getLearnerId(): string | undefined {
   return remember('learner') ?? remember('learner', digits.join(''));
 }
 
-/** Reports the learner's progress whenever it changes, which needs neither a timer nor an open connection. */
+/** Reports the student's progress whenever it changes, which needs neither a timer nor an open connection. */
 export function useClassroom(report: Report): void {
   const query = report.place === '' ? undefined : encodeReport(report);
   useEffect(() => {

@@ -24,7 +24,7 @@ export interface PlacedMessage extends PendingMessage {
   readonly degrees: number;
   /** The positions of the entries that are drawn behind the message, relative to the message. */
   readonly entryOffsets: readonly Point[];
-  /** The ids of further messages on a crowded link, for which this message stands. */
+  /** The ids of the other messages on a crowded link, which are hidden and represented by this message. */
   readonly hiddenIds: readonly number[];
   /** The position of the label that counts the hidden messages. */
   readonly countPoint: Point;

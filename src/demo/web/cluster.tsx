@@ -76,7 +76,10 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
 
 type Selector = Pick<ClusterProps, 'selection' | 'onSelect'>;
 
-/** Makes a part of the picture a button. It acts on the press, because a moving message has left by the time of the release. */
+/**
+ * Makes a part of the picture a button. The button acts when the pointer is pressed, because a moving message is no longer under
+ * the pointer when it is released.
+ */
 function makeButton(part: NonNullable<Selection>, { selection, onSelect }: Selector): SVGProps<SVGGElement> {
   const isSelected = selection?.kind === part.kind && selection.id === part.id;
   return {

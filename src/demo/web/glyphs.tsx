@@ -5,7 +5,7 @@
 import { type CSSProperties, type ReactNode, type SVGProps, useSyncExternalStore } from 'react';
 import type { Message } from '../../sim/time-travel/trace.ts';
 
-/** What the learner has selected, and the inspector shows. */
+/** What the student has selected, and the inspector shows. */
 export type Selection = { readonly kind: 'server' | 'message'; readonly id: number } | undefined;
 
 /** A position in the coordinates of an SVG picture. */

@@ -14,7 +14,7 @@ export interface InspectorProps {
   readonly reception?: Reception | undefined;
   readonly actions?: readonly ToolAction[];
   readonly onCommand?: (command: string) => void;
-  /** Whether the servers run a learner's code. Then nothing is said about what they will do, and `lastApplied` is unknown. */
+  /** Whether the servers run a student's code. Then nothing is said about what they will do, and `lastApplied` is unknown. */
   readonly isLearnerCode?: boolean;
 }
 

@@ -1,4 +1,7 @@
-/** A failing run of the learner's own node (`oxide-kv lab`), step by step. The run is a recording, so nothing can change it. */
+/**
+ * Shows, step by step, a failing run of the node that the student wrote (`oxide-kv lab`). The run is a recording, so nothing can
+ * change it.
+ */
 import { type ReactNode, useEffect, useMemo, useState } from 'react';
 import type { Trace } from '../../sim/time-travel/trace.ts';
 import type { LinkedFailure } from '../lab/failure-link.ts';
@@ -95,7 +98,10 @@ function namePosition({ steps }: LinkedFailure, position: number): string {
   return position === 0 ? 'start' : position > steps.length ? 'end' : `step ${position}`;
 }
 
-/** Until the learner selects something, the inspector follows the node that takes the step. */
+/**
+ * Shows the cluster, the logs and the inspector. Until the student selects something, the inspector follows the node that takes
+ * the step.
+ */
 function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggle: ReactNode }): ReactNode {
   const { trace, frameIndex } = props;
   const [chosen, onSelect] = useState<Selection>();
@@ -129,8 +135,9 @@ function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggl
 }
 
 /**
- * Returns the diagram of the run up to a position, with every message that arrived. It marks only that position and the cause
- * that the lab has named: `buildStory` would draw its own conclusions from messages whose meaning is only guessed.
+ * Returns the diagram of the run up to a position, with every message that arrived. The diagram marks only that position and the
+ * step that the lab reports as the cause. `buildStory` is not used because it interprets messages, and the student's message
+ * format is unknown.
  */
 function createStory(failure: LinkedFailure, trace: Trace, position: number): Story {
   const { property, definition, steps, cause, index, error } = failure;

@@ -93,7 +93,7 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
   );
 }
 
-/** Offers all choices until the learner picks one. Then it shows that choice, and at the end also the right one. */
+/** Offers all choices until the student picks one. Then it shows that choice, and at the end also the right one. */
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isSolved } = view;
   const { text, choices, right } = question;

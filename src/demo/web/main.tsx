@@ -13,7 +13,7 @@ const root = createRoot(element);
 const player = new Player();
 let isAnimating = false;
 
-/** Returns the fragment of the address. A copy of the page that the lab has written has a default for it. */
+/** Returns the fragment of the URL. In a page that the lab has written, the `data-address` attribute provides a default. */
 function readFragment(): string {
   // Some chat programs escape the characters of a fragment.
   const fragment = location.hash.slice(1).replaceAll('%26', '&').replaceAll(/%3d/gi, '=');

@@ -34,7 +34,7 @@ export class AsyncLocalStorage<T> {
   #store: T | undefined;
   #turn = -1;
 
-  /** A later turn has no context to restore. */
+  /** Returns the function unchanged, because a stored value does not outlive its turn of the event loop. */
   static bind<F>(run: F): F {
     return run;
   }

@@ -1,7 +1,10 @@
 /** Decides how fast a trace is played, and at which of its frames single-stepping stops. */
 import type { Frame, Message, Trace } from '../../sim/time-travel/trace.ts';
 
-/** Speeds are multiples of real time. The chosen speed is that of heartbeats, and the others are relative to it. */
+/**
+ * Speeds are multiples of real time. The chosen speed applies while only heartbeats are in flight, and the other speeds are
+ * relative to it.
+ */
 export const DEFAULT_SPEED = 0.02;
 const EMPTY_NETWORK_FACTOR = 6;
 const QUIET_FACTOR = 20;

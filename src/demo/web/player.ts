@@ -1,5 +1,5 @@
 /**
- * The state of the page and all that a learner can do with it, without any DOM. The player owns no clock: its owner calls
+ * The state of the page and all that a student can do with it, without any DOM. The player owns no clock: its owner calls
  * `tick` for every animation frame while it plays, so a paused page does no work at all.
  */
 import { at } from '../../lib/assert.ts';
@@ -24,9 +24,12 @@ import {
 } from './scene.ts';
 import { isAllowed } from './tools.ts';
 
-/** All that the page draws. */
+/** The state that the page draws. */
 export interface PlayerView {
-  /** Undefined until the first scene is open, and if a link cannot be opened. Then `notice` says why. */
+  /**
+   * The scene is undefined until the first one is open. It is also undefined if a link cannot be opened, and `notice` then says
+   * why.
+   */
   readonly scene: Scene | undefined;
   readonly trace: Trace;
   readonly violation: Violation | undefined;
@@ -37,16 +40,16 @@ export interface PlayerView {
   readonly isPlaying: boolean;
   readonly isBusy: boolean;
   readonly isSolved: boolean;
-  /** Whether the learner made the moves, instead of opening a link with them. */
+  /** Whether the student made the moves, instead of opening a link with them. */
   readonly isOwnRun: boolean;
   readonly moveCount: number;
   /** The number of hints shown. Beyond the hints of the level, it counts the steps of the solution that were shown. */
   readonly hintCount: number;
-  /** The key of the learner's prediction. */
+  /** The key of the student's prediction. */
   readonly answer: string | undefined;
   /** Says why time has stopped or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
-  /** How the latest request or change of the learner ended. */
+  /** How the latest request or change of the student ended. */
   readonly response: string;
 }
 
@@ -189,7 +192,8 @@ export class Player {
       const endMs = Math.max(nowMs, ruleEffect?.atMs ?? 0) + SETTLE_MS;
       const notice = `**With the rule on:** ${ruleEffect?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
       await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
-      // A move made at a pause follows its event by SETTLE_MS, and would hide what the notice describes.
+      // A move made at a pause comes `SETTLE_MS` after its event. The view stops before that move, which would hide what the
+      // notice describes.
       if (ruleEffect !== undefined)
         this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + SETTLE_MS / 2) });
     });
@@ -348,7 +352,7 @@ export class Player {
     this.#update({ ...view, ...times, violation, isSolved, isPlaying, notice, moveCount: run.moves.length });
   }
 
-  /** Replaces the run. The old one stays if the new one cannot be played. */
+  /** Replaces the run. The old run stays if the new one cannot be played. */
   async #load(scene: Scene, played: Playthrough, changes: Partial<PlayerView> = {}): Promise<Run> {
     const loading = new AbortController();
     this.#loading = loading;

@@ -1,4 +1,4 @@
-/** Keeps what the learner has solved and predicted in the browser. The page works without storage, too. */
+/** Keeps what the student has solved and predicted in the browser. The page works without storage, too. */
 import { encodeReport, parseReport, type Report } from '../lessons/classroom.ts';
 
 const unsaved = new Map<string, string>();

@@ -31,7 +31,7 @@ export class Run {
   readonly executor: Executor;
   /** The moves that took effect, oldest first. */
   moves: readonly TimedCommand[] = [];
-  /** The time at which the prelude ended. The learner can look at earlier moments, but not act in them. */
+  /** The time at which the prelude ended. The student can look at earlier moments, but not act in them. */
   startMs = 0;
   readonly #cluster: VirtualCluster;
 

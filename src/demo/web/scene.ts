@@ -22,7 +22,7 @@ export interface Scene {
   readonly recording?: SharedRun;
 }
 
-/** The learner's moves, and how long the run lasts. Together with a scene they determine the run. */
+/** The student's moves, and how long the run lasts. Together with a scene they determine the run. */
 export interface Playthrough {
   readonly moves: readonly TimedCommand[];
   readonly endMs: number;

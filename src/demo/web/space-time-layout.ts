@@ -134,7 +134,7 @@ function placeMarks(
   for (const mark of marks) {
     const { at, serverId, band, chips } = mark;
     const ownPins = pins.filter((pin) => pin.mark === mark);
-    // The label of the last step stands before its letter, and the others stand after theirs.
+    // The label of the last step is placed before its letter, and every other label after its letter.
     const measureLabel = (pin: Layout['pins'][number], isBefore: boolean): number =>
       14 + (!isVertical && isBefore === (pin === pins.at(-1)) ? pin.label.length * 9 + 14 : 0);
     mark.start = Math.max(

@@ -137,7 +137,7 @@ function LaneBand(props: {
   );
 }
 
-/** The messages. One that carries entries points at them. */
+/** Draws the messages as arrows. The arrow of a message that carries entries points at those entries. */
 export function Arrows({ place, ids, pitch, arrows }: Canvas): ReactNode {
   return arrows.map(({ message, from, to }, i) => {
     const lanes = ids.indexOf(message.to) - ids.indexOf(message.from);
@@ -145,7 +145,7 @@ export function Arrows({ place, ids, pitch, arrows }: Canvas): ReactNode {
     const [x, y] = place(message.from, from.end, side);
     const [toX, toY] = place(message.to, hasEntries ? to.end : to.start, -side);
     const angle = (Math.atan2(toY - y, toX - x) * 180) / Math.PI;
-    // The shape stands in the gap before the receiver's lane, where no band hides it.
+    // The shape is drawn in the gap before the receiver's lane, where no band hides it.
     const share = 1 - (pitch / 2 - 11) / (Math.abs(lanes) * pitch - 26);
     const middle: Point = [x + (toX - x) * share, y + (toY - y) * share];
     return (
@@ -163,7 +163,7 @@ export function Arrows({ place, ids, pitch, arrows }: Canvas): ReactNode {
   });
 }
 
-/** The letters of the steps outside the outer lanes, and the red zone after a violation. */
+/** Draws the letters of the steps outside the outer lanes, and the red zone after a violation. */
 export function Callouts({ story, pins, length, ids, place, isPhone }: Canvas): ReactNode {
   return pins.map(({ mark: { serverId, end }, rail, label, symbol }, i) => {
     const isLast = i === pins.length - 1;
@@ -198,7 +198,7 @@ export function Callouts({ story, pins, length, ids, place, isPhone }: Canvas): 
   });
 }
 
-/** The logs at the end of the story, each in line with its lane. */
+/** Draws the logs at the end of the story, each in line with its lane. */
 export function FinalLogs({
   story,
   length,

@@ -33,10 +33,13 @@ test.for([
   expect(isFound(bug, result)).toBe(true);
 });
 
-test.for(UNCONVENTIONAL)('$name gets the line that breaks a convention, and a remedy', async (fixture) => {
-  expect(findCodeError(await checkFixture(fixture, 1))).toMatchObject({
-    kind: 'convention',
-    remedy: expect.any(String),
-    location: { source: expect.stringMatching(/async|await|Promise|setTimeout|Date\.now/) },
-  });
-});
+test.for(UNCONVENTIONAL)(
+  'the report on $name shows the line that breaks a convention, and a remedy',
+  async (fixture) => {
+    expect(findCodeError(await checkFixture(fixture, 1))).toMatchObject({
+      kind: 'convention',
+      remedy: expect.any(String),
+      location: { source: expect.stringMatching(/async|await|Promise|setTimeout|Date\.now/) },
+    });
+  },
+);

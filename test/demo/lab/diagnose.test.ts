@@ -1,4 +1,7 @@
-/** The causes of stalled elections, and the notes. `diagnose.long.test.ts` has the causes that take later stages to find. */
+/**
+ * Tests the diagnosis of stalled elections, and the notes on harmless deviations. `diagnose.long.test.ts` covers the mistakes
+ * that only later stages find.
+ */
 import { expect, test } from 'vitest';
 import { diagnose } from '../../../src/demo/lab/diagnose.ts';
 import { RULES } from '../../../src/demo/lab/figure2.ts';
@@ -94,7 +97,7 @@ test.for<[RegExp, string, Edit]>([
     'zero-based.ts',
     ['this.votedFor = from; this.elapsed = 0;', 'this.votedFor = from;'],
   ],
-])('notes %s in %s', async ([text, file, edit]) => {
+])('reports the note "%s" for an edit of %s', async ([text, file, edit]) => {
   const notes = await withFixture({ name: '', file, edits: [edit] }, (path) => findNotes(loadProgram(path)));
   expect(notes.map((note) => note.text)).toEqual([expect.stringMatching(text)]);
 });

@@ -1,4 +1,4 @@
-/** Nodes as learners write them. Each is a file in `solutions/`, or such a file with a few edits. */
+/** Nodes as students write them. Each is a file in `solutions/`, or such a file with a few edits. */
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -150,7 +150,7 @@ describe('the state', () => {
     ['{ 2: 1, 3: 2 }', { 2: 1, 3: 2 }],
     ['[0, 1, 2]', undefined],
     ['[1, 2]', undefined],
-  ])('has the matchIndex %s only if it is indexed by id', (value, expected) => {
+  ])('includes the matchIndex %s only if it is indexed by node id', (value, expected) => {
     expect(readState(createNode(`this.matchIndex = ${value};`)).matchIndex).toEqual(expected);
   });
 
@@ -162,7 +162,7 @@ describe('the state', () => {
       "this.log.push({ term: 1 }, { term: 1, command: 'NO-OP' });",
       { log: [1, 1].map((term) => ({ term, command: null })) },
     ],
-  ])('is understood after %s', (body, expected) => {
+  ])('is read correctly after the node executes %s', (body, expected) => {
     expect(readState(createNode(body))).toMatchObject(expected);
   });
 });
@@ -239,7 +239,7 @@ describe('an error', () => {
     expect(readError(createNode(body)).message).toBe(message);
   });
 
-  test('is reported for a command under another name', () => {
+  test('is reported if an entry stores its command in a field with another name', () => {
     const source = createNode('').replace('term: 1, command', 'term: 1, value: command');
     expect(readError(source, { kind: 'command', command: 'a' }).remedy).toContain('{ term, command }');
   });

@@ -1,4 +1,7 @@
-/** Stage 4 crashes a node whenever it has sent a message that a restart would make it forget. Only a violation is a failure. */
+/**
+ * Stage 4 crashes a node whenever it has sent a message that depends on unsaved state. The run fails only if a safety property is
+ * violated.
+ */
 import { expect, test } from 'vitest';
 import { Adversary } from '../../../src/demo/lab/adversary.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
@@ -65,15 +68,15 @@ test.for<[string, readonly Edit[]]>([
     ],
   ],
   [
-    'the term, which it takes from its log',
+    'its term because it restores the term from its last log entry',
     [[RESTORE, `${RESTORE} this.currentTerm = this.log.at(-1).term;`]],
   ],
   [
-    'its own vote, which it does not restore',
+    'its own vote because it does not restore that vote',
     [[RESTORE, `${RESTORE} if (this.votedFor === io.id) this.votedFor = null;`]],
   ],
   ['everything at its second crash', [[RESTORE, `this.save(); ${RESTORE}`]]],
-])('a node that forgets %s breaks a property', async ([, edits]) => {
+])('a node that forgets %s violates a safety property', async ([, edits]) => {
   const { run } = await attack(edits, 400);
   expect(run?.violation.property).toMatch(/Safety|Log Matching|Leader Completeness|Committed is stored/);
   expect(run?.actions.map(({ move }) => move.kind)).toContain('restart');
@@ -91,7 +94,7 @@ test.for<[string, readonly Edit[], RegExp]>([
     [['this.save(); this.broadcast();', 'this.broadcast(); this.save();']],
     /leader .* log/,
   ],
-])('a node that forgets %s only gets a note', async ([, edits, note]) => {
+])('a node that forgets %s passes, with a note in the report', async ([, edits, note]) => {
   expect(await attack(edits, 40)).toEqual({ run: undefined, note: expect.stringMatching(note) });
 });
 

@@ -1,4 +1,4 @@
-/** The text of a report: what it shows of a run, and that nothing in the learner's code can break its layout or the terminal. */
+/** The text of a report: what it shows of a run, and that nothing in the student's code can break its layout or the terminal. */
 import { expect, test } from 'vitest';
 import type { Failure, LabResult, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
 import { formatReport } from '../../../src/demo/lab/report.ts';
@@ -118,7 +118,7 @@ test('the report of a long run folds its elections, but not the last one, the ca
   expect(text).toMatch(/console: hello.*» 8 .* 15 /s);
 });
 
-test('a long run in virtual time is an excerpt with its cause, and a summary', () => {
+test('the report of a long fault-free phase shows an excerpt with the cause, and a summary', () => {
   const steps = createElections(1000).map((step, i) => ({ ...step, atMs: 5 * i }));
   const text = format(createResult(steps, { cause: { text: 'Here.', step: 2000 } }));
   expect(text.split('\n').length).toBeLessThan(45);
@@ -134,7 +134,7 @@ test('the report of a pass says what was checked, and how to check more', () => 
 });
 
 test.each([80, 100])(
-  "the learner's texts stay within %i columns, and cannot control the terminal",
+  "the student's texts stay within %i columns, and cannot control the terminal",
   (width) => {
     const evil = `\u001b[2J\r\t\u202e${'漢'.repeat(90)} 🙂\n${'x'.repeat(150)}END ${'word '.repeat(500)}`;
     const state = { ...FOLLOWER, log: Array.from({ length: 99 }, () => ({ term: 1, command: evil })) };

@@ -22,7 +22,10 @@ export function summarize({ outcome, notes }: LabResult): string {
   return `stage ${outcome.failure.stage}: ${outcome.failure.property}`;
 }
 
-/** A bug is found if a stage fails in time, and for the right kind of reason: an edit that does not load proves nothing. */
+/**
+ * A bug counts as found if the expected stage or an earlier one fails, and for the right kind of reason. An edit that does not
+ * load proves nothing.
+ */
 export function isFound(bug: Bug, result: LabResult): boolean {
   const isInTime = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
   const error = findCodeError(result)?.kind;

@@ -1,4 +1,4 @@
-/** The level "Figure 8" follows the figure of the paper, however a learner goes through its steps. */
+/** The level "Figure 8" follows the figure of the paper, however a student goes through its steps. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';

@@ -1,4 +1,4 @@
-/** Time stops wherever a learner has to act. */
+/** Time stops wherever a student has to act. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, parseGoals, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import type { Level } from '../../../src/demo/lessons/level.ts';

@@ -68,13 +68,13 @@ describe('a frame', () => {
     expect(makePrintable('a\u001b🙂')).toBe('a␛⟨U+1F642⟩');
   });
 
-  test('says what size it needs', async () => {
+  test('names the required size if the terminal is too small', async () => {
     const { draw } = await openSession(3);
     expect(await draw({ width: 79, height: 24 })).toContain('needs 80×24');
     expect(await draw({ width: 80, height: 23 })).toContain('needs 80×24');
   });
 
-  test('claims threads only for a real cluster', async () => {
+  test('mentions threads only for a real cluster', async () => {
     const { session, draw } = await openSession(3);
     for (const size of [SMALL, LARGE]) {
       const simulated = await draw(size);
@@ -95,7 +95,7 @@ describe('a frame', () => {
 const submit = (text: string) => editInput('return', { kind: 'command', text });
 
 describe('the keys', () => {
-  test('each work when they arrive in one chunk', async () => {
+  test('all take effect when several arrive in one chunk', async () => {
     const { type, draw } = await openSession(5);
     await type('2c3z4xl:set ab\u007f 1\r');
     const frame = await draw(SMALL);
@@ -274,7 +274,7 @@ describe('the logs', () => {
     expect(drawScreen({ ...session.getSnapshot(), nodes }, LARGE)).toContain('░░░  1 ▌(2)  · ');
   });
 
-  test('show no follower ahead of its leader when it has reported later', async () => {
+  test('show no follower ahead of its leader, even if its status is newer than that of the leader', async () => {
     const { cluster, type } = await openSession(3);
     const before = cluster.view();
     await type(':set x 1\r');
@@ -283,7 +283,7 @@ describe('the logs', () => {
   });
 });
 
-test('a run whose beginning the executor has not seen, such as a replay, is only partly checked', async () => {
+test('the history is shown as partly checked if the executor missed the start of the run, as in a replay', async () => {
   const { cluster, session, type } = await openSession(3);
   await type(':set a 1\r');
   const late = new Executor(cluster);

@@ -87,18 +87,21 @@ describe('a simulated cluster', () => {
     expect([...seen].toSorted()).toEqual(['lagging', 'same']);
   });
 
-  test.each(['memory', 'lsm'] as const)('runs the same with and without a reader (%s)', async (engine) => {
-    const run = async (isRead: boolean): Promise<string> => {
-      const { cluster, client, complete, settle } = await simulate(engine);
-      for (const key of ['a', 'b', 'c']) {
-        await complete(client.set(key, key));
-        if (isRead) expect((await read(cluster, { filter: key })).rows).toHaveLength(1);
-      }
-      await settle();
-      return cluster.hash;
-    };
-    expect(await run(true)).toBe(await run(false));
-  });
+  test.each(['memory', 'lsm'] as const)(
+    'behaves the same whether or not its keyspace is read (%s)',
+    async (engine) => {
+      const run = async (isRead: boolean): Promise<string> => {
+        const { cluster, client, complete, settle } = await simulate(engine);
+        for (const key of ['a', 'b', 'c']) {
+          await complete(client.set(key, key));
+          if (isRead) expect((await read(cluster, { filter: key })).rows).toHaveLength(1);
+        }
+        await settle();
+        return cluster.hash;
+      };
+      expect(await run(true)).toBe(await run(false));
+    },
+  );
 
   test('says when there are more keys than it lists', async () => {
     const { cluster, client, complete, settle } = await simulate();

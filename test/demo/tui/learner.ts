@@ -66,7 +66,7 @@ export class Learner {
     this.tour.turnPage();
   }
 
-  /** Obeys until the tour has ended, or has reached the step with this index. */
+  /** Follows the instructions until the tour has ended, or has reached the step with this index. */
   async follow(untilStep = Infinity): Promise<void> {
     for (let turn = 0; this.step < untilStep; turn++) {
       if (turn === TURNS_MAX)

@@ -45,7 +45,7 @@ test('reports events, responses and the status as sentences', async () => {
   await ask('run 1s', /^set color blue via n1 has an unknown outcome: [^]*run 1s: done/m);
 });
 
-test('explains what it cannot do', async () => {
+test('explains why a command cannot be executed', async () => {
   const { ask } = await listen();
   await ask('crahs n1', /did you mean "crash"\?/);
   await ask('crash n7', /^crash n7 failed: /);

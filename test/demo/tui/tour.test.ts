@@ -1,4 +1,4 @@
-/** The steps of the tour against a simulated cluster: they explain what happened, and nothing else. */
+/** Tests that the steps of the tour explain what happened in a simulated cluster, and nothing else. */
 import { expect, test, vi } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { startLearner } from './learner.ts';
@@ -31,7 +31,7 @@ test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
   },
 );
 
-test('claims no uncommitted or overwritten entries without a load', async () => {
+test('does not mention uncommitted or overwritten entries when no load is running', async () => {
   const learner = await startLearner(5, 1);
   await learner.follow(4);
   await learner.type(`isolate n${learner.leader}`);
@@ -69,7 +69,7 @@ test('says that an even split has no majority', async () => {
   expect(learner.page.text).toContain('No side has a majority of 3');
 });
 
-test('explains a repair that the user made while still reading', async () => {
+test('explains a restart that the user typed before the tour asked for it', async () => {
   const learner = await startLearner(5, 1);
   await learner.follow(2);
   const { leader } = learner;
@@ -81,14 +81,14 @@ test('explains a repair that the user made while still reading', async () => {
   expect(learner.page.text).toContain(`n${leader} started as a follower`);
 });
 
-test('asks to run while time is paused', async () => {
+test('suggests the `run` command while time is paused', async () => {
   const learner = await startLearner(3, 1);
   await learner.follow(2);
   await learner.executor.perform({ kind: 'crash', node: learner.leader });
   expect(learner.page.command).toBe('run');
 });
 
-test('skips a repair together with its fault, and returns to a fault that was rewound', async () => {
+test('skipping the crash step also skips the restart step, and undo returns to the partition step', async () => {
   const learner = await startLearner(3, 1);
   await learner.follow(2);
   learner.tour.turnPage();

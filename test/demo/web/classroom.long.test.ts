@@ -1,4 +1,4 @@
-/** A teacher and two learners, each in a browser context of their own. */
+/** A teacher and two students, each in a browser context of their own. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
@@ -47,7 +47,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
   afterAll(() => browser.close());
 
-  test('the teacher sees the first vote of each learner, and then reveals the answer', async () => {
+  test('the teacher sees the first vote of each student, and then reveals the answer', async () => {
     const teacher = await open(`teacher=${server.teacherToken}`);
     await teacher.getByRole('img', { name: `QR code of ${server.addresses[0]}` }).waitFor();
     await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);

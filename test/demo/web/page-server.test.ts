@@ -59,7 +59,7 @@ test('serves the page with the attribute that enables classroom reports', async 
   expect(await (await fetch(server.addresses[0])).text()).toContain('<html data-classroom');
 });
 
-test('counts only the first answer of each learner, and keeps what is solved', async () => {
+test('counts only the first answer of each student, and keeps what is solved', async () => {
   await getStatus('PUT', `report?learner=${ANN}&place=${STEP}&answer=${STEP}:${FIRST}&solved=${LEVEL}`);
   await getStatus('PUT', `report?learner=${ANN}&place=free`);
   await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL}&answer=${STEP}:${SECOND}`);
@@ -83,7 +83,7 @@ test('tells the teacher of a new report', async () => {
   await summaries.return();
 });
 
-test('accepts the report of a learner who has done everything', async () => {
+test('accepts the report of a student who has done everything', async () => {
   const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
   const report = { place: LEVEL, solved: [...LESSONS_BY_NAME.keys()], answers };
   expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
@@ -126,7 +126,7 @@ test('responds to the names of this machine and to the given one, and to no othe
     expect(await getStatus('GET', '', { host }), host).toBe(403);
 });
 
-test('a machine that registers fake learners evicts only its own', () => {
+test('a machine that registers fake students evicts only its own', () => {
   const classroom = new Classroom();
   const honest = { place: STEP, solved: [], answers: new Map() };
   classroom.record(ANN, '10.0.0.1', honest);

@@ -1,4 +1,4 @@
-/** Uses the built page in Chromium, as a learner would. */
+/** Uses the built page in Chromium, as a student would. */
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
@@ -30,7 +30,7 @@ run until leader n1
 # you
 crash n1`;
 
-/** Counts what could wake the page, and lets a test move its clock. */
+/** This script counts the timers and animation frames that could wake the page, and lets a test move the page's clock. */
 const PROBE = `{
   const pending = new Set();
   for (const [start, cancel] of [['setTimeout', 'clearTimeout'], ['setInterval', 'clearInterval'], ['requestAnimationFrame', 'cancelAnimationFrame']]) {
@@ -175,7 +175,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     }
   });
 
-  test('steps through a failure of the lab, and claims nothing about the learner’s node', async () => {
+  test('steps through a failure of the lab, and claims nothing about the student’s node', async () => {
     const edits: readonly Edit[] = [['&& isFree ', "&& !void console.log('<b>voting</b>') "]];
     const [page, failure] = await withFixture({ name: 'votes twice', edits }, async (path) => {
       const { outcome } = checkProgram(loadProgram(path), { seed: 1 });

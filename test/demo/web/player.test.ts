@@ -146,7 +146,7 @@ describe('a link', () => {
     }
   });
 
-  test('that is hostile gets a message, and the player goes on', async () => {
+  test('with hostile content shows an error message, and the player remains usable', async () => {
     const player = await openPlayer('free');
     const run = await decodeRun(defined(await player.share(), 'link'));
     const endless = await encodeRun({ ...run, position: { ...run.position, atMs: 80_000_000 } });

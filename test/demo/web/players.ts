@@ -20,7 +20,7 @@ export async function playUntilPaused(player: Player): Promise<void> {
   while (player.view.isPlaying) await player.tick(100);
 }
 
-/** Asks for hints until they have played the whole solution. */
+/** Requests hints until every step of the solution has been performed. */
 export async function revealSolution(player: Player): Promise<void> {
   const { hints = [], solution = [] } = player.view.scene?.lesson ?? {};
   while (!player.view.isSolved && player.view.hintCount < hints.length + solution.length) await player.hint();

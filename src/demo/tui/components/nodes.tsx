@@ -60,7 +60,7 @@ function drawField(name: string, value: string | number): ReactNode {
   );
 }
 
-/** The logs, aligned by index. Without cards, each row also has what the node's card would show. */
+/** Draws the logs, aligned by index. If the layout has no cards, each row also shows the fields of the node's card. */
 export function NodeTable({ snapshot, width, layout }: RowProps & { readonly layout: Layout }): ReactNode {
   const { nodes, selected } = snapshot;
   const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;

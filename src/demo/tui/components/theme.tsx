@@ -63,7 +63,7 @@ export function Spread({ children }: { readonly children: readonly [ReactNode, R
   );
 }
 
-/** A key to press, or another text that belongs to the user. */
+/** Highlights a key to press, or text that concerns the user's own input. */
 export function Accent({ children }: TextProps): ReactNode {
   return (
     <Span tone="action" bold>

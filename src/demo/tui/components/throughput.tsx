@@ -7,7 +7,7 @@ const BLOCKS = ' ▁▂▃▄▅▆▇█';
 /** The scale is at least this many writes per second, so that a light load looks light. */
 const SCALE_MIN = 5;
 
-/** The chart in a panel of its own. */
+/** Draws the throughput chart in a panel of its own. */
 export function ThroughputChart({ snapshot: { throughput, summary }, width }: RowProps): ReactNode {
   const barCount = width - 4;
   const lines = drawBars(throughput.slice(-barCount), CHART_ROWS - 2);
@@ -19,7 +19,7 @@ export function ThroughputChart({ snapshot: { throughput, summary }, width }: Ro
   );
 }
 
-/** The chart in one line. */
+/** Draws the throughput chart in one line. */
 export function Sparkline({ snapshot: { throughput }, width }: RowProps): ReactNode {
   return (
     <Span>

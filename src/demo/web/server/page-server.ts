@@ -2,7 +2,7 @@
  * The HTTP server of `oxide-kv learn`. It trusts no client, reads no request body, and has three routes:
  *
  *     GET /                      the page
- *     PUT /report?learner=ID&…   a learner's progress (see `encodeReport`)
+ *     PUT /report?learner=ID&…   a student's progress (see `encodeReport`)
  *     GET /class?token=TOKEN     an event stream of `ClassSummary`, for the teacher
  *
  * Browsers do not let another site send a PUT without a preflight request, which this server rejects.
@@ -144,7 +144,7 @@ export class PageServer {
     const [given, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
     if (given.length !== token.length || !timingSafeEqual(given, token))
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
-    // The stream is silent while no learner reports anything, so TCP keep-alive replaces the idle timeout.
+    // The stream is silent while no student reports anything, so TCP keep-alive replaces the idle timeout.
     response.socket?.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS);
     // `X-Accel-Buffering` stops proxies from buffering.
     response.writeHead(200, { ...HEADERS, 'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'no' });
