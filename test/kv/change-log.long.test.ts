@@ -84,7 +84,7 @@ describe('ChangeLog', () => {
     expect(given).toBeGreaterThan(2_000);
   });
 
-  it('splits many changes into responses of whole revisions, from the engine and from memory', () => {
+  it('splits many changes into responses of whole revisions, whether they are read from the engine or from memory', () => {
     const machine = new StateMachine(new MemoryEngine());
     const value = 'v'.repeat(100_000);
     const writeAll = (): void => {

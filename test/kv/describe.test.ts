@@ -55,7 +55,7 @@ describe('describeCommand()', () => {
     }
   });
 
-  it('describes invalid bytes as unreadable', () => {
+  it('returns `unreadable` for invalid bytes', () => {
     expect(describeCommand(utf8('nonsense'))).toBe('unreadable');
   });
 });

@@ -49,7 +49,7 @@ function deriveState(seed: string): readonly bigint[] {
 const fork = (label: string): number => new Random(4).fork(label).uint32();
 
 describe('Random', () => {
-  test('the reference gives the published values for the state 1, 2, 3, 4', () => {
+  test('the reference implementation gives the published values for the state 1, 2, 3, 4', () => {
     const reference = new Reference([1n, 2n, 3n, 4n]);
     const values = Array.from({ length: 10 }, () => reference.next());
     expect(values).toEqual([
@@ -58,7 +58,7 @@ describe('Random', () => {
   });
 
   test.each(['', '0', '1', '42', 'a text', '-1', '4294967295'])(
-    'equals the reference from seed "%s"',
+    'matches the reference implementation for seed "%s"',
     (seed) => {
       const reference = new Reference(deriveState(seed));
       const random = new Random(seed);
@@ -94,7 +94,7 @@ describe('Random', () => {
     expect(random.int(5, 5)).toBe(5);
   });
 
-  test('shuffled() gives every order of the same elements, and pick() every element', () => {
+  test('toShuffled() gives every order of the same elements, and pick() every element', () => {
     const random = new Random(4);
     const orders = Array.from({ length: 200 }, () => random.toShuffled(['a', 'b', 'c']).join(''));
     expect([...new Set(orders)].toSorted()).toEqual(['abc', 'acb', 'bac', 'bca', 'cab', 'cba']);

@@ -30,7 +30,7 @@ describe('sanitize', () => {
     ['tag character', 'a\u{e0041}b', 'a⟨U+E0041⟩b'],
     ['lone high surrogate', 'a\ud800b', 'a⟨U+D800⟩b'],
     ['lone low surrogate', 'a\udfffb', 'a⟨U+DFFF⟩b'],
-  ])('shows %s', (_name, text, shown) => {
+  ])('makes %s visible', (_name, text, shown) => {
     expect(sanitize(text)).toBe(shown);
   });
 

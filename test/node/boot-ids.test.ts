@@ -13,7 +13,7 @@ function createDisk(): CrashFileSystem {
   return fs;
 }
 
-describe('Lives', () => {
+describe('BootIds', () => {
   test('durably adds a boot id at each start', () => {
     let fs = createDisk();
     expect(readBootIds(fs, 'data')).toEqual([]);
@@ -41,7 +41,7 @@ describe('Lives', () => {
     expect(readBootIds(fs, 'data').map(({ run }) => run)).toEqual([2, 3]);
   });
 
-  test('ages the boot id every five minutes, but only while the log grows', () => {
+  test('increments the age of the boot id every five minutes, but only while the log grows', () => {
     const fs = createDisk();
     const bootIds = new BootIds(fs, 'data', 7);
     const grows = (nowMs: number, last: number): boolean => {

@@ -218,7 +218,7 @@ describe('a serializable read needs no leader, and may be stale', () => {
   });
 });
 
-describe('a leader by itself', () => {
+describe('a leader, without any client request,', () => {
   test('revokes expired leases with their keys, including leases that another leader granted', () => {
     const { network, leader } = startCluster();
     operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });

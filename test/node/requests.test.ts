@@ -331,7 +331,7 @@ describe('Requests whose leader changes while they are forwarded', () => {
     expect(desk.outcome).toBe('ok');
   });
 
-  test('a write without a session is not resent, and is unknown unless the old leader responds in time', () => {
+  test('a write without a session is not resent, and fails with `unknown` unless the old leader responds in time', () => {
     const desk = new RequestFixture();
     desk.ask(SET);
     desk.dispatch(0, N2, false);
@@ -365,7 +365,7 @@ describe('Requests whose leader changes while they are forwarded', () => {
   });
 
   test.each<ErrorCode>(['overloaded', 'storage_failed', 'unavailable', 'session_expired', 'bad_request'])(
-    'a rejection of the second attempt with %s says nothing about the first',
+    'a write keeps its unknown outcome if its second attempt is rejected with %s',
     (code) => {
       const desk = new RequestFixture();
       const id = desk.ask(SESSION_SET);
@@ -376,7 +376,7 @@ describe('Requests whose leader changes while they are forwarded', () => {
     },
   );
 
-  test('a rejection by this node as the new leader says nothing about the first attempt', () => {
+  test('a write keeps its unknown outcome if this node becomes leader and rejects the second attempt', () => {
     const desk = new RequestFixture();
     const id = desk.ask(SESSION_SET);
     desk.dispatch(0, N2, false);
@@ -394,7 +394,7 @@ describe('Requests whose leader changes while they are forwarded', () => {
     expect(desk.outcome).toBe('overloaded');
   });
 
-  test('an unknown outcome at the leader is retried if the write has a session, and is passed on otherwise', () => {
+  test('a write whose outcome the leader reports as `unknown` is retried if it has a session, and fails otherwise', () => {
     for (const request of [SESSION_SET, SET]) {
       const desk = new RequestFixture();
       const id = desk.ask(request);

@@ -100,7 +100,7 @@ describe.each([
   ['tree', TREE],
 ] as const)('a damaged %s', (_, storage) => {
   const folder = storage.kind === 'lsm' ? 'lsm' : 'snapshots';
-  test('found at the start: the node starts without data, and its peers repair it', () => {
+  test('detected at startup: the node starts without data, and its peers repair it', () => {
     const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
     const rotten = leader === 1 ? 2 : 1;

@@ -65,7 +65,7 @@ describe('RaftLog', () => {
     expect(log.takeUnsaved()).toEqual({ after: 0, entries: entries(1, 1) });
   });
 
-  it('persisted() ignores a write for the log of an older leader (the ABA race of etcd raft#8)', () => {
+  it('markPersisted() ignores a write for the log of an older leader (the ABA race of etcd raft#8)', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1), 0);
     log.append(entries(2, 1), 1);
     const first = log.mark;
@@ -84,7 +84,7 @@ describe('RaftLog', () => {
     expect(log.durable).toBe(2);
   });
 
-  it('persisted() never lowers the durable index, whatever the order of reports', () => {
+  it('markPersisted() never lowers the durable index, whatever the order of reports', () => {
     const log = new RaftLog(START, CONFIG, [], 0);
     log.append(entries(1, 1), 1);
     const first = log.mark;

@@ -25,7 +25,7 @@ const MANY_SNAPSHOTS = {
 };
 
 describe('a follower far behind', () => {
-  test('is sent its snapshot once, over a good link, and then follows the log', () => {
+  test('is sent its snapshot once over a reliable link, and then follows the log', () => {
     const { network, watch, totalBytes } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
