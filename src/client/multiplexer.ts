@@ -66,7 +66,7 @@ export class StreamMultiplexer {
     return false;
   }
 
-  /** See `Link.watch`. */
+  /** See `ClientTransport.watch`. */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     const id = this.#nextWatch++;
     this.#watches.set(id, onEvent);

@@ -12,7 +12,7 @@ export interface NodeConnection {
   has(id: number): boolean;
   /** Abandons a request. @returns whether it was sent */
   forget(id: number): boolean;
-  /** See `Link.watch`. */
+  /** See `ClientTransport.watch`. */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
   /** Ends the requests in flight as `lost`, the queued ones as `unsent`, and the watches with `why`. It is idempotent. */
   close(reason: Error, why?: ErrorReply): void;

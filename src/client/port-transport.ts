@@ -142,7 +142,7 @@ export class PortTransport implements ClientTransport {
     nodePort.port.close();
   }
 
-  /** @param onlyRepeatable whether to keep waiting for the requests that a retry could execute twice */
+  /** @param onlyRepeatable whether to end only the requests that are safe to retry */
   #endInFlight(node: NodeId, { multiplexer }: NodePort, onlyRepeatable: boolean): void {
     const cause = new Error(onlyRepeatable ? `Node ${node} is no longer the leader` : `Node ${node} is gone`);
     multiplexer.endInFlight({ kind: 'lost', cause }, onlyRepeatable ? isRepeatable : undefined);

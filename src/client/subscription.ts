@@ -1,6 +1,6 @@
 /**
  * Delivers the changes in a key range to one reader. When the underlying watch ends, because a node stops or loses leadership or
- * a connection breaks, a new watch resumes after the last changes that were read. So no change is missed or repeated.
+ * a connection breaks, a new watch resumes after the last changes that were read. No change is missed or repeated.
  */
 import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';

@@ -111,7 +111,7 @@ export function createSnapshotView(host: TransactionHost): View {
     commit: async ({ reads, prefixes, writes }) => {
       if (writes.size === 0) return revision;
       const compares: Compare[] = Array.from(reads, ([key, at]) => compareModRevision(key, at));
-      // The compares above cover the keys that existed. These detect keys that were created since.
+      // The compares above cover the keys that existed. The following compares detect keys that were created since the scan.
       for (const [prefix, at] of prefixes)
         compares.push(compareUnchangedSince(createPrefixRange(prefix), at));
       const success = Array.from(writes, ([key, put]) => put ?? createDelete(key));
@@ -352,7 +352,7 @@ export class Attempt implements Transaction {
 }
 
 /**
- * The transactions from whose functions the running code was started. Only retries are tracked, to spare first attempts the cost.
+ * The transactions whose functions have started the running code. Only retries are tracked, so that first attempts stay cheap.
  */
 const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly Attempt[]>();
 

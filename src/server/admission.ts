@@ -207,8 +207,8 @@ export class AdmissionController implements PoolMember {
   /** Writes whose results may not fit, and all writes queued behind them. */
   readonly #writes: Deque<Submission> = new Deque(Infinity);
   /**
-   * The most that a write reserves. The value falls while results are small, and rises with a large result. It only throttles
-   * writes so that few results must be kept. The memory limit does not depend on it.
+   * The most bytes that a write reserves. The value falls while results are small, and rises with a large result. It only
+   * throttles writes so that few results must be kept. The memory limit does not depend on it.
    */
   #writeBytesMax: number = RANGE_BYTES_MAX;
   /** Results of writes that wait for memory to be encoded. No further write begins until they are sent. */
@@ -488,7 +488,10 @@ export class AdmissionController implements PoolMember {
     return true;
   }
 
-  /** A result shares its strings only with a local in-memory store, so it always counts with its full size. */
+  /**
+   * Keeps the result of a write until there is memory to encode it. The result counts with its full size, although it may share
+   * its strings with a local in-memory store.
+   */
   #keepResult(result: KeptResult): void {
     if (this.#isClosed || !this.#budget.hold(result.bytes, this.#keptBytes))
       return result.done(RESULT_DROPPED);

@@ -31,7 +31,7 @@ export class MemoryBudget {
 
   constructor({ clientsBytesMax, evictionMs }: BudgetLimits) {
     this.#bytesMax = clientsBytesMax;
-    // Requests get a quarter. The remaining 3/16 are for the guaranteed shares.
+    // Requests get a quarter of the budget. The 3/16 that remain after these two pools are for the guaranteed shares.
     this.responses = new ResponsePool((clientsBytesMax * 3) / 8, evictionMs);
     this.streams = new ResponsePool((clientsBytesMax * 3) / 16, STREAM_EVICTION_FACTOR * evictionMs);
   }
@@ -60,8 +60,8 @@ export class MemoryBudget {
   }
 
   /**
-   * Reserves memory for a watch until {@link release}. Watches have no deadline, so a connection may use only as much of the quarter
-   * for requests as it leaves free.
+   * Reserves memory for a watch until {@link release}. Watches count against the quarter of the budget that is meant for
+   * requests. They have no deadline, so a connection's watches may use only as much of that quarter as remains free.
    *
    * @param ownBytes the bytes that the connection's watches hold already
    */

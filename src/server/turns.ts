@@ -97,7 +97,7 @@ export class FairSocket extends Duplex {
     return this.#socket.bytesWritten - this.#socket.writableLength + this.writableLength;
   }
 
-  /** Whether the server has stopped reading, so that the client is not to blame for missing input. */
+  /** Whether the server has stopped reading, so that missing input is not the client's fault. */
   get isBlocked(): boolean {
     return this.#isHeld || this.isPaused();
   }

@@ -41,8 +41,8 @@ class OpenWatch {
   /** The position after the last change received. It is undefined until the member has reported the start revision. */
   position: Position | undefined;
   /**
-   * How far the member has sent since the watch was last opened. A watch can only be opened at the start of a revision, so the
-   * changes up to {@link position} are duplicates.
+   * The position up to which the member has sent changes since the watch was last opened. A watch can only be opened at the start
+   * of a revision, so the changes up to {@link position} are duplicates.
    */
   sent: Position = { after: 0, skip: 0 };
   /** Whether the listener has received `begun`. */
@@ -82,7 +82,7 @@ export class EtcdWatches {
     return this.#watches.size;
   }
 
-  /** See `Link.watch`. */
+  /** See `ClientTransport.watch`. */
   add(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     const watch = new OpenWatch(request, onEvent);
     this.#watches.add(watch);

@@ -2,8 +2,8 @@
  * The locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same shard. Its value
  * is a readable line of JSON, followed by the new value of `bob`, which may be any bytes.
  *
- * If the new value has a time to live, that runs from when the key is locked, not from when a client applies the write: the key
- * `\0time\0bob` holds a lease, which `bob` takes over. If the lease has expired by then, so has `bob`.
+ * A time to live starts when the key is locked, not when a client applies the write. The helper key `\0time\0bob` holds a lease,
+ * which `bob` takes over when the write is applied. If the lease has expired by then, `bob` is deleted.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { latin1, getPrefixEnd } from '../../lib/bytes.ts';
@@ -74,7 +74,9 @@ export function buildUnlockedCompare(range: KeyRange): Compare {
   return compareEmpty(getLockRange(range));
 }
 
-/** Builds the put that holds the future lease of a key. The list is empty if the key will not expire. */
+/**
+ * Builds the put of the helper key that holds the lease until the write is applied. The list is empty if the key will not expire.
+ */
 export function buildLeasePuts(key: string, { writes }: ReadWriteSet): readonly Put[] {
   const lease = writes.get(key)?.lease ?? 0n;
   return lease === 0n ? [] : [createPut(TIME + key, '', lease)];

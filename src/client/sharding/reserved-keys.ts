@@ -9,7 +9,7 @@ import { LIMITS } from '../../net/protocol.ts';
 export const MARK = '\0shard\0';
 /** The prefix of a lock (see key-locks.ts). */
 export const LOCK = '\0lock\0';
-/** The prefix of the key that holds the future lease of a locked key (see key-locks.ts). */
+/** The prefix of the helper key that holds the lease of a locked key until its write is applied (see key-locks.ts). */
 export const TIME = '\0time\0';
 /** The prefix of a coordinator's record (see two-phase.ts). */
 export const RECORD = '\0coordinator\0';

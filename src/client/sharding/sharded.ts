@@ -169,7 +169,7 @@ class Shards {
   /** Returns the client of a shard, which must have responded before. */
   getClient(shard: number): StoreClient {
     const host = this.#hosts.get(shard);
-    assert(host instanceof StoreClient, 'The shard has answered');
+    assert(host instanceof StoreClient, 'Expected a shard that has responded');
     return host;
   }
 

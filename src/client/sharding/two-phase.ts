@@ -102,7 +102,7 @@ type CommitState = 'undecided' | 'committed' | 'aborted' | 'forgotten';
 /** A shard rejected a write, because a key that was read has changed or a key is locked. */
 class ShardConflict extends Conflict {
   readonly shard: number;
-  /** The locks that were in the way. */
+  /** The locks that blocked the write. */
   readonly rows: readonly KeyValue[];
 
   constructor(shard: number, rows: readonly KeyValue[]) {
@@ -279,8 +279,8 @@ export class TwoPhaseCommit {
       const { revision, rows: found } = await this.#read(shard, [...ranges, ...ranges.map(getLockRange)]);
       const rows = found.filter(({ key }) => !key.startsWith(LOCK));
       const ended = parseLocks(shard, found).map(async (lock) => {
-        // A locked key can still expire. A reader that sees this is ordered after the transaction that read the key, so that one
-        // must end first.
+        // A locked key can still expire. A reader that sees the expiry is ordered after the transaction that read the key, so
+        // that transaction must end first.
         const isExpired = lock.revision !== undefined && lock.revision !== findModRevision(rows, lock.key);
         return (lock.does !== 'read' || isExpired) && this.#endIfDecided(lock, isExpired);
       });

@@ -92,7 +92,9 @@ export class QueueWaiter implements Input<Candidate> {
     this.#context.write(createTxn([isOurs], [createDelete(entry.key)]), CLEANUP_CALLER, () => undefined);
   }
 
-  /** A lease has one entry in a queue, and keeps its position when the client asks again. */
+  /**
+   * Puts the client's key into the queue. A lease has only one key there, which keeps its position when the client asks again.
+   */
   #enter(name: string, lease: bigint, value: string): void {
     if (lease < KEY_LEASES_END) return this.#caller.fail(REJECTIONS.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;

@@ -212,7 +212,7 @@ export class JsonConnection implements Connection {
     admission.enter(permit);
   }
 
-  /** Checks an unfinished line. */
+  /** Checks the size and the first byte of a line that has no newline yet, and reserves memory for the line. */
   #checkUnfinishedLine(): void {
     const { limits } = this.#host;
     if (this.#lines.overflowed) {
@@ -272,7 +272,7 @@ export class JsonConnection implements Connection {
       const bytes = event.kind === 'changes' ? measureChanges(event.changes) : 0;
       const isDropped = event.kind === 'changes' && !admission.reserve(bytes, permit);
       if (permit !== undefined) admission.leave(permit);
-      // The node has no queue, and reads dropped changes again.
+      // The node does not queue changes for a watch, so it reads dropped changes again from the store.
       permit = isDropped ? new Permit(() => queueMicrotask(() => this.#watch?.more(sent)), bytes) : undefined;
       if (permit !== undefined) return admission.enter(permit);
       if (event.kind === 'changes') {

@@ -99,7 +99,9 @@ export class NativeHandler {
     this.enqueue({ kind: 'event', id: watch.id, event });
   }
 
-  /** Reserves memory for changes, or drops them and pauses their watch: the node has no queue, and reads them again. */
+  /**
+   * Reserves memory for changes. If they do not fit, they are dropped and the watch is paused. The node reads them again later.
+   */
   #reserve(watch: OpenWatch, changes: readonly Change[]): boolean {
     const { admission, isFull } = this.#options;
     if (admission === undefined) return true;

@@ -129,7 +129,7 @@ test('commands accept an etcd address and a user', async () => {
 });
 
 describe('a write to an etcd', () => {
-  test('ends as unknown without a retry if its response is lost, whereas a read is retried', async () => {
+  test('fails with `unknown` and is not retried if its response is lost, whereas a read is retried', async () => {
     const etcd = await FakeEtcd.open(() => {
       if (etcd.calls.length > 1) return found(row('a', '1'));
       setImmediate(etcd.cut);

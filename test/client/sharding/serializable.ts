@@ -13,7 +13,10 @@ export interface ObservedTransaction {
   writes: readonly (readonly [key: string, value: string | undefined])[];
   /** Whether the transaction is known to have committed. */
   isCertain: boolean;
-  /** The expiry of a lease deletes the value that it was attached to, unless that value was overwritten. */
+  /**
+   * If the transaction is the expiry of a lease, this is the key and the value that it deletes. An overwritten value is not
+   * deleted.
+   */
   readonly expires?: readonly [key: string, value: string | undefined];
 }
 

@@ -382,7 +382,7 @@ describe('calls', () => {
     ]);
   });
 
-  test('a call with hasleader fails at once on a node that knows no leader', async () => {
+  test('a call with the `hasleader` header fails at once on a node that knows no leader', async () => {
     service.leader = 0;
     const get = { key: b('a'), serializable: true };
     expect(await client.call('/etcdserverpb.KV/Range', get, { hasleader: 'true' })).toMatchObject({

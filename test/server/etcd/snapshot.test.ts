@@ -78,7 +78,7 @@ test('sends all parts, the remaining size after each, and the hash of the whole'
   expect(backup.isClosed).toBe(true);
 });
 
-test('sends the same through the gateway, one line for each part', async () => {
+test('sends the same snapshot through the gateway, one line for each part', async () => {
   await serve(new FakeBackup(2));
   const answer = await fetch(`http://127.0.0.1:${server.port}/v3/maintenance/snapshot`, {
     method: 'POST',

@@ -46,7 +46,7 @@ describe('json lines: requests and replies', () => {
     expect(service.data.get('hello')).toEqual(utf8('world'));
   });
 
-  test('Get returns the value, or not_found', async () => {
+  test('Get returns the value, or the status `not_found`', async () => {
     service.data.set('hello', utf8('wörld'));
     expect(await sendRequests({ Get: { key: 'hello' } }, { Get: { key: 'nobody' } })).toEqual([
       '{"status":"ok","data":"wörld"}',
@@ -97,7 +97,7 @@ describe('json lines: requests and replies', () => {
     expect(service.data.get('k')).toEqual(utf8('2'));
   });
 
-  test('Cas returns compare_failed with the actual value if that differs', async () => {
+  test('Cas fails with `compare_failed` and returns the actual value if that differs from the expected one', async () => {
     service.data.set('k', utf8('1'));
     const replies = await sendRequests(
       { Cas: { key: 'k', expected: '0', value: '2' } },
@@ -172,7 +172,7 @@ describe('json lines: requests and replies', () => {
     expect(service.writes).toBe(1);
   });
 
-  test('an unknown session gets session_expired', async () => {
+  test('a write in an unknown session fails with `session_expired`', async () => {
     const [reply] = await sendRequests({ Delete: { key: 'a', session: { id: 9, seq: 1, acked_below: 1 } } });
     expect(reply).toBe('{"status":"error","code":"session_expired","message":"no such session"}');
   });

@@ -114,7 +114,7 @@ const parseErrorCode = (answer: string): unknown => {
 };
 
 describe('hostile: lines', () => {
-  test('a line at the limit is accepted, and one byte more gets too_large and closes the connection', async () => {
+  test('a line at the limit is accepted, and a longer one fails with `too_large` and closes the connection', async () => {
     await openServer({ lineMs: 60_000 });
     const [reply] = await ask(server.port, buildPaddedRequest(LIMITS.lineBytesMax));
     expect(reply).toContain('"status":"ok"');
@@ -181,7 +181,7 @@ describe('hostile: lines', () => {
     ['a duplicate key', '{"Set":{"key":"smuggled","key":"a","value":"1"}}'],
     ['a lone surrogate', '{"Set":{"key":"\\ud800","value":"1"}}'],
     ['a polluting name', '{"Set":{"key":"a","value":"1","__proto__":{"polluted":1}}}'],
-  ])('%s: bad_request, and the connection closes', async (_name, text) => {
+  ])('%s is rejected with `bad_request`, and the connection closes', async (_name, text) => {
     const answer = await untilClosed(server.port, `${text}\n${SET}`);
     expect(parseErrorCode(answer)).toBe('bad_request');
     expect(answer.split('\n')).toHaveLength(2);
