@@ -111,7 +111,7 @@ describe('oxide-kv check', () => {
     }
   });
 
-  test('ends undecided when the budget is too small', async () => {
+  test('reports `undecided` when the budget is too small', async () => {
     const { code, out } = await check(HARD, ['--budget-ms', '20']);
     expect(code).toBe(3);
     expect(out).toMatch(/^Undecided after [\d,]+ steps: key "k"\nThe other keys have no violation\./);

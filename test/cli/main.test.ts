@@ -155,7 +155,7 @@ describe('run()', () => {
   });
 });
 
-describe('explain()', () => {
+describe('explainError()', () => {
   test.each([
     [new UsageError('x'), 64, 'usage'],
     [new OxideError('too_large', 'x'), 1, 'too_large'],

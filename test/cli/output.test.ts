@@ -6,8 +6,8 @@ import { computeEditDistance, findNearestWord } from '../../src/lib/nearest.ts';
 import { CliOutput, FileSink, formatSafeJson } from '../../src/cli/output.ts';
 import { MemorySink, createFakeContext } from './fake-context.ts';
 
-describe('Output', () => {
-  test('a broken pipe drops the rest, resolves closed, and lets flush() pass', async () => {
+describe('CliOutput', () => {
+  test('after a broken pipe, output is dropped, and `closed` and flush() resolve', async () => {
     const sink = new MemorySink();
     const out = new CliOutput(sink);
     out.write('before');
@@ -67,7 +67,7 @@ describe('formatSafeJson()', () => {
   });
 });
 
-describe('nearest()', () => {
+describe('findNearestWord()', () => {
   const known = ['demo', 'serve', 'node', 'set', 'get', 'del', 'scan', 'cas', 'status'];
   test.each([
     ['sevre', 'serve'],

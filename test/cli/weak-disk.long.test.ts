@@ -30,7 +30,7 @@ int bind(int fd, const struct sockaddr *address, socklen_t length) {
 `;
 
 test(
-  'a weak disk is used with a warning, and its lock is never assumed to be stale',
+  'a disk without sockets or directory syncs is used with a warning, and its lock is never assumed to be stale',
   requireLinux('cc'),
   async () => {
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-weak-'));

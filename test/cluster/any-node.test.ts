@@ -31,7 +31,7 @@ function getRevision(answer: unknown): number {
   return Number(revision);
 }
 
-test('the leader is killed while 16 clients write at the other nodes: no write fails, and each finds what it wrote', async () => {
+test('no write fails or is lost if the leader is killed while 16 clients write through the followers', async () => {
   const cluster = await startCluster({ clientPorts: true });
   const leader = await cluster.leader();
   const others = listFollowers(cluster);

@@ -56,7 +56,7 @@ test('reset() deletes in batches', async () => {
   expect(await cluster.client().clear('')).toBe(0);
 });
 
-test('a shard is cleared in batches, by a sharded client and by its own, and keeps its mark', async () => {
+test('a sharded client and a direct client both clear a shard in batches, and keep its shard marker', async () => {
   const stores = (await Promise.all([startCluster({ nodes: 1 }), startCluster({ nodes: 1 })])).map(
     createStoreClient,
   );

@@ -17,7 +17,7 @@ function collectReports(
   );
 }
 
-test('Reach reports that a node is gone and back, but ignores a quick restart and a removed node', () => {
+test('ReachabilityMonitor reports a lost peer and its return, but ignores a quick restart and a removed node', () => {
   const well = [peer(2), peer(3)];
   const gone = [peer(2), peer(3, 'connection refused')];
   expect(
@@ -40,7 +40,7 @@ test('Reach reports that a node is gone and back, but ignores a quick restart an
   ]);
 });
 
-test('Reach reports why there is no majority, once and then every minute', () => {
+test('ReachabilityMonitor reports why there is no majority, once and then every minute', () => {
   const alone = [peer(2, 'no such host'), peer(3, 'no answer')];
   const told = collectReports([
     ...Array.from({ length: 70 }, () => [alone, false] as const),
@@ -51,7 +51,7 @@ test('Reach reports why there is no majority, once and then every minute', () =>
   expect(told).toEqual([`3 ${text}`, `63 ${text}`, '70 n2 is back', '70 n3 is back']);
 });
 
-test('Reach does not mistake an election for a lost majority', () => {
+test('ReachabilityMonitor does not mistake an election for a lost majority', () => {
   const peers = [peer(2, 'connection refused'), peer(3)];
   expect(
     collectReports([

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { getStatus, awaitConvergence, collectEvents, listFollowers, startCluster, until } from './support.ts';
 
 describe('ClusterNode.crash()', () => {
-  test('of a follower for a long time makes it catch up from a snapshot, and sessions survive', async () => {
+  test('a follower that was down for a long time catches up from a snapshot, and sessions survive', async () => {
     const cluster = await startCluster({ snapshotEntries: 200 });
     const client = cluster.client();
     const events = collectEvents(cluster);

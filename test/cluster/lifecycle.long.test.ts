@@ -110,7 +110,7 @@ describe('Cluster.start() repeated with the same seed', () => {
 });
 
 describe('Cluster.start() rejects', () => {
-  test('a failed start with its reason, however soon the thread ends', async () => {
+  test('with the reason for a failed start, however soon the thread ends', async () => {
     const dataDir = temporaryDirectory();
     writeFileSync(`${dataDir}/node-1`, 'not a directory');
     for (let i = 0; i < 2; i++) {

@@ -241,7 +241,7 @@ describe.each([
     }
   });
 
-  test('is told by the fenced client why its write is rejected', async () => {
+  test('gets an error that explains why its write is rejected', async () => {
     const client = await open();
     await expect(runLate(client, 'late', (store) => store.set('a', '1'))).rejects.toThrow(
       'it was released when its function ended',

@@ -153,7 +153,7 @@ describe('sharded()', () => {
     { does: 'deletes', begins: 'before' },
     { does: 'sets', begins: 'after' },
   ])(
-    'watches all changes of a commit that $does keys and whose client dies, from $begins it',
+    'a watch sees all changes of a commit that $does keys, if it begins $begins the commit and the writer dies',
     async ({ does, begins }) => {
       const { store, clients } = await openShards();
       for (const key of KEYS) await store.set(key, 'old');

@@ -15,7 +15,7 @@ import type { ClusterEvent, NodeMemberRole, NodeStatus } from '../../src/cluster
 import { OxideError } from '../../src/lib/errors.ts';
 
 const POLL_MS = 10;
-/** This is far above what anything takes on an idle machine. Tests wait for conditions, and do not use it to measure time. */
+/** The deadline is far longer than any wait on an idle machine. Tests wait for conditions, and do not use it to measure time. */
 const DEADLINE_MS = 20_000;
 
 /** Starts a cluster and waits for its leader. The cluster stops when the test ends. */

@@ -37,14 +37,14 @@ export class Ledger {
   begin(key: string): number {
     const history = this.#histories.get(key) ?? { outcomes: [], floor: 0 };
     this.#histories.set(key, history);
-    assert(history.outcomes.at(-1) !== 'pending', 'A key has one writer, who waits for each answer');
+    assert(history.outcomes.at(-1) !== 'pending', 'The previous write to this key is still pending');
     this.#counts.pending += 1;
     return history.outcomes.push('pending');
   }
 
   settle(key: string, seq: number, outcome: Exclude<Outcome, 'pending'>): void {
     const history = this.#histories.get(key);
-    assert(history !== undefined && history.outcomes[seq - 1] === 'pending', 'A write ends once');
+    assert(history !== undefined && history.outcomes[seq - 1] === 'pending', 'Expected a pending write');
     history.outcomes[seq - 1] = outcome;
     this.#counts.pending -= 1;
     this.#counts[outcome] += 1;

@@ -124,7 +124,7 @@ test('LinkProxy leaks no socket, whenever a connection is ended and reset', asyn
   await until(() => countOpenSockets() <= before);
 });
 
-test('LinkProxy delivers nothing while it is held, and everything afterwards', async () => {
+test('LinkProxy delivers nothing in the state `held`, and everything afterwards', async () => {
   const { peer, link, call } = await setUpLink();
   const caller = await call();
   caller.write('before ');
@@ -140,7 +140,7 @@ test('LinkProxy delivers nothing while it is held, and everything afterwards', a
   expect(peer.texts).toEqual(['before during ']);
 });
 
-test('LinkProxy silently drops data while it is lost, and resets old and new connections when it reopens', async () => {
+test('LinkProxy silently drops data in the state `lost`, and resets old and new connections when it reopens', async () => {
   const { peer, link, call } = await setUpLink();
   const old = await call();
   old.write('before');

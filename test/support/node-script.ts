@@ -157,7 +157,7 @@ class Nodes implements ScriptCluster<InFlightMessage> {
   }
 
   get #nodes(): NodeNetwork {
-    return defined(this.network, 'cluster: a script begins with one');
+    return defined(this.network, 'cluster (a script must begin with the command "cluster")');
   }
 
   getStatus(node: NodeId): Words {

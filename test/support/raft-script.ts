@@ -125,7 +125,7 @@ class Cores implements ScriptCluster<Packet> {
   }
 
   get #cores(): RaftNetwork {
-    return defined(this.network, 'cluster: a script begins with one');
+    return defined(this.network, 'cluster (a script must begin with the command "cluster")');
   }
 
   getStatus(node: NodeId): Words {

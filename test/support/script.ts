@@ -109,7 +109,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   }
 
   get #network(): Network<M> {
-    return defined(this.#cast.network, 'cluster: a script begins with one');
+    return defined(this.#cast.network, 'cluster (a script must begin with the command "cluster")');
   }
 
   get #messages(): MessageControl<M> {

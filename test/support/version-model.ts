@@ -9,7 +9,7 @@ import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 
-/** This is higher than every revision. */
+/** A revision that is higher than every real one, so that a read at it sees the newest data. */
 export const NOW: number = Number.MAX_SAFE_INTEGER;
 
 /** An engine under test. */
