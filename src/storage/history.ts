@@ -75,7 +75,7 @@ export class CompactionFilter {
   }
 }
 
-/** Builds the history of an engine that holds all versions in memory. `pieces` is the result of `MemoryEngine.frozen`. */
+/** Builds the history of an engine that holds all versions in memory. `pieces` is the result of `MemoryEngine.freeze`. */
 export function* buildHistoryInMemory(
   pieces: Iterable<readonly Version[]>,
   horizon: number,

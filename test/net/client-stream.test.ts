@@ -57,7 +57,7 @@ test('a long list is split into several messages, in order', () => {
   ]);
 });
 
-test('an older client decodes an error code of a later version as unknown', () => {
+test('an older client decodes an error code of a later version as `unknown`', () => {
   const code = at(ERROR_CODES, ERROR_CODES.length - 1);
   const [message] = encodeNodeItems([{ kind: 'reply', id: 0, reply: createErrorReply(code, '') }]);
   const later = message?.slice(PREFIX_BYTES) ?? expect.fail();

@@ -39,7 +39,7 @@ describe('LinkTable', () => {
     ]);
   });
 
-  test('a cut takes precedence over a delay, and a repair removes both', () => {
+  test('a cut takes precedence over a delay, and healing the link removes both', () => {
     const links = new LinkTable();
     const random = new Random(1);
     links.set(1, 2, { blocked: true, loss: 0.5, delayMs: 9 });

@@ -27,7 +27,7 @@ class Rig {
 }
 
 describe('FaultyTransport', () => {
-  test('sends nothing over a cut link, counts that, and sends again after the repair', () => {
+  test('sends nothing over a cut link, counts the failed sends, and sends again once the link is healed', () => {
     const { links, transport, sent } = new Rig();
     links.set(1, 2, { ...HEALTHY, blocked: true });
     transport.send(2, [createNumberedEnvelope(1)]);

@@ -17,7 +17,7 @@ test('Session allocates ascending numbers, and acknowledges those below the olde
   expect(session.createTag(4)).toEqual({ id: 7, seq: 4, ackedBelow: 4 });
 });
 
-test('Session holds a write back that would run 1,024 ahead of the oldest one', () => {
+test('Session allocates no sequence number that is 1,024 ahead of the oldest pending write', () => {
   const session = new Session(7);
   for (let seq = 1; seq <= 1024; seq++) expect(session.allocateSeq()).toBe(seq);
   for (let seq = 2; seq <= 1024; seq++) session.end(seq);

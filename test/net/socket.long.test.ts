@@ -208,7 +208,7 @@ describe('SocketTransport with untrusted connections', () => {
     expect(node.connected).toEqual([7, 7]);
   });
 
-  test('of two processes with one node id, the live first one stays, and the second is told why', async () => {
+  test('if two processes claim one node id, the first stays connected while it is alive, and the second is told why it is rejected', async () => {
     const { node, port } = await startAlone();
     // The first process sends no messages, but responds to pings.
     const first = await callAs(port, 2);
@@ -403,7 +403,7 @@ describe('SocketTransport', () => {
     });
   });
 
-  test('detects a cut link without traffic, and does not mistake an idle link for one', async () => {
+  test('detects a cut link without traffic, and does not mistake an idle link for a cut one', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], undefined);
     const third = await TestNode.open(3, ports[2], { id: 1, port: ports[0] });

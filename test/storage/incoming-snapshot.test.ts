@@ -119,7 +119,7 @@ describe('IncomingSnapshot', () => {
     expect(verifyAll(incoming)).toBe('damaged');
   });
 
-  test('reports a newer format as such', () => {
+  test('reports a newer format as `newer`, not as damage', () => {
     const bytes = buildSnapshotBytes({ ...POSITION, format: 3 }, []);
     const incoming = open(newDisk(), bytes);
     incoming.write(0, bytes);

@@ -182,7 +182,7 @@ describe('MemoryEngine', () => {
     ]);
   });
 
-  test('frozen() yields what a compaction would keep, despite puts and drops while it is read', () => {
+  test('freeze() yields what a compaction would keep, despite puts and drops while it is read', () => {
     for (const horizon of [0, 3000, 10_000]) {
       const { engine, model } = createFilledEngine('frozen', 10_000);
       const expected = listRetained(model, horizon);
@@ -200,7 +200,7 @@ describe('MemoryEngine', () => {
     }
   });
 
-  test('frozen() excludes versions that are added to the current revision later', () => {
+  test('freeze() excludes versions that are added to the current revision later', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     writer.next();
@@ -211,7 +211,7 @@ describe('MemoryEngine', () => {
     expect([...frozen].flat().map(describeVersion)).toEqual([describeVersion(engine.get('b', 1))]);
   });
 
-  test('frozen() yields empty pieces while it skips many versions', () => {
+  test('freeze() yields empty pieces while it skips many versions', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     const frozen = engine.freeze();

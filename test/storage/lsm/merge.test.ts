@@ -97,7 +97,7 @@ describe('mergeRuns()', () => {
     expect(runs.map(({ reads }) => reads)).toEqual([2, 1]);
   });
 
-  test('ends all runs when it is ended, and stays ended', () => {
+  test('closing the merged iterator closes all runs, and it yields nothing more', () => {
     const runs = [
       new TrackedRun([put('a', 1), put('c', 3)]),
       new TrackedRun([put('b', 2)]),
@@ -110,7 +110,7 @@ describe('mergeRuns()', () => {
     expect(merged.next().done).toBe(true);
   });
 
-  test('ends all runs when one of them throws', () => {
+  test('closes all runs when one of them throws', () => {
     const good = new TrackedRun([put('b', 2)]);
     const bad: Run = {
       next: () => {
@@ -134,7 +134,7 @@ describe('filterVisible()', () => {
     }
   });
 
-  test('ends its run when it is ended', () => {
+  test('closing the iterator closes the underlying run', () => {
     const inner = new TrackedRun([put('a', 2), put('b', 1)]);
     const visible = filterVisible(inner, 9);
     visible.next();
@@ -168,7 +168,7 @@ describe('dropCompacted()', () => {
     }
   });
 
-  test('ends its run when it is ended', () => {
+  test('closing the iterator closes the underlying run', () => {
     const inner = new TrackedRun([put('a', 2), put('b', 1)]);
     const kept = dropCompacted(inner, 1, true);
     kept.next();

@@ -359,7 +359,7 @@ describe('editLevels()', () => {
 });
 
 describe('finding tables', () => {
-  test('findTable(), overlapping() and findTablesInRange() agree with a linear search', () => {
+  test('findTable(), findOverlapping() and findTablesInRange() agree with a linear search', () => {
     const letters = 'abcdefghijklmnopqrstuvwxyz'.split('');
     const wrong: string[] = [];
     for (let seed = 0; seed < 50; seed++) {

@@ -230,7 +230,7 @@ describe('Wal.open() and torn tails', () => {
     expect(texts(openWal(createDiskWithSegments({ '000001.wal': damaged })).records)).toEqual(['a']);
   });
 
-  test('a segment torn while it was created is removed, and the one before is appended to', () => {
+  test('a segment that was torn during its creation is removed, and appends go to the previous segment', () => {
     const fs = threeSegments();
     const header = encodeSegmentHeader(4, fs.peek('wal/000003.wal').length);
     for (let length = 0; length < header.length; length++) {
