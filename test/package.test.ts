@@ -240,22 +240,25 @@ describe('the published package', () => {
     expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-address="lab=');
   });
 
-  test.each(['SIGTERM', 'SIGINT'] as const)('runs through a link named etcd, until %s', async (signal) => {
-    const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
-    symlinkSync(join(home, manifest.bin['oxide-etcd'] ?? 'missing'), link);
-    const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
-      cwd: folder,
-    });
-    onTestFinished(() => void child.kill('SIGKILL'));
-    let log = '';
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
-    await expect.poll(() => log).toContain('ready to serve client requests');
-    const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
-    expect(await health.json()).toMatchObject({ health: 'true' });
-    child.kill(signal);
-    expect(await once(child, 'exit')).toEqual([0, null]);
-    expect(readdirSync(folder)).not.toContain('data');
-  });
+  test.each(['SIGTERM', 'SIGINT'] as const)(
+    'runs through a symbolic link named etcd, until %s',
+    async (signal) => {
+      const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
+      symlinkSync(join(home, manifest.bin['oxide-etcd'] ?? 'missing'), link);
+      const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
+        cwd: folder,
+      });
+      onTestFinished(() => void child.kill('SIGKILL'));
+      let log = '';
+      child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
+      await expect.poll(() => log).toContain('ready to serve client requests');
+      const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
+      expect(await health.json()).toMatchObject({ health: 'true' });
+      child.kill(signal);
+      expect(await once(child, 'exit')).toEqual([0, null]);
+      expect(readdirSync(folder)).not.toContain('data');
+    },
+  );
 
   test('starts a cluster that stores data, without a native add-on', () => {
     const program = `
@@ -274,7 +277,7 @@ describe('the published package', () => {
     expect(JSON.parse(output)).toEqual({ value: 'hello', addons: [] });
   });
 
-  test('can be required, also where a test runner has a `require` that takes no ES modules', () => {
+  test('can be loaded with `require`, even by a test runner whose `require` cannot load ES modules', () => {
     const program = `
       const { readFileSync } = require('node:fs');
       const { dirname } = require('node:path');

@@ -97,7 +97,7 @@ const LESSONS: readonly Lesson[] = [
   lesson('P83', 'node/sessions/retry-at-the-next-leader', 'repeats-retries', 'expectation'),
 ];
 
-/** The pitfalls that the list marks as good lessons. */
+/** The pitfalls that are instructive enough to need an entry in `LESSONS`. */
 const MARKED: readonly string[] =
   'P01 P02 P09 P17 P18 P23 P25 P26 P34 P41 P42 P43 P46 P47 P48 P51 P57 P69 P81 P83'.split(' ');
 
@@ -137,7 +137,7 @@ describe('pitfalls', () => {
     expect([...told.keys()].filter((pitfall) => !all.includes(pitfall))).toEqual([]);
   });
 
-  it('every pitfall marked as a good lesson has one, in a script that cites it', () => {
+  it('every instructive pitfall has a mutant, and a script that cites the pitfall', () => {
     const taught = new Set(LESSONS.map(({ pitfall }) => pitfall));
     expect(MARKED.filter((pitfall) => !taught.has(pitfall))).toEqual([]);
     for (const { pitfall, script } of LESSONS) expect([...(told.get(pitfall) ?? [])]).toContain(script);

@@ -27,7 +27,7 @@ const globals = Array.from(
 for (const [index, code] of globals.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);
 writeFileSync(join(folder, 'store.mjs'), findBlocks('store').join(''));
 
-test('Jest runs what Vitest runs, without its import and with `require`', async () => {
+test('Jest passes the Vitest examples, once the Vitest import is removed and the others use `require`', async () => {
   for (const [index, code] of findBlocks('vitest').entries()) {
     const required = raiseTimeLimit(code)
       .replace(/^import .* from 'vitest';$/m, '')
@@ -46,7 +46,7 @@ test('Jest runs what Vitest runs, without its import and with `require`', async 
   expect(JSON.parse(report)).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 }, 300_000);
 
-test('Vitest passes the tests, with one store for some', async () => {
+test('Vitest passes the examples, some of which share one store', async () => {
   for (const [index, code] of findBlocks('vitest').entries())
     writeFileSync(join(folder, `vitest-${index}.test.mjs`), raiseTimeLimit(code));
   const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";

@@ -70,7 +70,7 @@ describe('the documentation', () => {
     expect(parseSteps('cli')).toHaveLength(7);
   });
 
-  test('the programs in it print what they say', async () => {
+  test('has programs that print what their comments say', async () => {
     const programs = findBlocks('run').map((code, index) => {
       writeFileSync(join(folder, `program-${index}.mjs`), code);
       const said = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
@@ -82,7 +82,7 @@ describe('the documentation', () => {
     expect(printed).toBe(programs.map(({ said }) => said).join('--\n'));
   });
 
-  test('one server leads, and another when its lock is gone', async () => {
+  test('one server becomes leader, and another takes over when the lock is deleted', async () => {
     const servers = [1, 2].map((id) => serve(findBlocks('lead').join(''), folder, address(id)));
     await until('one leads', () => servers.flat().length === 1);
     const client = cluster.client();
@@ -151,7 +151,7 @@ describe('the documentation', () => {
     expect(ended).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
-  test('the shell script in it ends by itself', async () => {
+  test('has a shell script that ends by itself', async () => {
     const port = await findFreePorts(3);
     const [lines = ''] = findBlocks('waits');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');

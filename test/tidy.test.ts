@@ -89,7 +89,7 @@ describe('the sources', () => {
     expect(wrong).toEqual([]);
   });
 
-  test('import no other folder of their own layer, except for the port of the storage engines', () => {
+  test('import no other folder of their own layer, except for the interface of the storage engines', () => {
     const wrong = [...sources.keys()].flatMap((path) => {
       const folder = ORDER[findLayer(path)] ?? '';
       const others =
@@ -132,7 +132,7 @@ describe('the sources', () => {
 describe('the texts', () => {
   const texts = [...sources, ...pages.map((page) => [page, read(page)] as const)];
 
-  test('speak of the product, and not of its making', () => {
+  test('describe the product, and not its development process', () => {
     const process =
       /\b(?:issue|ticket|pull request|milestone|sprint) ?#?\d+|\b(?:code review|as requested|LLM|ChatGPT|Claude|Copilot)\b|\b(?:was previously|refactored)\b/i;
     // Threads of other projects are cited as sources.
@@ -140,7 +140,7 @@ describe('the texts', () => {
     expect(findLines(process, ours).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
   });
 
-  test('name no path of one machine', () => {
+  test('contain no machine-specific paths', () => {
     const machine = /(?<![\w.\]`}])\/(?:work|home|root|Users|tmp)(?=[/'"`\s])|[A-Z]:[\\/]+Users/;
     expect(findLines(machine, texts).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
   });
@@ -171,7 +171,7 @@ describe('the texts', () => {
   });
 });
 
-test('the top of the repository has only what belongs there', () => {
+test('the root of the repository contains only the expected entries', () => {
   const isClone = existsSync(new URL('.git', root));
   const committed = isClone
     ? execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' }).split('\0')

@@ -99,7 +99,8 @@ async function measureMutants(): Promise<void> {
   for (const mutant of createMutants().filter(isChosen)) {
     const result = await checkFixture(mutant, 1);
     const verdict = SURVIVORS.find(({ mutants }) => mutants.includes(mutant.name))?.verdict;
-    // An explained mutant is a correct solution, so its failure is a false alarm, or the explanation is wrong.
+    // A mutant listed in `SURVIVORS` is a correct solution. If it fails, either the lab has raised a false alarm or the entry is
+    // wrong.
     const isRight = (result.outcome.kind === 'passed') === (verdict !== undefined);
     printRow(isRight, mutant.name, summarize(result), verdict ?? 'must fail');
   }

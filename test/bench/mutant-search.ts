@@ -33,7 +33,10 @@ const OWN_PROFILES: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['never-syncs', ['log']],
   ['forgets-the-directory', ['log']],
 ]);
-/** A safety hook needs whole nodes. A rule is usually caught in the core, but some rules need the other profiles. */
+/**
+ * The mutant of a safety hook needs a profile with whole nodes. That of a Raft rule is usually caught by `core`, but some need
+ * the other profiles.
+ */
 const RULE_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
 const HOOK_PROFILES: readonly ProfileName[] = ['disk', 'full'];
 /** The maximum number of runs that are spent on shrinking one script. */

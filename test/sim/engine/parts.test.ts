@@ -69,7 +69,7 @@ describe('NodeClock', () => {
     expect(clock.read(210)).toBeCloseTo(122);
   });
 
-  test('has passed a deadline at the time that it computes for it', () => {
+  test('converts a deadline on its own clock to true time and back', () => {
     const random = new Random(3);
     const clock = new NodeClock();
     for (let i = 0; i < 1000; i++) {
@@ -142,7 +142,7 @@ describe('Network', () => {
   });
 });
 
-describe('partition()', () => {
+describe('generatePartition()', () => {
   test.each(PARTITIONS)('%s cuts some links, but not all', (kind) => {
     for (let seed = 0; seed < 50; seed++) {
       const pairs = generatePartition(kind, NODES, 3, new Random(seed));
@@ -221,7 +221,7 @@ describe('RunHash', () => {
   });
 });
 
-describe('a sync that lies', () => {
+describe('a sync that reports success without writing', () => {
   test.each([true, false])('loses its data in a power cut (lies: %s)', (lies) => {
     const fs = new CrashFileSystem();
     if (lies) fs.intercept = ({ kind }) => (kind.startsWith('sync') ? { kind: 'lie' } : undefined);

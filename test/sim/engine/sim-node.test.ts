@@ -160,7 +160,7 @@ describe('SimNode', () => {
     expect(expectUp(rig.turn([set('a', '2')])).replies).toMatchObject([{ reply: { kind: 'done' } }]);
   });
 
-  test('reports a full disk, and leads again when there is free space', () => {
+  test('reports a full disk, and becomes leader again once there is free space', () => {
     const rig = new Rig();
     rig.lead();
     rig.disk({ freeBytes: 20 });

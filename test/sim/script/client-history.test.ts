@@ -106,7 +106,7 @@ describe('requests of external clients', () => {
   const set = (value: string, session = tag): Parameters<ClientRequestListener>[0] =>
     createWriteRequest(createPut('k', value), session);
 
-  test('explain the values that the user reads', () => {
+  test('account for the values that the user reads', () => {
     const history = newHistory();
     play(history, script('1 set k red 0-1'));
     createRequestListener(history)(set('blue'))(createPutReply(2));

@@ -11,7 +11,7 @@ function parseAction(text: string): Action {
 
 describe('parseCommand()', () => {
   test.each(COMMANDS.map(({ form }) => form))(
-    'parses "%s" both as the help and as events write it',
+    'parses "%s", and formats the action as the same text',
     (form) => {
       const act = parseAction(form);
       expect(formatAction(act)).toBe(form);

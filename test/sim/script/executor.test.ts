@@ -20,7 +20,7 @@ function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: 
   return { executor, run };
 }
 
-test('actions that need virtual time fail with a pointer to the simulated demo', async () => {
+test('actions that need virtual time fail with a message that suggests the simulated demo', async () => {
   const { run } = openExecutor(await healthy());
   const time = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
   const messages = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];

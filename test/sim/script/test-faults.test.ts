@@ -136,7 +136,7 @@ describe.each([
 });
 
 describe('watches', () => {
-  test('end with Unavailable, and one that resumes while they are held fails at the release', async () => {
+  test('end with `Unavailable` when disconnected, and fail on release if their revision was compacted while they were held', async () => {
     const first = await openWatch();
     const next = String((await readRevision()) + 1);
     await run('hold watches\ndisconnect watches');
@@ -194,7 +194,7 @@ describe('requests', () => {
     ['KV/Txn', { failure: [{ request_txn: { success: [{ request_put: { key } }] } }] }, true],
     ['KV/Txn', { success: [{ request_put: { key: encode('a') } }] }, false],
     ['Lease/LeaseGrant', { TTL: '5' }, false],
-  ])('%s %j has the prefix: %s', async (method, request, isMatch) => {
+  ])('%s %j matches the key prefix of a fault: %s', async (method, request, isMatch) => {
     await run('fail 1 /é/');
     expect(await call(method, request)).toMatchObject({ code: isMatch ? UNAVAILABLE : 0 });
   });
@@ -220,7 +220,7 @@ describe('requests', () => {
     expect(await readVersion('a')).toBe(2);
   });
 
-  test('are delayed by the clock of the store, and reset fails those that still wait', async () => {
+  test('are delayed on the clock of the store, and `reset` fails those that still wait', async () => {
     await run('delay 1 2s a\ndelay 1 1h b');
     const [soon, late] = [put('a'), put('b')];
     await readVersion('c');
@@ -335,7 +335,7 @@ test('the NOSPACE alarm rejects every request that adds data, until the last ala
   expect(await alarm('GET')).toBeUndefined();
 });
 
-test('a snapshot has the keys while a node is down, and fails when all are', async () => {
+test('a snapshot contains the keys while one node is down, and fails when all nodes are down', async () => {
   await put('key in a snapshot');
   await run('crash n1');
   const { answers } = await call('Maintenance/Snapshot', {});

@@ -50,10 +50,13 @@ test('time runs by default and after a reset, so a lease expires by itself', asy
   await expect.poll(() => has('session'), { timeout: 10_000 }).toBe(false);
 });
 
-test.each(['run', 'stop'])('a jump in time leaves the clock as "%s" has set it', async (command) => {
-  await run(`${command}\nrun 62m\nrun until leader`);
-  expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
-});
+test.each(['run', 'stop'])(
+  'a jump in time keeps the clock running or stopped, as "%s" left it',
+  async (command) => {
+    await run(`${command}\nrun 62m\nrun until leader`);
+    expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
+  },
+);
 
 test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
   'requests do not move a stopped clock after "%s"',
@@ -76,7 +79,7 @@ test('a request that needs an election moves a stopped clock until it is answere
   expect(store.cluster.view().time?.isRunning).toBe(false);
 });
 
-test('a lease expires after exactly its TTL, although its stream is open', async () => {
+test('a lease expires after exactly its TTL, although its keep-alive stream is open', async () => {
   await register('session', '7', 60);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   stream.send({ ID: '7' });
@@ -126,7 +129,7 @@ test.each([
   expect([await has('schlüssel 1'), await has('other')]).toEqual([false, true]);
 });
 
-test('expire prefers a key to an id, and changes nothing if it finds no lease', async () => {
+test('`expire` prefers a key to a lease id, and changes nothing if it finds no lease', async () => {
   await register('session', '16', 60);
   await put('16');
   expect((await store.run('expire 16')).text).toMatch(/key "16" has no lease/);

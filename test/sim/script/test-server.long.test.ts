@@ -35,7 +35,7 @@ const { Etcd3: Client } = createRequire(join(folder, 'package.json'))(folder) as
   readonly Etcd3: new (options: { readonly hosts: readonly string[] }) => Etcd3;
 };
 
-/** The suite can reach the store only through these ports. */
+/** The suite can control the store only through these functions. */
 interface Ports {
   readonly run: (script: string) => Promise<void>;
 }
@@ -146,7 +146,7 @@ test('the history outlasts many writes, large values and full disks, until it re
   expect(await isKept()).toBe(false);
 }, 120_000);
 
-test('no call ends with DeadlineExceeded before its deadline, when the Go client would send it again', async () => {
+test('no call ends with `DeadlineExceeded` before its deadline, because the Go client would then retry it', async () => {
   const store = await TestStore.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   onTestFinished(async () => {

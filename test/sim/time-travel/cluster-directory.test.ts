@@ -74,7 +74,7 @@ describe('the data directory of a VirtualCluster', () => {
     },
   );
 
-  test('is not trusted for a node that has lost its data between two runs', async () => {
+  test('lets the other nodes reject a node that has lost its data between two runs', async () => {
     const dataDir = newFolder();
     const first = await startCluster({ dataDir, nodes: 3 });
     await first.client().set('color', 'red');

@@ -89,7 +89,7 @@ test.each(['crash', 'freeze', 'isolate'] as const)(
 );
 
 test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 | n2 | n3'])(
-  'after %j calls fail as in etcd, and a watch waits for the majority',
+  'after the commands %j, calls fail as in etcd and a watch waits for a majority',
   async (fault) => {
     const { address, client, run, put, watch } = await start();
     const versions = watch();
@@ -151,7 +151,7 @@ test('the members have the advertised URLs, or else the address that the client 
   ]);
 });
 
-test('stores with one seed differ in their cluster and session ids, and in nothing else', async () => {
+test('two stores with the same seed differ only in their cluster and session ids', async () => {
   const [one, other] = [await start(), await start()];
   await expect(connect([one.address, other.address])).rejects.toMatchObject({ code: 'other_cluster' });
   const sessions = [await sendLine(one.address, 'OpenSession'), await sendLine(other.address, 'OpenSession')];

@@ -1,4 +1,4 @@
-/** The order in which the eager nodes of a simulated cluster lead, over many seeds. */
+/** Tests over many seeds that the nodes with the shortest election timeouts (`eager`) become leaders in the given order. */
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
@@ -7,7 +7,7 @@ import { buildSchedulerOptions } from '../../../src/sim/time-travel/run-settings
 
 const ignore = (): void => undefined;
 
-test('the eager nodes lead terms 1, 2 and 3 in their order, with 200 seeds', () => {
+test('the nodes listed in `eager` lead terms 1, 2 and 3 in that order, with 200 seeds', () => {
   const nodes = [1, 2, 3, 4, 5];
   const observer = {
     started: ignore,

@@ -1,4 +1,4 @@
-/** Election timers in a simulated cluster: the order of the eager nodes, the command `timeout`, and runs without extensions. */
+/** Tests election timers in a simulated cluster: the command `timeout`, and runs without the extensions to the paper. */
 import { expect, onTestFinished, test } from 'vitest';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 import type { Extension } from '../../../src/sim/time-travel/api.ts';
@@ -32,7 +32,7 @@ test.each([
   ['crash n2; timeout n2', 'n2 is crashed, so its election timer is not running'],
   ['freeze n2; timeout n2', 'n2 is frozen, so its election timer is not running'],
   ['timeout n7', 'There is no node 7'],
-])('"%s" is impossible', async (source, why) => {
+])('rejects "%s"', async (source, why) => {
   const cluster = await start({ nodes: 3, seed: 1, eager: [1] });
   await expect(play(cluster, `run until leader; ${source}`)).rejects.toThrow(why);
 });

@@ -1,4 +1,4 @@
-/** The safety properties: on frames that are made by hand, and on real nodes with one rule switched off. */
+/** Tests the checks of the safety properties, on hand-written frames and on real nodes with one rule switched off. */
 import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';

@@ -19,7 +19,7 @@ function listLogs({ servers }: Frame): readonly string[] {
 }
 
 describe('a trace', () => {
-  test('is empty unless it is asked for, and does not change the hash of the run', async () => {
+  test('is empty unless `isTraced` is set, and does not change the hash of the run', async () => {
     const script = `${ELECTED}; hold append to n3; set x 1 via n2; run 30ms; duplicate next append to n3; crash n2; run 90ms; release;
       power cut; restart all; run 1s`;
     const runs = [false, true].map((isTraced) =>
@@ -33,7 +33,7 @@ describe('a trace', () => {
     expect(traced).toEqual({ hash: plain?.hash, hasFrames: true });
   });
 
-  test('has whole logs without sessions, and shares what has not changed', () =>
+  test('has complete logs without session entries, and reuses unchanged objects between frames', () =>
     withExecutor(PAPER, async (stage) => {
       await play(stage, ELECTED);
       const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);

@@ -167,7 +167,7 @@ describe('VirtualCluster', () => {
     expect(other.cluster.hash).not.toBe(second.cluster.hash);
   });
 
-  test('elects another leader while the first is frozen or cut off, and both come back', async () => {
+  test('elects another leader while the leader is frozen or isolated, and both old leaders rejoin', async () => {
     const student = await Student.sitDown();
     const { cluster } = student;
     const leader = (): number => cluster.view().leader;
@@ -203,7 +203,7 @@ describe('VirtualCluster', () => {
     expect(output).toBe('1\n');
   });
 
-  test('is stopped until a command runs it, and stops by itself', async () => {
+  test('advances time only between the controls `run` and `stop`', async () => {
     const { cluster } = await Student.sitDown();
     await new Promise((resolve) => setTimeout(resolve, 50));
     expect(cluster.view()).toMatchObject({ atMs: 0, leader: 0, time: { isRunning: false } });

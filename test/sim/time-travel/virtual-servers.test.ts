@@ -54,7 +54,7 @@ describe('the servers of a VirtualCluster', () => {
     expect(await sendLine(server, { RemoveNode: { node_id: 4 } })).toMatchObject({ status: 'ok' });
   });
 
-  test('report at once that time is stopped, and clients do not retry', async () => {
+  test('fail at once with `paused` while time is stopped, and clients do not retry', async () => {
     const cluster = await startCluster();
     cluster.time.steer('run');
     await until('somebody leads', () => cluster.view().leader !== 0);
