@@ -98,7 +98,7 @@ describe('oxide-kv export and import', () => {
     );
     for (const name of ['a', 'b', 'c']) lines.push(JSON.stringify({ key: `many/${name}`, value: large }));
     const imported = await cli(['import', '-', '--json'], lines.join('\n'));
-    expect(JSON.parse(imported.out)).toEqual({ ok: true, lines: 1003, keys: 1003, leftOut: 0, set: 1003 });
+    expect(JSON.parse(imported.out)).toEqual({ ok: true, lines: 1003, keys: 1003, skipped: 0, set: 1003 });
     const { code, out, err } = await cli(['export', '-', '--prefix', 'many/']);
     expect(code).toBe(0);
     expect(err).toMatch(/^Exported 1,003 keys \(2\.0 MiB\) as of revision \d+\n$/);

@@ -18,7 +18,7 @@ const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));
 const DONE: Reply = { kind: 'done', index: 9, result: { kind: 'put', revision: 5, previous: undefined } };
 
 interface Numbered extends CommandSession {
-  readonly submitWrites: number;
+  readonly requestId: number;
 }
 
 const EXPIRED: ErrorReply = { kind: 'error', code: 'session_expired', message: 'gone' };
@@ -67,11 +67,11 @@ function completeSessionOpening(desk: RequestFixture, ids: readonly number[]): v
   expect(ids.map((id) => desk.replies[id])).toEqual(ids.map(() => []));
 }
 
-/** Returns the sequence numbers of the writes that are forwarded now. `submitWrites` is the id of the request. */
+/** Returns the sequence numbers of the writes that are forwarded now. `requestId` is the id of the request. */
 function dispatchWrites(desk: RequestFixture, nowMs: number, leader = N2): readonly Partial<Numbered>[] {
   return desk
     .dispatch(nowMs, leader, false)
-    .forwards.map(({ id, request }) => ({ ...decodeWriteOperation(request)?.session, ask: id }));
+    .forwards.map(({ id, request }) => ({ ...decodeWriteOperation(request)?.session, requestId: id }));
 }
 
 /** Submits writes that the node may retry, and returns the indexes of their replies. */
@@ -108,7 +108,7 @@ describe('a write that the node may retry', () => {
   test('is retried in a new session when the old session has expired', () => {
     const desk = new RequestFixture();
     completeSessionOpening(desk, submitWrites(desk, 1));
-    const [{ submitWrites: id = 0 } = {}] = dispatchWrites(desk, 1);
+    const [{ requestId: id = 0 } = {}] = dispatchWrites(desk, 1);
     desk.requests.onForwardedReply(2, id, EXPIRED, 2);
     expect(desk.only).toEqual([]);
     completeSessionOpening(desk, [0]);
@@ -119,7 +119,7 @@ describe('a write that the node may retry', () => {
     const desk = new RequestFixture();
     completeSessionOpening(desk, submitWrites(desk, 1));
     dispatchWrites(desk, 1);
-    const [{ submitWrites: id = 0 } = {}] = dispatchWrites(desk, 2, N3);
+    const [{ requestId: id = 0 } = {}] = dispatchWrites(desk, 2, N3);
     desk.requests.onForwardedReply(3, id, EXPIRED, 3);
     expect(desk.outcome).toBe('unknown');
     expect(dispatchWrites(desk, 4, N3)).toEqual([]);
@@ -130,7 +130,7 @@ describe('a write that the node may retry', () => {
     completeSessionOpening(desk, submitWrites(desk, 1500));
     const sent = dispatchWrites(desk, 1);
     expect(sent).toHaveLength(1024);
-    desk.requests.onForwardedReply(2, sent[0]?.submitWrites ?? 0, { ...DONE, index: 0 }, 2);
+    desk.requests.onForwardedReply(2, sent[0]?.requestId ?? 0, { ...DONE, index: 0 }, 2);
     expect(dispatchWrites(desk, 3)).toMatchObject([{ seq: 1025, ackedBelow: 2 }]);
   });
 
