@@ -174,7 +174,7 @@ class MembershipChange {
   }
 
   /** Makes a change. After an error with an unknown outcome, `isDone` tells whether the change was made. */
-  async make(changes: readonly MemberChange[], isDone: (fetchStatus: NodeStatus) => boolean): Promise<void> {
+  async make(changes: readonly MemberChange[], isDone: (status: NodeStatus) => boolean): Promise<void> {
     const isRemoval = changes.some(({ kind }) => kind === 'remove');
     for (;;) {
       try {
@@ -196,7 +196,7 @@ class MembershipChange {
   }
 
   /** Waits until the leader's status meets a condition, and returns that status. */
-  async waitUntil(what: string, isTrue: (fetchStatus: NodeStatus) => boolean): Promise<NodeStatus> {
+  async waitUntil(what: string, isTrue: (status: NodeStatus) => boolean): Promise<NodeStatus> {
     for (;;) {
       const reply = await this.#client.fetchStatus();
       if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isTrue(reply.status))
@@ -249,7 +249,7 @@ class MembershipChange {
   }
 
   /** Returns whether the change is in effect and committed. An uncommitted change may still be rolled back. */
-  async #isMade(isDone: (fetchStatus: NodeStatus) => boolean): Promise<boolean> {
+  async #isMade(isDone: (status: NodeStatus) => boolean): Promise<boolean> {
     if (!isDone(await this.fetchStatus())) return false;
     await this.waitUntil(
       'the change of members was committed',

@@ -9,7 +9,7 @@ import { sanitize } from './text.ts';
 export type Validator<T> = (value: unknown, name: string) => T;
 
 interface Optional<T> {
-  readonly allowMissing: Validator<T>;
+  readonly optional: Validator<T>;
 }
 
 type Fields = Readonly<Record<string, Validator<unknown> | Optional<unknown>>>;
@@ -87,7 +87,7 @@ export function expectPair<A, B>(first: Validator<A>, second: Validator<B>): Val
 
 /** Marks a property of {@link expectFields} as optional. */
 export function allowMissing<T>(validator: Validator<T>): Optional<T> {
-  return { allowMissing: validator };
+  return { optional: validator };
 }
 
 /** Accepts any object except an array. */
@@ -108,7 +108,7 @@ export function expectFields<F extends Fields>(fields: F): Validator<RecordOf<F>
 export function expectFields(fields: Fields): Validator<object> {
   const validators = Object.entries(fields).map(([name, field]) => {
     const isOptional = typeof field !== 'function';
-    return { name, isOptional, shape: isOptional ? field.allowMissing : field };
+    return { name, isOptional, shape: isOptional ? field.optional : field };
   });
   return (value, what) => {
     const given = expectObject(value, what);

@@ -327,8 +327,8 @@ export class Core {
     this.#held.hold(withHeader(body, this.id, to, term));
   }
 
-  reportOutcome(reportOutcome: RequestOutcome): void {
-    this.#outcomes.push(reportOutcome);
+  reportOutcome(outcome: RequestOutcome): void {
+    this.#outcomes.push(outcome);
   }
 
   reject(ids: readonly number[], reason: Rejection): void {

@@ -176,10 +176,6 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
   const key = limitSize(data, ({ length }) => length, 'keyBytesMax');
   const value = limitSize(data, ({ length }) => length, 'requestBytesMax');
   const limit = allowMissing(limitSize(expectNatural(1), (rows) => rows, 'scanRowsMax'));
-  const writes: Readonly<Record<string, Validator<Put | DeleteRange>>> = {
-    Put: mapValidator(expectFields({ key, value }), toPut),
-    Delete: mapValidator(expectFields({ key }), (it) => createDelete(latin1(it.key))),
-  };
   return {
     Set: mapValidator(
       expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }),
@@ -216,6 +212,27 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
       },
     ),
     Txn: createTxnValidator({ key, value }, isBase64),
+    ...createNamedTxnValidators(key, value),
+    ...createLockValidators(key),
+    Watch: mapValidator(
+      expectFields({
+        prefix: key,
+        after: allowMissing(expectNatural(1)),
+        previous: allowMissing(expectBoolean),
+        ...commonOptions,
+      }),
+      (body) => createWatchRequest(body, isBase64),
+    ),
+    ...CLUSTER_OPERATIONS,
+  };
+}
+
+function createNamedTxnValidators(key: Validator<Uint8Array>, value: Validator<Uint8Array>): Operations {
+  const writes: Readonly<Record<string, Validator<Put | DeleteRange>>> = {
+    Put: mapValidator(expectFields({ key, value }), toPut),
+    Delete: mapValidator(expectFields({ key }), (it) => createDelete(latin1(it.key))),
+  };
+  return {
     BeginTx: mapValidator(
       expectFields({
         tx_id: txId,
@@ -229,6 +246,11 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
       (body) => decideTx(body.tx_id, body.decision),
     ),
     AbortTx: mapValidator(expectFields({ tx_id: txId, ...commonOptions }), (body) => abortTx(body.tx_id)),
+  };
+}
+
+function createLockValidators(key: Validator<Uint8Array>): Operations {
+  return {
     Lock: mapValidator(
       expectFields({
         name: key,
@@ -248,16 +270,6 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
       expectFields({ name: key, token: expectNatural(1), session, ...commonOptions }),
       (body) => createLockRequest(createUnlockTxn(latin1(body.name), body.token), body.token, body.session),
     ),
-    Watch: mapValidator(
-      expectFields({
-        prefix: key,
-        after: allowMissing(expectNatural(1)),
-        previous: allowMissing(expectBoolean),
-        ...commonOptions,
-      }),
-      (body) => createWatchRequest(body, isBase64),
-    ),
-    ...CLUSTER_OPERATIONS,
   };
 }
 

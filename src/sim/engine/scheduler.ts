@@ -38,22 +38,8 @@ import {
   type QueuedRequest,
   groupOutputBatches,
 } from './scheduled-node.ts';
+import type { SchedulerObserver } from './scheduler-observer.ts';
 import { formatFrame, formatMessage, describeResult, formatTraceLine } from './trace.ts';
-
-/** Observes everything that happens to nodes. */
-export interface SchedulerObserver {
-  started(node: NodeId, bootId: number): void;
-  /** Called after a turn or a start that left the node running. */
-  observed(node: NodeId, result: Extract<HostResult, { readonly kind: 'up' }>): void;
-  /** `inTurn` is true if the node went down in the middle of a turn or a start. */
-  wentDown(node: NodeId, result: Extract<HostResult, { readonly kind: 'down' }>, inTurn: boolean): void;
-  submitted(id: number, node: NodeId, request: Request): void;
-  replied(id: number, reply: Reply): void;
-  /** Called when a node crashed before it responded to the request. */
-  lost(id: number): void;
-  /** Called after each event of the run. */
-  stepped?(): void;
-}
 
 /** What a client receives, which is a reply, or `lost` if the node crashed first. */
 export type ClientResponse = Reply | 'lost';

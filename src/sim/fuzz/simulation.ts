@@ -25,7 +25,8 @@ import {
   type RunSeed,
   executeRun,
 } from './report.ts';
-import { type ClientResponse, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
+import { type ClientResponse, Scheduler } from '../engine/scheduler.ts';
+import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import { TrafficMeter } from './service.ts';
 import { checkResourceExhaustion } from './exhaustion.ts';
 import { Supervisor } from './supervisor.ts';

@@ -143,13 +143,13 @@ export class ClientHistory implements History {
     history.pending.add(open);
     history.isChecked = false;
     return {
-      end: (outcome, withResponse) => {
+      end: (outcome, completed) => {
         history.pending.delete(open);
         if (outcome !== 'unknown') this.#responses.add(this.#clock.nowMs());
         const end = outcome === 'ok' ? this.#stamps.stamp(this.#clock.nowMs()) : undefined;
         // A request without effect, or a read without a response, does not constrain the order.
-        if (outcome === 'fail' || (outcome === 'unknown' && withResponse.kind === 'get')) return;
-        history.ended.push({ process, action: shortenStep(withResponse), start, end, outcome });
+        if (outcome === 'fail' || (outcome === 'unknown' && completed.kind === 'get')) return;
+        history.ended.push({ process, action: shortenStep(completed), start, end, outcome });
         history.isChecked = false;
         if (history.ended.length > history.endedMax) this.#shorten(key, history);
       },

@@ -88,8 +88,8 @@ export interface TimeControl extends Clock {
    *
    * @throws OxideError if there is no such node
    */
-  perform(perform: VirtualAction): void;
-  steer(perform: TimeAction): void;
+  perform(action: VirtualAction): void;
+  steer(action: TimeAction): void;
   /** Resolves when the step that `steer` started is complete or interrupted. */
   waitForStep(): Promise<void>;
   /**

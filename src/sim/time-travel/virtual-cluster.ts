@@ -10,7 +10,7 @@ import type { NodeService, Request } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { MutantRegistry, HostResult } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
-import type { SchedulerObserver } from '../engine/scheduler.ts';
+import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type {
   AddNodeOptions,

@@ -7,7 +7,8 @@ import type { NodeHost } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import { selectItems } from '../engine/message-control.ts';
 import type { InFlightMessage } from '../engine/in-flight-message.ts';
-import { type ClientResponse, type SchedulerObserver, Scheduler } from '../engine/scheduler.ts';
+import { type ClientResponse, Scheduler } from '../engine/scheduler.ts';
+import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import { createMessageFilter, type Selector } from '../engine/selectors.ts';
 import type { MessageAction, VirtualAction } from './api.ts';
 import { NetworkFaults, type LogAction } from '../../cluster/network-faults.ts';
@@ -138,9 +139,9 @@ export class VirtualRun {
    *
    * @throws OxideError during a replay
    */
-  perform(perform: VirtualAction): void {
+  perform(action: VirtualAction): void {
     if (this.#isReplaying) throw new OxideError('paused', 'The run is being replayed: wait a moment');
-    this.#recordAndPerform(perform);
+    this.#recordAndPerform(action);
     if (this.#recorder !== undefined) this.#options.afterTracedAction?.();
   }
 
@@ -184,17 +185,17 @@ export class VirtualRun {
     this.#isClosed = true;
   }
 
-  #recordAndPerform(perform: VirtualAction): void {
+  #recordAndPerform(action: VirtualAction): void {
     // The action is recorded first, because clients may react to it with further actions.
-    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, act: perform });
+    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, act: action });
     this.#lastActionMs = this.#scheduler.nowMs;
-    this.#options.beforeAction(perform);
-    this.#perform(perform);
-    this.#recorder?.recordAction(perform);
+    this.#options.beforeAction(action);
+    this.#perform(action);
+    this.#recorder?.recordAction(action);
     const { quiesceAfterMs = 0 } = this.#options.settings;
     // No node quiesces before its first turn.
     const canQuiesce = quiesceAfterMs > 0 && this.#scheduler.steps > 0;
-    if (canQuiesce && perform.kind !== 'request' && perform.kind !== 'command') this.#wakeNodes();
+    if (canQuiesce && action.kind !== 'request' && action.kind !== 'command') this.#wakeNodes();
   }
 
   /** Quiesced nodes send no heartbeats, so they would notice a fault too late. */
@@ -217,19 +218,19 @@ export class VirtualRun {
       );
   }
 
-  #isPossible(perform: VirtualAction): boolean {
+  #isPossible(action: VirtualAction): boolean {
     const { nodes } = this.#scheduler;
     const isThere = (node: number): boolean => nodes.some(({ id }) => id === node);
-    if (perform.kind === 'add') return !isThere(perform.node);
-    if (perform.kind === 'partition') return perform.groups.flat().every(isThere);
-    if (perform.kind === 'link')
-      return perform.from !== perform.to && isThere(perform.from) && isThere(perform.to);
-    if (!('node' in perform)) return true;
-    const isUp = nodes.some(({ id, isUp: runs }) => id === perform.node && runs);
-    if (isUp && (perform.kind === 'start' || perform.kind === 'remove')) return false;
-    if (!isUp && (perform.kind === 'freeze' || perform.kind === 'thaw' || perform.kind === 'timeout'))
+    if (action.kind === 'add') return !isThere(action.node);
+    if (action.kind === 'partition') return action.groups.flat().every(isThere);
+    if (action.kind === 'link')
+      return action.from !== action.to && isThere(action.from) && isThere(action.to);
+    if (!('node' in action)) return true;
+    const isUp = nodes.some(({ id, isUp: runs }) => id === action.node && runs);
+    if (isUp && (action.kind === 'start' || action.kind === 'remove')) return false;
+    if (!isUp && (action.kind === 'freeze' || action.kind === 'thaw' || action.kind === 'timeout'))
       return false;
-    return isThere(perform.node) && (perform.kind !== 'request' || perform.id === this.nextRequestId);
+    return isThere(action.node) && (action.kind !== 'request' || action.id === this.nextRequestId);
   }
 
   #createScheduler(host: NodeHost): Scheduler {
@@ -262,73 +263,73 @@ export class VirtualRun {
     return network;
   }
 
-  #perform(perform: VirtualAction): void {
+  #perform(action: VirtualAction): void {
     const scheduler = this.#scheduler;
-    switch (perform.kind) {
+    switch (action.kind) {
       case 'add':
-        scheduler.add(perform.node);
-        this.#network.add(perform.node);
+        scheduler.add(action.node);
+        this.#network.add(action.node);
         return this.#applyFaults();
       case 'remove':
-        this.#network.remove(perform.node);
+        this.#network.remove(action.node);
         this.#applyFaults();
-        return scheduler.remove(perform.node);
+        return scheduler.remove(action.node);
       case 'start':
-        return this.#boot(perform.node, perform.bootMs);
+        return this.#boot(action.node, action.bootMs);
       case 'crash':
-        this.#boots.delete(perform.node);
-        return scheduler.crash(perform.node);
+        this.#boots.delete(action.node);
+        return scheduler.crash(action.node);
       case 'cutPower':
-        this.#boots.delete(perform.node);
-        return scheduler.cutPower(perform.node, 'worst');
+        this.#boots.delete(action.node);
+        return scheduler.cutPower(action.node, 'worst');
       case 'wipe':
-        this.#boots.delete(perform.node);
-        return scheduler.wipe(perform.node, false);
+        this.#boots.delete(action.node);
+        return scheduler.wipe(action.node, false);
       case 'freeze':
-        return scheduler.pause(perform.node, Infinity);
+        return scheduler.pause(action.node, Infinity);
       case 'thaw':
-        return scheduler.resume(perform.node);
+        return scheduler.resume(action.node);
       case 'timeout':
-        return scheduler.fireElectionTimer(perform.node);
+        return scheduler.fireElectionTimer(action.node);
       case 'partition':
-        this.#network.partition(perform.groups);
+        this.#network.partition(action.groups);
         return this.#applyFaults();
       case 'isolate':
       case 'rejoin':
-        this.#network[perform.kind](perform.node);
+        this.#network[action.kind](action.node);
         return this.#applyFaults();
       case 'heal':
         this.#network.heal();
         return this.#applyFaults();
       case 'link':
-        this.#network.link(perform.from, perform.to, perform.faults);
+        this.#network.link(action.from, action.to, action.faults);
         return this.#applyFaults();
       case 'message':
-        return this.#handle(perform.act, perform.which);
+        return this.#handle(action.act, action.which);
       case 'disk':
-        if (perform.disk === 'healthy') scheduler.healDisk(perform.node);
-        else scheduler.setDisk(perform.node, DISKS[perform.disk]);
+        if (action.disk === 'healthy') scheduler.healDisk(action.node);
+        else scheduler.setDisk(action.node, DISKS[action.disk]);
         return this.#options.logAction(
-          perform.node,
-          { kind: 'disk', disk: perform.disk },
-          HARDWARE_ACTION_TEXTS.disk[perform.disk],
+          action.node,
+          { kind: 'disk', disk: action.disk },
+          HARDWARE_ACTION_TEXTS.disk[action.disk],
         );
       case 'clock':
-        return this.#setClock(perform);
+        return this.#setClock(action);
       case 'command':
         return;
       case 'request': {
-        const { id, request, forward, repeat = false } = perform;
+        const { id, request, forward, repeat = false } = action;
         this.#lastRequestId = Math.max(this.#lastRequestId, id);
         const onResponse = (response: ClientResponse): void => {
           this.#recorder?.recordResponse(id, response);
           this.#options.onResponse(id, response);
         };
-        scheduler.submit(perform.node, request, onResponse, { forward, repeat });
+        scheduler.submit(action.node, request, onResponse, { forward, repeat });
         return;
       }
       default:
-        return unreachable(perform);
+        return unreachable(action);
     }
   }
 
@@ -364,10 +365,10 @@ export class VirtualRun {
     return selectItems(which.which, [...inFlight, ...messages.held].filter(createMessageFilter(which)));
   }
 
-  #handle(perform: MessageAction, which: Selector): void {
+  #handle(action: MessageAction, which: Selector): void {
     const { messages } = this.scheduler;
     const choice = createMessageFilter(which);
-    switch (perform) {
+    switch (action) {
       case 'hold':
         messages.pick(choice, which.which);
         // Later messages are held too, unless a single message was selected.
@@ -376,14 +377,14 @@ export class VirtualRun {
         return messages.release();
       case 'drop':
       case 'deliver':
-        return messages[perform](messages.pick(choice, which.which));
+        return messages[action](messages.pick(choice, which.which));
       case 'duplicate':
         // Copies are delivered, so that the originals stay where they are.
         return messages.deliver(
           this.find(which).map((message) => ({ ...message, envelope: { ...message.envelope } })),
         );
       default:
-        return unreachable(perform);
+        return unreachable(action);
     }
   }
 

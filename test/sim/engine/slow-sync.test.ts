@@ -4,7 +4,8 @@ import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { groupOutputBatches } from '../../../src/sim/engine/scheduled-node.ts';
 import type { HostCall, HostResult, NodeHost } from '../../../src/sim/engine/host.ts';
 import { FAULTLESS } from '../../../src/sim/engine/network.ts';
-import { type SchedulerObserver, Scheduler } from '../../../src/sim/engine/scheduler.ts';
+import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
+import type { SchedulerObserver } from '../../../src/sim/engine/scheduler-observer.ts';
 import { FakeNode } from './fake-node.ts';
 import { OPEN_SESSION } from '../../../src/net/request-kinds.ts';
 
