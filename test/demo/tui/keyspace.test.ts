@@ -3,6 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Keyspace, type KeyspaceView, type KeyspaceWindow } from '../../../src/demo/tui/keyspace.ts';
 import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
 import { awaitConvergence, startCluster, until } from '../../cluster/support.ts';
 
 const TOP: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
@@ -43,6 +44,8 @@ async function simulate(engine: 'memory' | 'lsm' = 'memory') {
   const complete = async (request: Promise<unknown>): Promise<void> => {
     const progress = { isDone: false };
     const done = request.finally(() => (progress.isDone = true));
+    // The client sends in a microtask. If time ran first, real time would decide at which virtual moment the request is sent.
+    await yieldToEventLoop();
     while (!progress.isDone) await cluster.time.runFor(1, () => false);
     await done;
   };
