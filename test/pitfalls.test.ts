@@ -14,7 +14,7 @@ const PITFALLS = 85;
 /** The pitfalls without a script, each with the reason. */
 const WITHOUT_SCRIPT: ReadonlyMap<string, string> = new Map([
   ['P21', 'a host names one number that covers all writes up to it, so that none can be done out of order'],
-  ['P82', 'everything at once is no story: it is what the simulator does with every seed'],
+  ['P82', 'everything at once needs no script: it is what the simulator does with every seed'],
 ]);
 
 interface Lesson {
@@ -130,7 +130,7 @@ describe('pitfalls', () => {
   const all = Array.from({ length: PITFALLS }, (_, i) => `P${String(i + 1).padStart(2, '0')}`);
 
   it.each(all)('%s has a script, or a reason why it has none', (pitfall) => {
-    expect(told.has(pitfall), 'told in a script').toBe(!WITHOUT_SCRIPT.has(pitfall));
+    expect(told.has(pitfall), 'cited in a script').toBe(!WITHOUT_SCRIPT.has(pitfall));
   });
 
   it('no script cites an unknown pitfall', () => {
@@ -145,7 +145,7 @@ describe('pitfalls', () => {
 
   it.each(LESSONS)('$pitfall: $broken is caught in $script', ({ script, broken, by }) => {
     expect(MUTANTS.map(({ name }) => name)).toContain(broken);
-    expect(runMutantScript(script, undefined), 'the script is green with the sound system').toBeUndefined();
+    expect(runMutantScript(script, undefined), 'the script passes without a mutant').toBeUndefined();
     expect(runMutantScript(script, broken)).toBe(by);
   });
 });
