@@ -1,6 +1,7 @@
+import { readFileSync, readdirSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { defineConfig } from 'vitest/config';
+import { defaultExclude, defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const ROOT = fileURLToPath(new URL('.', import.meta.url));
@@ -37,13 +38,28 @@ class DeepFirst extends BaseSequencer {
   }
 }
 
-export default defineConfig({
+/** Lists the ordinary files that have long tests, except those that random.long.test.ts runs as a whole. */
+function listMixedFiles(): string[] {
+  const rerun = readFileSync(`${ROOT}test/random.long.test.ts`, 'utf8');
+  return readdirSync(`${ROOT}test`, { recursive: true, encoding: 'utf8' })
+    .filter((path) => /\.test\.tsx?$/.test(path) && !rerun.includes(`'${path.replace('.test.ts', '')}'`))
+    .map((path) => `test/${path}`)
+    .filter((path) => readFileSync(`${ROOT}${path}`, 'utf8').includes('support/long.ts'));
+}
+
+// `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest runs the tests of both.
+export default defineConfig(({ mode }) => ({
   plugins: [compiled],
   oxc: { jsx: { runtime: 'automatic', development: false } },
   // A change in dist/ only follows a change in the sources, so it must not trigger another run.
   server: { watch: { ignored: [`${ROOT}dist/**`] } },
   test: {
-    include: ['test/**/*.test.ts', 'test/**/*.test.tsx'],
+    include:
+      mode === 'long'
+        ? ['test/**/*.long.test.ts', ...listMixedFiles()]
+        : ['test/**/*.test.ts', 'test/**/*.test.tsx'],
+    exclude: mode === 'quick' ? [...defaultExclude, '**/*.long.test.ts'] : defaultExclude,
+    runner: 'test/support/runner.ts',
     globalSetup: ['test/support/build.ts'],
     // The timeout is far above what any test takes, so that a machine that stalls for seconds fails no test.
     testTimeout: 60_000,
@@ -66,4 +82,4 @@ export default defineConfig({
     // Concurrent tests mostly wait, so many can run at once.
     maxConcurrency: 20,
   },
-});
+}));

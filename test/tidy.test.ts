@@ -127,6 +127,11 @@ describe('the sources', () => {
   test('neither retry tests nor expect them to fail', () => {
     expect(findLines(/^\s*(?:retry: |(?:test|describe|it)\.(?:fails|todo)\b)/, sources)).toEqual([]);
   });
+
+  test('mark long tests only in test files, where the long run finds them', () => {
+    const helpers = [...sources].filter(([path]) => !/\.test\.tsx?$/.test(path));
+    expect(findLines(/from '.*\/long\.ts'/, helpers)).toEqual([]);
+  });
 });
 
 describe('the texts', () => {

@@ -10,6 +10,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
 import { parseLevelAddress } from '../../src/demo/lessons/level-link.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
+import { LONG } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
 import { BIN, cli, Cli } from './processes.ts';
@@ -200,7 +201,7 @@ describe('serve', () => {
     expect(limited.err).toContain('there are more');
   });
 
-  test('a client that was not closed does not keep the process alive', async () => {
+  test('a client that was not closed does not keep the process alive', LONG, async () => {
     const { code, out } = await runProgram(`
       const client = await connect(${JSON.stringify(env['OXIDE_KV_ENDPOINT'])});
       await client.set('open', 'yes');
@@ -209,7 +210,7 @@ describe('serve', () => {
     expect({ code, out }).toEqual({ code: 0, out: 'yes\n' });
   });
 
-  test('scan ends quietly when its reader closes the pipe', async () => {
+  test('scan ends quietly when its reader closes the pipe', LONG, async () => {
     const stdin = 'x'.repeat(300_000);
     for (const key of ['big/1', 'big/2', 'big/3']) {
       expect(await runInProcess(['set', key, '-'], { env, stdin })).toMatchObject({ code: 0 });

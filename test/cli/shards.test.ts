@@ -7,6 +7,7 @@ import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
 import { catchErrorCode, sendLine } from '../cluster/support.ts';
+import { LONG } from '../support/long.ts';
 import { type CommandResult, runInProcess } from './fake-context.ts';
 
 let clusters: readonly Cluster[] = [];
@@ -156,7 +157,7 @@ describe('while a cluster is down', () => {
     await client.close();
   });
 
-  test('no other cluster can take its place', async () => {
+  test('no other cluster can take its place', LONG, async () => {
     await (await connect(`${a}+${b}`)).close();
     const node = at(clusters, 2).node(1);
     await node.crash();
@@ -188,7 +189,7 @@ describe('clusters that do not belong together are rejected', () => {
     await expectRejected(`${a}+`, /"" is not an endpoint/);
   });
 
-  test('but many clients may mark new clusters as shards at the same time', async () => {
+  test('but many clients may mark new clusters as shards at the same time', LONG, async () => {
     const endpoints = [`${a}+${b}+${c}`, `${c}+${b}+${a}`, `${b}+${a}+${c}`];
     const clients = await Promise.all(endpoints.map((endpoint) => connect(endpoint)));
     await clients[0]?.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));

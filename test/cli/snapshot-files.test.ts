@@ -18,6 +18,7 @@ import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/index.ts';
 import { readIdentity } from '../../src/storage/data-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
 let folder = '';
@@ -57,6 +58,7 @@ describe('oxide-kv snapshot', () => {
 
   test.each(['memory', 'lsm'] as const)(
     'times to live and lock tokens survive two restores of %s',
+    makeLongWhere(/lsm/),
     async (engine) => {
       let cluster = await Cluster.start({ nodes: 1, clientPorts: true, engine });
       await cluster.client().set('', 'empty key');
@@ -84,7 +86,7 @@ describe('oxide-kv snapshot', () => {
     },
   );
 
-  test('the clusters of a sharded store are saved and restored one by one', async () => {
+  test('the clusters of a sharded store are saved and restored one by one', LONG, async () => {
     const keys = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
     const old = await Promise.all([1, 2].map(() => Cluster.start({ nodes: 1, clientPorts: true })));
     const writer = await connect(old.map((cluster) => cluster.node(1).client).join('+'));
@@ -120,33 +122,37 @@ describe('oxide-kv snapshot', () => {
     await cluster.stop();
   });
 
-  test.each(['memory', 'lsm'] as const)('restore makes a new cluster of engine %s', async (engine) => {
-    const data = join(folder, `restored-${engine}`);
-    const ended = await cli(['snapshot', 'restore', file, '--data', data, '--engine', engine, '--json']);
-    expect(ended).toMatchObject({ code: 0, err: '' });
-    expect(JSON.parse(ended.out)).toMatchObject({
-      ok: true,
-      data,
-      nodes: 3,
-      engine,
-      keys: 3,
-      leases: 0,
-      revision: 5,
-    });
-    expect((await cli(['inspect', data, '--verify'])).code).toBe(0);
-    const cluster = await Cluster.start({ dataDir: data });
-    const client = cluster.client();
-    expect(cluster.nodes).toHaveLength(3);
-    expect(await client.getText('color')).toBe('blue');
-    expect(await client.getText('size')).toBe('3');
-    expect(await client.get(Uint8Array.of(0xff))).toEqual(Buffer.of(0, 0xff));
-    expect(await client.scan('')).toHaveLength(3);
-    const added = await cluster.addNode();
-    await client.set('color', 'red');
-    await cluster.transferLeader(added.id);
-    expect(await client.getText('color')).toBe('red');
-    await cluster.stop();
-  });
+  test.each(['memory', 'lsm'] as const)(
+    'restore makes a new cluster of engine %s',
+    makeLongWhere(/lsm/),
+    async (engine) => {
+      const data = join(folder, `restored-${engine}`);
+      const ended = await cli(['snapshot', 'restore', file, '--data', data, '--engine', engine, '--json']);
+      expect(ended).toMatchObject({ code: 0, err: '' });
+      expect(JSON.parse(ended.out)).toMatchObject({
+        ok: true,
+        data,
+        nodes: 3,
+        engine,
+        keys: 3,
+        leases: 0,
+        revision: 5,
+      });
+      expect((await cli(['inspect', data, '--verify'])).code).toBe(0);
+      const cluster = await Cluster.start({ dataDir: data });
+      const client = cluster.client();
+      expect(cluster.nodes).toHaveLength(3);
+      expect(await client.getText('color')).toBe('blue');
+      expect(await client.getText('size')).toBe('3');
+      expect(await client.get(Uint8Array.of(0xff))).toEqual(Buffer.of(0, 0xff));
+      expect(await client.scan('')).toHaveLength(3);
+      const added = await cluster.addNode();
+      await client.set('color', 'red');
+      await cluster.transferLeader(added.id);
+      expect(await client.getText('color')).toBe('red');
+      await cluster.stop();
+    },
+  );
 
   test('two clusters restored from one backup have different identities', async () => {
     const names: unknown[] = [];

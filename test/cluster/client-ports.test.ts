@@ -3,6 +3,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { type SingleNode, startSingleNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
+import { LONG } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
 import {
   listFollowers,
@@ -33,29 +34,35 @@ describe('Cluster servers', () => {
     expect(await cluster.client().getText('a')).toBe('by 3');
   });
 
-  test('without forwarding, a follower responds that it is not the leader, and names the leader', async () => {
-    const cluster = await startCluster({
-      nodes: 2,
-      clientPorts: { basePort: await findFreePorts(2), forward: false },
-    });
-    const leader = await cluster.leader();
-    const [follower] = listFollowers(cluster);
-    const address = follower?.client ?? '';
-    await until('the follower knows where the leader listens', async () => {
-      const answer = await sendLine(address, { Set: { key: 'a', value: '1' } });
-      return JSON.stringify(answer).includes(leader.client);
-    });
-    expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
-      error: 'Not a leader. Please connect to the leader node.',
-      code: 'not_leader',
-      leader: { id: leader.id, client: leader.client },
-    });
-    expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({ status: 'ok' });
-    // A client that knows only a follower finds the leader from that response.
-    const client = await connect([address]);
-    onTestFinished(() => client.close());
-    expect(await client.getText('a')).toBe('1');
-  });
+  test(
+    'without forwarding, a follower responds that it is not the leader, and names the leader',
+    LONG,
+    async () => {
+      const cluster = await startCluster({
+        nodes: 2,
+        clientPorts: { basePort: await findFreePorts(2), forward: false },
+      });
+      const leader = await cluster.leader();
+      const [follower] = listFollowers(cluster);
+      const address = follower?.client ?? '';
+      await until('the follower knows where the leader listens', async () => {
+        const answer = await sendLine(address, { Set: { key: 'a', value: '1' } });
+        return JSON.stringify(answer).includes(leader.client);
+      });
+      expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
+        error: 'Not a leader. Please connect to the leader node.',
+        code: 'not_leader',
+        leader: { id: leader.id, client: leader.client },
+      });
+      expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({
+        status: 'ok',
+      });
+      // A client that knows only a follower finds the leader from that response.
+      const client = await connect([address]);
+      onTestFinished(() => client.close());
+      expect(await client.getText('a')).toBe('1');
+    },
+  );
 
   test('serve probes at a separate address, with one port per node', async () => {
     const port = await findFreePorts(2);

@@ -10,6 +10,7 @@ import type { Command } from '../../src/kv/command.ts';
 import { utf8 } from '../../src/lib/bytes.ts';
 import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
+import { makeLongWhere } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sharedCluster, startCluster, createStoreClient } from './support.ts';
 
@@ -69,17 +70,21 @@ describe('Cluster.reset()', () => {
   test.each([
     ['on threads', () => startCluster()],
     ['in virtual time', () => SimulatedCluster.start()],
-  ])('replaces a wiped node, so that any other node may fail: %s', async (_where, start) => {
-    const cluster = await start();
-    const client = cluster.client();
-    await client.set('a', '1');
-    await cluster.node(1).wipe();
-    await cluster.reset();
-    expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
-    await (await cluster.leader()).crash();
-    await client.set('a', '2');
-    await cluster.stop();
-  });
+  ])(
+    'replaces a wiped node, so that any other node may fail: %s',
+    makeLongWhere(/threads/),
+    async (_where, start) => {
+      const cluster = await start();
+      const client = cluster.client();
+      await client.set('a', '1');
+      await cluster.node(1).wipe();
+      await cluster.reset();
+      expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
+      await (await cluster.leader()).crash();
+      await client.set('a', '2');
+      await cluster.stop();
+    },
+  );
 });
 
 /** Opens a client over one transport, with an empty store. */

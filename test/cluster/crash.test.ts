@@ -4,6 +4,7 @@
 import { describe, expect, test } from 'vitest';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
+import { LONG } from '../support/long.ts';
 import {
   getStatus,
   awaitConvergence,
@@ -54,7 +55,7 @@ describe('ClusterNode.crash()', () => {
     expect(ledger.totals.acknowledged).toBeGreaterThan(10);
   });
 
-  test('never makes a retried write happen twice', async () => {
+  test('never makes a retried write happen twice', LONG, async () => {
     const cluster = await healthy();
     const client = cluster.client({ timeoutMs: 30_000 });
     await client.set('counter', '0');

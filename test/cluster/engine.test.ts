@@ -15,6 +15,7 @@ import {
   LSM_OPTIONS,
   type LsmOptions,
 } from '../../src/storage/lsm/table-format.ts';
+import { LONG } from '../support/long.ts';
 import { awaitConvergence, collectEvents, startCluster, temporaryDirectory, until } from './support.ts';
 
 const TINY: LsmOptions = {
@@ -173,7 +174,7 @@ describe('ThreadCompactor', () => {
     expect(result).toMatchObject({ kind: 'failed', shortage, message: expect.stringMatching(message) });
   });
 
-  test('stops writing to a node’s directory once the node’s thread has ended', async () => {
+  test('stops writing to a node’s directory once the node’s thread has ended', LONG, async () => {
     const rig = new Rig({ isIdle: true });
     rig.fill(100_000);
     rig.fill(100_000);

@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 import {
   catchErrorCode,
   awaitConvergence,
@@ -19,7 +20,7 @@ function hardware(cluster: Cluster): readonly unknown[] {
   return cluster.view().nodes.map((node) => node.hardware);
 }
 
-describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
+describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/lsm/), (engine) => {
   const healthy = sharedCluster({ engine });
 
   test('a follower with a full disk stores nothing, and catches up after the repair', async () => {
@@ -80,7 +81,7 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', (engine) => {
   });
 });
 
-test('a disk that fails during a start fails only that start', async () => {
+test('a disk that fails during a start fails only that start', LONG, async () => {
   const cluster = await startCluster({ nodes: 1 });
   const [node, client] = [cluster.node(1), cluster.client()];
   await client.set('color', 'red');

@@ -6,6 +6,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
 import { Cli } from '../cli/processes.ts';
+import { LONG } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
 import {
   catchErrorCode,
@@ -67,7 +68,7 @@ describe('Cluster.start() and stop()', () => {
     expect(readdirSync(join(dataDir, 'node-1'))).not.toEqual([]);
   });
 
-  test('leave nothing behind after a failed start either', async () => {
+  test('leave nothing behind after a failed start either', LONG, async () => {
     const directory = temporaryDirectory();
     const { code, out } = await runProgram(`
       await (await Cluster.start({ nodes: 1, dataDir: ${JSON.stringify(directory)} })).stop();
@@ -100,7 +101,7 @@ describe('Cluster.start() and stop()', () => {
 });
 
 describe('Cluster.start() rejects', () => {
-  test('a directory that another process uses', async () => {
+  test('a directory that another process uses', LONG, async () => {
     const directory = temporaryDirectory();
     const port = String(await findFreePorts(1));
     const other = new Cli(['serve', '--json', '--nodes', '1', '--data', directory, '--client-port', port]);
@@ -205,7 +206,7 @@ describe('everything that is pending settles', () => {
     expect(await catchErrorCode(client.get('a'))).toBe('closed');
   });
 
-  test('requests of clients, when they time out', async () => {
+  test('requests of clients, when they time out', LONG, async () => {
     const cluster = await healthy();
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');

@@ -3,6 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
+import { LONG } from '../support/long.ts';
 import {
   catchErrorCode,
   awaitConvergence,
@@ -105,7 +106,7 @@ describe('Cluster.removeNode()', () => {
     expect(await cluster.client().set('a', '1')).toBeGreaterThan(0);
   });
 
-  test('forgets a node that somebody else removed', async () => {
+  test('forgets a node that somebody else removed', LONG, async () => {
     const cluster = await startCluster({ nodes: 3, clientPorts: true });
     const leader = await cluster.leader();
     const other = cluster.nodes.find((node) => node.id !== leader.id)?.id ?? 0;

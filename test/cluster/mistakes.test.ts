@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, type Transaction, connect, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
+import { makeLongWhere } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
 
 let clusters: readonly Cluster[];
@@ -29,7 +30,7 @@ const CLIENTS: readonly [string, () => ClusterClient | Promise<ClusterClient>][]
   ],
 ];
 
-describe.each(CLIENTS)('A transaction over %s', (_name, open) => {
+describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_name, open) => {
   const FORGOTTEN: Readonly<Record<string, (tx: Transaction) => unknown>> = {
     'a read is pending': (tx) => {
       const stock = tx.getText('stock');
@@ -205,16 +206,20 @@ async function expectCallerInStack(target: object, call: Call): Promise<void> {
   });
 }
 
-describe.each(CLIENTS)('An invalid argument’s error names the calling line, over %s', (_name, open) => {
-  test.each(addTitles(OF_CLIENTS))('%s', async (_title, call) => {
-    await using client = await open();
-    await expectCallerInStack(client, call);
-    if (call[0] !== 'lock')
-      await client.lock('lock', (_signal, _token, store) => expectCallerInStack(store, call));
-  });
+describe.each(CLIENTS)(
+  'An invalid argument’s error names the calling line, over %s',
+  makeLongWhere(/etcd|shard/),
+  (_name, open) => {
+    test.each(addTitles(OF_CLIENTS))('%s', async (_title, call) => {
+      await using client = await open();
+      await expectCallerInStack(client, call);
+      if (call[0] !== 'lock')
+        await client.lock('lock', (_signal, _token, store) => expectCallerInStack(store, call));
+    });
 
-  test.each(addTitles(OF_TRANSACTIONS))('in a transaction: %s', async (_title, call) => {
-    await using client = await open();
-    await client.transaction((tx) => expectCallerInStack(tx, call));
-  });
-});
+    test.each(addTitles(OF_TRANSACTIONS))('in a transaction: %s', async (_title, call) => {
+      await using client = await open();
+      await client.transaction((tx) => expectCallerInStack(tx, call));
+    });
+  },
+);

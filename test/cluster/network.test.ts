@@ -6,6 +6,7 @@ import { Random } from '../../src/lib/random.ts';
 import { LinkTable } from '../../src/net/faults.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
+import { LONG } from '../support/long.ts';
 import {
   getStatus,
   catchErrorCode,
@@ -51,7 +52,7 @@ describe('ClusterNode.freeze()', () => {
     expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
   });
 
-  test('of a follower causes no election', async () => {
+  test('of a follower causes no election', LONG, async () => {
     const cluster = await healthy();
     const client = cluster.client();
     await client.set('a', '1');
@@ -95,7 +96,7 @@ describe('Cluster.partition()', () => {
     ]);
   });
 
-  test('without a majority blocks all requests, and everything works after heal()', async () => {
+  test('without a majority blocks all requests, and everything works after heal()', LONG, async () => {
     const cluster = await healthy();
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
@@ -136,7 +137,7 @@ describe('Cluster.link()', () => {
     expect(cluster.view().term).toBe(before.term);
   });
 
-  test('blocked from a follower to the leader keeps the term, and writes continue', async () => {
+  test('blocked from a follower to the leader keeps the term, and writes continue', LONG, async () => {
     const cluster = await healthy();
     const client = cluster.client();
     const before = cluster.view();
@@ -169,21 +170,25 @@ describe('Cluster.link()', () => {
     expect(elections).toBeLessThanOrEqual(4);
   });
 
-  test('with 20 % loss between a follower and the leader still completes forwarded requests in time', async () => {
-    const cluster = await healthy();
-    const { leader } = cluster.view();
-    const [id] = twoFollowers(cluster);
-    const client = cluster.client({ node: id, timeoutMs: 9000 });
-    await client.set('a', '0');
-    cluster.link(id, leader, { loss: 0.2 });
-    cluster.link(leader, id, { loss: 0.2 });
-    const requests = Array.from({ length: 20 }, async (_, i) => {
-      await sleep(i * 25); // Each request travels in its own frame.
-      return i % 2 === 0 ? client.get('a') : client.set(`k${i}`, 'v');
-    });
-    const codes = await Promise.all(requests.map((request) => catchErrorCode(request)));
-    expect(codes).toEqual(requests.map(() => 'none'));
-  });
+  test(
+    'with 20 % loss between a follower and the leader still completes forwarded requests in time',
+    LONG,
+    async () => {
+      const cluster = await healthy();
+      const { leader } = cluster.view();
+      const [id] = twoFollowers(cluster);
+      const client = cluster.client({ node: id, timeoutMs: 9000 });
+      await client.set('a', '0');
+      cluster.link(id, leader, { loss: 0.2 });
+      cluster.link(leader, id, { loss: 0.2 });
+      const requests = Array.from({ length: 20 }, async (_, i) => {
+        await sleep(i * 25); // Each request travels in its own frame.
+        return i % 2 === 0 ? client.get('a') : client.set(`k${i}`, 'v');
+      });
+      const codes = await Promise.all(requests.map((request) => catchErrorCode(request)));
+      expect(codes).toEqual(requests.map(() => 'none'));
+    },
+  );
 
   // test/node/node.test.ts shows in virtual time that such a delay causes no election. Here a loaded machine may stall a thread
   // for longer than an election timeout, and then an election is correct.
@@ -270,7 +275,7 @@ describe('Cluster.isolate()', () => {
 });
 
 describe('Cluster.onEvent()', () => {
-  test('reports a start and an election in the order in which they happened', async () => {
+  test('reports a start and an election in the order in which they happened', LONG, async () => {
     const cluster = await startCluster();
     const events = collectEvents(cluster);
     await cluster.client().set('a', '1');

@@ -5,6 +5,7 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import { sharded } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { OxideError } from '../../src/lib/errors.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 import { sharedCluster, createStoreClient } from './support.ts';
 
 const CLUSTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
@@ -154,6 +155,7 @@ describe('sharded()', () => {
     { does: 'sets', begins: 'after' },
   ])(
     'a watch sees all changes of a commit that $does keys, if it begins $begins the commit and the writer dies',
+    makeLongWhere(/deletes|after/),
     async ({ does, begins }) => {
       const { store, clients } = await openShards();
       for (const key of KEYS) await store.set(key, 'old');
@@ -244,7 +246,7 @@ describe('Expiring keys, written across shards by a client that dies after the c
     expect(isDead).toBe(true);
     return performance.now();
   }
-  test('expire on time, even if no client has completed the commit before', async () => {
+  test('expire on time, even if no client has completed the commit before', LONG, async () => {
     const { store, clients } = await openShards();
     const committedMs = await commitAndDie(store, clients);
     await sleep(committedMs + TTL_MS + 1500 - performance.now());

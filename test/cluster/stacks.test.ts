@@ -1,6 +1,7 @@
 /** Tests that the stack trace of every client error names the line of the program that awaits the call. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../src/index.ts';
+import { makeLongWhere } from '../support/long.ts';
 
 type Call = (client: ClusterClient) => Promise<unknown>;
 
@@ -35,7 +36,7 @@ describe.each([
   ['one cluster', 1, true],
   ['shards', 2, true],
   ['shards that were never reached', 2, false],
-])('a client of %s', (_, count, isOpened) => {
+])('a client of %s', makeLongWhere(/shards/), (_, count, isOpened) => {
   let client: ClusterClient;
 
   beforeAll(async () => {

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, connect } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
 import { createStoreClient, until } from './support.ts';
 
@@ -16,7 +17,7 @@ afterAll(() => cluster.stop());
 
 const LINKS = listTransports(() => cluster);
 
-describe.each(LINKS)('set() with ttlMs, over %s', (_link, open) => {
+describe.each(LINKS)('set() with ttlMs, over %s', makeLongWhere(/TCP|a real etcd/), (_link, open) => {
   test('expires a key after its time to live and not before, unless it is set again', async () => {
     const client = await open();
     const beginMs = performance.now();
@@ -83,7 +84,7 @@ test('deleting or overwriting a key removes its time to live', async () => {
   expect(await client.query({ kind: 'leases' })).toMatchObject({ ids: [] });
 });
 
-test('a key that is set repeatedly leaves only one lease, as seen through etcd’s API', async () => {
+test('a key that is set repeatedly leaves only one lease, as seen through etcd’s API', LONG, async () => {
   const [client, store] = [await connect(`etcd://${cluster.node(1).client}`), createStoreClient(cluster)];
   await store.revokeAllLeases();
   const leases = async (): Promise<number> => {
@@ -188,7 +189,7 @@ test.each([
   await client.close();
 });
 
-describe.each(LINKS)('increment(), over %s', (_link, open) => {
+describe.each(LINKS)('increment(), over %s', makeLongWhere(/TCP|a real etcd/), (_link, open) => {
   test('counts every concurrent call, including those of other clients', async () => {
     const [one, other] = [await open(), await open()];
     await one.delete('visits');
@@ -228,19 +229,23 @@ describe.each(LINKS)('increment(), over %s', (_link, open) => {
 });
 
 describe('transaction()', () => {
-  test('queues behind its client’s other transactions on the same keys, instead of retrying for each', async () => {
-    const client = cluster.client();
-    await client.set('stock', '400');
-    let runs = 0;
-    const buy = (): Promise<void> =>
-      client.transaction(async (tx) => {
-        runs += 1;
-        tx.set('stock', String(Number(await tx.getText('stock')) - 1));
-      });
-    await Promise.all(Array.from({ length: 400 }, buy));
-    expect(await client.getText('stock')).toBe('0');
-    expect(runs).toBeLessThan(3 * 400);
-  });
+  test(
+    'queues behind its client’s other transactions on the same keys, instead of retrying for each',
+    LONG,
+    async () => {
+      const client = cluster.client();
+      await client.set('stock', '400');
+      let runs = 0;
+      const buy = (): Promise<void> =>
+        client.transaction(async (tx) => {
+          runs += 1;
+          tx.set('stock', String(Number(await tx.getText('stock')) - 1));
+        });
+      await Promise.all(Array.from({ length: 400 }, buy));
+      expect(await client.getText('stock')).toBe('0');
+      expect(runs).toBeLessThan(3 * 400);
+    },
+  );
 
   test('preserves the total of concurrent transfers between accounts', async () => {
     const client = cluster.client();

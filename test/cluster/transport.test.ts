@@ -7,6 +7,7 @@ import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
 import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 import {
   catchErrorCode,
   collectEvents,
@@ -33,7 +34,7 @@ async function awaitOtherLeader(cluster: Cluster, old: number): Promise<void> {
   await until('another node leads', () => ![0, old].includes(cluster.view().leader));
 }
 
-describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
+describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), (transport) => {
   const healthy = sharedCluster({ transport });
 
   test('the view names the transport', async () => {
@@ -138,7 +139,7 @@ describe('over tcp', () => {
     );
   });
 
-  test('a node restarts although its old port is taken, and stop() closes all ports', async () => {
+  test('a node restarts although its old port is taken, and stop() closes all ports', LONG, async () => {
     const [cluster, neighbor] = await Promise.all([startCluster({ transport }), startCluster({ transport })]);
     const leader = await cluster.leader();
     const { port } = getPeerAddress(cluster, leader.id);

@@ -26,6 +26,7 @@ import type { Version, VersionEngine } from '../../src/storage/version-engine.ts
 import { DIRECTORY, newDisk } from '../support/checkpoints.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { KvModel } from '../support/kv-model.ts';
+import { makeLongWhere } from '../support/long.ts';
 import { createLogCommand } from '../support/requests.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
@@ -131,7 +132,7 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['single keys', steps(WRITE, read({ range: createSingleKeyRange('k0001') })), 'bytesVisitedMax', 16],
 ];
 
-describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
+describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere(/lsm/), (engine) => {
   it.each(COSTS)('limits %s (%#), and a rejection changes nothing', (_, operation, limit, cost) => {
     const replica = new Replica(engine).fill(10);
     const before = replica.machine.formatStateLines();

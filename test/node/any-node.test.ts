@@ -7,6 +7,7 @@ import { latin1 } from '../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ErrorReply, LeaderHint, Reply, WriteRequest } from '../../src/net/protocol.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../src/net/request-kinds.ts';
+import { makeLongWhere } from '../support/long.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
 import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 
@@ -218,6 +219,7 @@ class Writer {
 
 test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
   'no write fails or waits long when the leader crashes while 16 clients write at the followers: seed %i',
+  makeLongWhere(/seed [234]/),
   (seed) => {
     const network = new NodeNetwork({ nodes: 3, seed });
     const leader = network.runUntilElected().id;

@@ -1,4 +1,5 @@
 /** Checks that a node with peers restarts without its damaged data, abstains from elections, and is repaired by a snapshot. */
+import { LONG, makeLongWhere } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -197,51 +198,55 @@ afterEach(() => void vi.restoreAllMocks());
 describe.each([
   ['memory', { kind: 'memory' }],
   ['lsm', TREE],
-] as const)('inconsistent data with valid checksums, in the engine %s', (_, storage) => {
-  const folders = ['wal', 'snapshots', 'lsm'];
+] as const)(
+  'inconsistent data with valid checksums, in the engine %s',
+  makeLongWhere(/lsm/),
+  (_, storage) => {
+    const folders = ['wal', 'snapshots', 'lsm'];
 
-  test('a state that cannot be restored stops every node at every start, and changes no file', () => {
-    breakCheckpoints();
-    const network = startClusterWithData(storage);
-    for (const id of [1, 2, 3]) {
-      network.crash(id);
-      const { fs } = network.host(id);
+    test('a state that cannot be restored stops every node at every start, and changes no file', () => {
+      breakCheckpoints();
+      const network = startClusterWithData(storage);
+      for (const id of [1, 2, 3]) {
+        network.crash(id);
+        const { fs } = network.host(id);
+        const before = readFiles(fs, folders);
+        for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
+        expect(readFiles(fs, folders)).toEqual(before);
+        expectNothingSetAside(fs);
+      }
+    });
+
+    test('a missing file stops the node', () => {
+      const network = startClusterWithData(storage);
+      network.crash(1);
+      const { fs } = network.host(1);
+      for (const path of readFiles(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
       const before = readFiles(fs, folders);
-      for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
-      expect(readFiles(fs, folders)).toEqual(before);
+      expect(() => network.start(1)).toThrow(CorruptionError);
+      // Opening the log truncates the zeros at its end, so only the names are compared.
+      expect([...readFiles(fs, folders).keys()]).toEqual([...before.keys()]);
       expectNothingSetAside(fs);
-    }
-  });
+    });
 
-  test('a missing file stops the node', () => {
-    const network = startClusterWithData(storage);
-    network.crash(1);
-    const { fs } = network.host(1);
-    for (const path of readFiles(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
-    const before = readFiles(fs, folders);
-    expect(() => network.start(1)).toThrow(CorruptionError);
-    // Opening the log truncates the zeros at its end, so only the names are compared.
-    expect([...readFiles(fs, folders).keys()]).toEqual([...before.keys()]);
-    expectNothingSetAside(fs);
-  });
-
-  test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
-    const network = startClusterWithData(storage);
-    const behind = network.leader?.id === 1 ? 2 : 1;
-    network.crash(behind);
-    breakCheckpoints();
-    for (let i = 0; i < 300; i++) expect(ask(network, set(`more${i}`)).kind).toBe('done');
-    network.run(network.nowMs + 500);
-    vi.restoreAllMocks();
-    network.start(behind);
-    network.run(network.nowMs + 3000);
-    expect(readEvents(network, behind)).toContain('stops voting and acknowledging: Cannot restore state');
-    expectNothingSetAside(network.host(behind).fs);
-    network.crash(behind);
-    expect(network.start(behind)).toBe(true);
-    expect(network.host(behind).running.status().keys).toBeGreaterThan(50);
-  });
-});
+    test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
+      const network = startClusterWithData(storage);
+      const behind = network.leader?.id === 1 ? 2 : 1;
+      network.crash(behind);
+      breakCheckpoints();
+      for (let i = 0; i < 300; i++) expect(ask(network, set(`more${i}`)).kind).toBe('done');
+      network.run(network.nowMs + 500);
+      vi.restoreAllMocks();
+      network.start(behind);
+      network.run(network.nowMs + 3000);
+      expect(readEvents(network, behind)).toContain('stops voting and acknowledging: Cannot restore state');
+      expectNothingSetAside(network.host(behind).fs);
+      network.crash(behind);
+      expect(network.start(behind)).toBe(true);
+      expect(network.host(behind).running.status().keys).toBeGreaterThan(50);
+    });
+  },
+);
 
 describe('invalid input with a valid checksum stops a follower, which keeps its data', () => {
   const head = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
@@ -327,7 +332,7 @@ describe('a manifest whose last records fail their checksums, like a torn write'
   test.each([
     ['it names an old checkpoint, or none', TREE],
     ['it names tables that were merged', compacting],
-  ])('is repaired by peers if %s', (_, storage) => {
+  ])('is repaired by peers if %s', makeLongWhere(/merged/), (_, storage) => {
     for (const share of [0.3, 0.999]) {
       const network = startClusterWithData(storage);
       const rotten = network.leader?.id === 1 ? 2 : 1;
@@ -376,7 +381,7 @@ describe('a node that sets its damaged data aside', () => {
     solo.node.stop();
   });
 
-  test('keeps its term, vote and last index through a power cut at any call', () => {
+  test('keeps its term, vote and last index through a power cut at any call', LONG, () => {
     for (let n = 1; ; n++) {
       const fs = createDiskWithAcknowledgedLog();
       const log = fs.peek('data/wal/000001.wal').slice();

@@ -11,6 +11,7 @@ import type { Certificates } from '../../src/net/tls.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { Context } from '../../src/server/etcd/context.ts';
 import { AUTHORITY, BROWSABLE, ELSEWHERE, EXPIRED, NODE, STRANGER } from '../support/certificates.ts';
+import { LONG } from '../support/long.ts';
 import { createGetReply } from '../support/requests.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
@@ -273,7 +274,7 @@ async function captureClientHello(): Promise<Buffer> {
   return hello;
 }
 
-test('corrupted and abandoned handshakes do not affect other clients', async () => {
+test('corrupted and abandoned handshakes do not affect other clients', LONG, async () => {
   const random = new Random('handshakes');
   const hello = await captureClientHello();
   const port = await serve({ ...NODE, ca: AUTHORITY });

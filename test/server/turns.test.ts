@@ -11,6 +11,7 @@ import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts
 import { TurnScheduler } from '../../src/server/turns.ts';
 import { AUTHORITY, NODE } from '../support/certificates.ts';
 import { PREFACE, decodeHeaderFields, frame, parseFrames, head, settings } from '../support/http2-frames.ts';
+import { makeLongWhere } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
 import { waitForServerClock } from './server-clock.ts';
@@ -90,34 +91,38 @@ const ITEMS = Array.from(
 const WATCHES = '{"create_request":{"key":"YQ=="}}\n'.repeat(COUNT);
 const WATCHING = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCHES.length}\r\n\r\n${WATCHES}`;
 
-describe.each(['plain text', 'TLS'])('a burst in %s is spread over many turns', (transport) => {
-  test.each([
-    ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(COUNT), 'clients'],
-    ['pipelined HTTP/1.1', LIVEZ, 'clients'],
-    ['pipelined HTTP/1.1 on the probe port', LIVEZ, 'probes'],
-    ['HTTP/2 streams', buildHttp2(buildGets('/livez', COUNT)), 'clients'],
-    [
-      'one message of a Talk call',
-      buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(ITEMS))),
-      'clients',
-    ],
-    ['messages of one gateway stream', WATCHING, 'clients'],
-    [
-      'a gateway stream behind other requests',
-      `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCHING}`,
-      'clients',
-    ],
-  ])('%s', async (_, input, target) => {
-    const service = new FakeService();
-    const server = await serve({ service, ...(transport === 'TLS' && { tls: NODE }) });
-    const counts = countRequestsPerTurn(service);
-    const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
-    const isSecure = transport === 'TLS' && target === 'clients';
-    send(isSecure ? connectSecurely({ host: HOST, port, ca: AUTHORITY }) : connect(port, HOST), input);
-    await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(COUNT);
-    expect(Math.max(...counts)).toBeLessThan(COUNT / 3);
-  });
-});
+describe.each(['plain text', 'TLS'])(
+  'a burst in %s is spread over many turns',
+  makeLongWhere(/TLS/),
+  (transport) => {
+    test.each([
+      ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(COUNT), 'clients'],
+      ['pipelined HTTP/1.1', LIVEZ, 'clients'],
+      ['pipelined HTTP/1.1 on the probe port', LIVEZ, 'probes'],
+      ['HTTP/2 streams', buildHttp2(buildGets('/livez', COUNT)), 'clients'],
+      [
+        'one message of a Talk call',
+        buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(ITEMS))),
+        'clients',
+      ],
+      ['messages of one gateway stream', WATCHING, 'clients'],
+      [
+        'a gateway stream behind other requests',
+        `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCHING}`,
+        'clients',
+      ],
+    ])('%s', async (_, input, target) => {
+      const service = new FakeService();
+      const server = await serve({ service, ...(transport === 'TLS' && { tls: NODE }) });
+      const counts = countRequestsPerTurn(service);
+      const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
+      const isSecure = transport === 'TLS' && target === 'clients';
+      send(isSecure ? connectSecurely({ host: HOST, port, ca: AUTHORITY }) : connect(port, HOST), input);
+      await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(COUNT);
+      expect(Math.max(...counts)).toBeLessThan(COUNT / 3);
+    });
+  },
+);
 
 test('all connections share the time of one turn, which includes the work that their tasks defer', async () => {
   let nowMs = 0;

@@ -20,6 +20,7 @@ import { openStore } from '../../../src/storage/open-store.ts';
 import type { EngineKind, Version } from '../../../src/storage/version-engine.ts';
 import { Solo } from '../../node/solo.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { LONG } from '../../support/long.ts';
 
 const FILE = 'backup.snapshot';
 const NOON_MS = Date.UTC(2026, 6, 1, 12);
@@ -292,7 +293,7 @@ describe('the database file of an etcd', () => {
     expect(ask(start(fs, engine), EVERYTHING)).toMatchObject({ rows: [{ key: 'apple' }, { key }] });
   });
 
-  test('with random changes is either rejected as corrupt, or gives a store that starts', () => {
+  test('with random changes is either rejected as corrupt, or gives a store that starts', LONG, () => {
     const random = new Random('mutations');
     const used = [...database.keys()].filter((i) => database.subarray(i, i + 8).some((byte) => byte !== 0));
     const outcomes = new Set<string>();

@@ -5,10 +5,11 @@
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { scaleIterations } from '../../support/iterations.ts';
+import { LONG } from '../../support/long.ts';
 import { SMALL_SCENARIOS, explainFailure, searchRandomly, searchDeaths } from './search.ts';
 
 describe('two-phase commit is strictly serializable', () => {
-  test('at whichever step a client dies while another sweeps', async () => {
+  test('at whichever step a client dies while another sweeps', LONG, async () => {
     const world = SMALL_SCENARIOS.get('swept meanwhile');
     expect(explainFailure(await searchDeaths(defined(world, 'world')))).toBe('');
   });

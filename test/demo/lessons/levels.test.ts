@@ -8,6 +8,7 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
+import { makeLongWhere } from '../../support/long.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { startExecutor } from './start-executor.ts';
@@ -41,6 +42,7 @@ test.each(SAMPLE)('$name is solved by its solution', async (level) => {
 
 test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
   'findRuleEffect() says what the rule of %s changes',
+  makeLongWhere(/figure-8|committed-one-short/),
   async (name) => {
     const level = defined(
       LEVELS.find((each) => each.name === name),

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { play, withExecutor } from '../../sim/time-travel/traced-executor.ts';
+import { makeLongWhere } from '../../support/long.ts';
 import { expectTruePredictions } from './predictions.ts';
 
 const BEHIND =
@@ -32,6 +33,10 @@ test.each([
   });
 });
 
-test.each([{}, { extensions: [] }])('predicts what the real nodes do, with %j', async (context) => {
-  expect((await expectTruePredictions(7, context)).size).toBeGreaterThan(4);
-});
+test.each([{}, { extensions: [] }])(
+  'predicts what the real nodes do, with %j',
+  makeLongWhere(/extensions/),
+  async (context) => {
+    expect((await expectTruePredictions(7, context)).size).toBeGreaterThan(4);
+  },
+);

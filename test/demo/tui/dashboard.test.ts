@@ -7,6 +7,7 @@ import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/snapshot
 import { makePrintable, measure } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
+import { LONG, makeLongWhere } from '../../support/long.ts';
 import { drawScreen, LARGE, openSession, SMALL } from './support.ts';
 
 const SIZES = [SMALL, { width: 101, height: 30 }, LARGE];
@@ -29,20 +30,24 @@ function expectWellFormed(frame: string, { width, height }: typeof SMALL): void 
 }
 
 describe('a frame', () => {
-  test.each([1, 5, 9])('of %i nodes fits every terminal, with faults, notices and pages', async (count) => {
-    const { type, draw } = await openSession(count, 'lsm');
-    await type(':load 2\r');
-    await type(`msm+mfz:set ${'k'.repeat(300)} 1\r`, 6000);
-    for (const keys of ['', '\r', 'm', '?', '?с']) {
-      await type(keys, 0);
-      for (const size of SIZES) {
-        const frame = await draw(size);
-        expectWellFormed(frame, size);
-        if (keys === '')
-          for (let id = 1; id <= count; id++) expect(frame).toMatch(new RegExp(`^│ [ ▸]n${id} `, 'm'));
+  test.each([1, 5, 9])(
+    'of %i nodes fits every terminal, with faults, notices and pages',
+    makeLongWhere(/of [19] nodes/),
+    async (count) => {
+      const { type, draw } = await openSession(count, 'lsm');
+      await type(':load 2\r');
+      await type(`msm+mfz:set ${'k'.repeat(300)} 1\r`, 6000);
+      for (const keys of ['', '\r', 'm', '?', '?с']) {
+        await type(keys, 0);
+        for (const size of SIZES) {
+          const frame = await draw(size);
+          expectWellFormed(frame, size);
+          if (keys === '')
+            for (let id = 1; id <= count; id++) expect(frame).toMatch(new RegExp(`^│ [ ▸]n${id} `, 'm'));
+        }
       }
-    }
-  });
+    },
+  );
 
   test('keeps its borders around wide, combining and control characters', async () => {
     const { cluster, type, draw } = await openSession(3);
@@ -195,7 +200,7 @@ describe('the keys', () => {
 });
 
 describe('the keyspace', () => {
-  test('scrolls and filters thousands of keys, and keeps the last written key visible', async () => {
+  test('scrolls and filters thousands of keys, and keeps the last written key visible', LONG, async () => {
     const { cluster, session, type, draw } = await openSession(1);
     const client = cluster.client();
     for (let from = 1000; from < 3000; from += 200) {

@@ -5,6 +5,7 @@ import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
 import { awaitConvergence, startCluster, until } from '../../cluster/support.ts';
+import { makeLongWhere } from '../../support/long.ts';
 
 const TOP: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
@@ -138,6 +139,7 @@ describe('a simulated cluster', () => {
 describe('a real cluster', () => {
   test.each(['memory', 'lsm'] as const)(
     'scrolls, filters and pins among thousands of keys (%s)',
+    makeLongWhere(/lsm/),
     async (engine) => {
       const cluster = await startCluster({ engine, electionMs: 2000 });
       const client = cluster.client();

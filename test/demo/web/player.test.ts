@@ -7,6 +7,7 @@ import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { IDLE_MS, PAUSED, type PlayerView } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
+import { LONG } from '../../support/long.ts';
 import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
 
 afterEach(closePlayers);
@@ -59,7 +60,7 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ hintCount: 1, notice: '' });
   });
 
-  test('with its rule on has no violation, and free play never inherits the rule', async () => {
+  test('with its rule on has no violation, and free play never inherits the rule', LONG, async () => {
     const player = await openPlayer(BROKEN.name);
     await revealSolution(player);
     expect(player.view.violation?.property).toBe('Leader Completeness');

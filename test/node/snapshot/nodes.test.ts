@@ -3,6 +3,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
+import { LONG } from '../../support/long.ts';
 import { buildSnapshotBytes } from '../../support/snapshots.ts';
 import {
   SLICE,
@@ -38,7 +39,7 @@ describe('a follower far behind', () => {
     expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
   });
 
-  test('receives 8 MiB over links that lose every tenth frame, without delaying a heartbeat', () => {
+  test('receives 8 MiB over links that lose every tenth frame, without delaying a heartbeat', LONG, () => {
     expectTransferDespiteLosses(128);
   });
 
@@ -102,7 +103,7 @@ describe('a follower far behind', () => {
     expect(getThirdNodeMode(leader)).toBe('replicate');
   });
 
-  test('is not sent the whole snapshot again if it is so slow that the core probes it again', () => {
+  test('is not sent the whole snapshot again if it is so slow that the core probes it again', LONG, () => {
     const { network, watch, totalBytes } = startWithSnapshot({
       rows: 400,
       rowBytes: 10_000,
@@ -187,26 +188,31 @@ describe('a leader', () => {
     expect(leader.fs.openFiles).toBe(openFiles - 1);
   });
 
-  test('keeps the log that a follower needs after its snapshot, although many more snapshots are saved', () => {
-    const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
-    const leader = network.runUntilElected();
-    network.link(leader.id, 3, { jitterMs: 50 });
-    network.link(3, leader.id, { jitterMs: 50 });
-    for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
-      network.submit(leader.id, createWriteRequest(createPut(`w${i % 7}`, `${i}`)));
-      network.run(network.nowMs + 4);
-    }
-    network.run(network.nowMs + 5000);
-    expect(watch.eventsWith(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
-    expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
-    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
-    // Once the follower has caught up, the log is compacted again.
-    network.link(leader.id, 3, { jitterMs: 1 });
-    network.link(3, leader.id, { jitterMs: 1 });
-    for (let i = 0; i < 250; i++) network.ask(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
-    const { first, last } = leader.running.status().raft;
-    expect(last.index - first).toBeLessThan(115);
-  });
+  test(
+    'keeps the log that a follower needs after its snapshot, although many more snapshots are saved',
+    LONG,
+    () => {
+      const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
+      const leader = network.runUntilElected();
+      network.link(leader.id, 3, { jitterMs: 50 });
+      network.link(3, leader.id, { jitterMs: 50 });
+      for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
+        network.submit(leader.id, createWriteRequest(createPut(`w${i % 7}`, `${i}`)));
+        network.run(network.nowMs + 4);
+      }
+      network.run(network.nowMs + 5000);
+      expect(watch.eventsWith(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
+      expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
+      expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+      // Once the follower has caught up, the log is compacted again.
+      network.link(leader.id, 3, { jitterMs: 1 });
+      network.link(3, leader.id, { jitterMs: 1 });
+      for (let i = 0; i < 250; i++)
+        network.ask(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
+      const { first, last } = leader.running.status().raft;
+      expect(last.index - first).toBeLessThan(115);
+    },
+  );
 
   test('keeps the log for a follower that has installed a snapshot, even if its confirmation is lost', () => {
     const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);

@@ -2,6 +2,7 @@
 import { describe } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
+import { makeLongWhere } from '../../support/long.ts';
 import { play } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
@@ -9,7 +10,7 @@ import { GrpcClient } from './grpc-client.ts';
 
 const portsFrom = useCluster();
 
-describe.each(ROLES)('a %s', (role) => {
+describe.each(ROLES)('a %s', makeLongWhere(/follower/), (role) => {
   testScripts(new URL('scripts/calls', import.meta.url), async (source) => {
     const client = new GrpcClient(at(await portsFrom(role), 0));
     const script = new CallScript(client);

@@ -5,6 +5,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
+import { LONG } from '../../support/long.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { base64 as b } from './placeholders.ts';
 import { StoreService } from './store-service.ts';
@@ -141,7 +142,7 @@ describe('a client that waits for a lock', () => {
     await closed;
   });
 
-  test('blocks no other client, however many wait, and causes no requests until its turn', async () => {
+  test('blocks no other client, however many wait, and causes no requests until its turn', LONG, async () => {
     const count = 300; // This exceeds the in-flight limit of a connection.
     for (let id = 100; id < 100 + count; id++)
       service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
@@ -184,18 +185,22 @@ describe('an observer of an election', () => {
     expect(listValues(call).slice(-4)).toEqual(['three', 'four', 'five', 'next']);
   });
 
-  test('uses little memory while it does not read, and gets the newest value when it resumes', async () => {
-    service.apply(createPut('l/7', 'x', 7n));
-    const call = client.open(OBSERVE);
-    call.send({ name: b('l') });
-    await until(() => call.answers.length === 1);
-    call.stream.pause();
-    for (let i = 0; i < 40; i++) {
-      service.apply(createPut('l/7', `${i}`.padEnd(1_000_000), 7n));
-      await tick();
-    }
-    call.stream.resume();
-    await until(() => listValues(call).at(-1)?.startsWith('39') === true);
-    expect(call.answers.length).toBeLessThan(10);
-  });
+  test(
+    'uses little memory while it does not read, and gets the newest value when it resumes',
+    LONG,
+    async () => {
+      service.apply(createPut('l/7', 'x', 7n));
+      const call = client.open(OBSERVE);
+      call.send({ name: b('l') });
+      await until(() => call.answers.length === 1);
+      call.stream.pause();
+      for (let i = 0; i < 40; i++) {
+        service.apply(createPut('l/7', `${i}`.padEnd(1_000_000), 7n));
+        await tick();
+      }
+      call.stream.resume();
+      await until(() => listValues(call).at(-1)?.startsWith('39') === true);
+      expect(call.answers.length).toBeLessThan(10);
+    },
+  );
 });

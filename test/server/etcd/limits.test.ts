@@ -9,6 +9,7 @@ import { LIMITS } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { ConnectionAdmission, Permit } from '../../../src/server/admission.ts';
+import { LONG } from '../../support/long.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
@@ -64,7 +65,7 @@ describe('admission control', () => {
     expect(begun).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
   });
 
-  test('does not grow the stack for a long queue of requests that are answered at once', () => {
+  test('does not grow the stack for a long queue of requests that are answered at once', LONG, () => {
     unsentBytes = 3 * MIB;
     const controller = createAdmission().requests;
     controller.poll();

@@ -6,6 +6,7 @@ import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
 import { scaleIterations } from '../../support/iterations.ts';
+import { LONG } from '../../support/long.ts';
 import { findBlocks, compileExample } from '../../support/readme.ts';
 
 const PAGE = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
@@ -42,7 +43,7 @@ test.each(MISTAKES)('%s: the bug is found, and reported as the guide shows', asy
   expect(`${formatReport(error)}\n`).toBe(findBlocks(mark, PAGE)[1]);
 });
 
-test.each(MISTAKES)('%s: the fix passes', async (mark) => {
+test.each(MISTAKES)('%s: the fix passes', LONG, async (mark) => {
   await play([mark, `${mark}-repaired`], scaleIterations(100));
 });
 

@@ -3,6 +3,7 @@ import { setInterval as ticks, setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest';
 import { OxideError, getErrorMessage } from '../../../src/lib/errors.ts';
 import { simulate } from '../../../src/simulate.ts';
+import { LONG } from '../../support/long.ts';
 import { captureFailure } from './failure.ts';
 
 test('process.exit() ends the process that calls it, and a server starts again', async () => {
@@ -39,28 +40,32 @@ class Queue {
   }
 }
 
-test('a service keeps running when its callers are killed, and dead callers get no results', async () => {
-  await simulate({ seeds: 30 }, async ({ spawn, service }) => {
-    const database = service(new Queue());
-    // Vitest waits for each `expect().rejects`, even in a process that was killed.
-    const server = async (): Promise<void> => {
-      await database.insert();
-      const why = await database.refuse().catch(getErrorMessage);
-      expect(why).toBe('No');
-    };
-    await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));
-    expect(database.rows).toBeGreaterThan(1);
-  });
-  await simulate({ seeds: 1 }, async ({ spawn, service }) => {
-    const database = service(new Queue());
-    let isTold = false;
-    const anna = spawn('anna', () => database.insert().then(() => (isTold = true)));
-    await sleep(1);
-    anna.crash();
-    await sleep(10);
-    expect([database.rows, isTold]).toEqual([1, false]);
-  });
-});
+test(
+  'a service keeps running when its callers are killed, and dead callers get no results',
+  LONG,
+  async () => {
+    await simulate({ seeds: 30 }, async ({ spawn, service }) => {
+      const database = service(new Queue());
+      // Vitest waits for each `expect().rejects`, even in a process that was killed.
+      const server = async (): Promise<void> => {
+        await database.insert();
+        const why = await database.refuse().catch(getErrorMessage);
+        expect(why).toBe('No');
+      };
+      await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));
+      expect(database.rows).toBeGreaterThan(1);
+    });
+    await simulate({ seeds: 1 }, async ({ spawn, service }) => {
+      const database = service(new Queue());
+      let isTold = false;
+      const anna = spawn('anna', () => database.insert().then(() => (isTold = true)));
+      await sleep(1);
+      anna.crash();
+      await sleep(10);
+      expect([database.rows, isTold]).toEqual([1, false]);
+    });
+  },
+);
 
 test('Vitest waits in virtual time', async () => {
   await simulate({ seeds: 3 }, async ({ spawn, client }) => {
@@ -73,7 +78,7 @@ test('Vitest waits in virtual time', async () => {
   });
 });
 
-test('code that busy-waits on a clock makes progress', async () => {
+test('code that busy-waits on a clock makes progress', LONG, async () => {
   await simulate({ seeds: 1 }, async ({ spawn }) => {
     const nowMs = Date.now();
     while (Date.now() === nowMs);

@@ -6,6 +6,7 @@ import { connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { LONG } from '../../support/long.ts';
 import { captureFailure } from './failure.ts';
 
 /** This is production code, which knows nothing about the simulation. */
@@ -175,21 +176,29 @@ test('a simulation is aborted by the signal of its test', async () => {
   expect(runs).toBe(5);
 });
 
-test('a simulation without the seeds option ends before the default timeout of test runners', async () => {
-  const clock = new Int32Array(new SharedArrayBuffer(4));
-  const { runs } = await simulate({}, () => void Atomics.wait(clock, 0, 0, 400));
-  expect(runs).toBeGreaterThan(1);
-  expect(runs).toBeLessThan(10);
-});
+test(
+  'a simulation without the seeds option ends before the default timeout of test runners',
+  LONG,
+  async () => {
+    const clock = new Int32Array(new SharedArrayBuffer(4));
+    const { runs } = await simulate({}, () => void Atomics.wait(clock, 0, 0, 400));
+    expect(runs).toBeGreaterThan(1);
+    expect(runs).toBeLessThan(10);
+  },
+);
 
-test('a test that awaits a server that never returns fails with a hint before the timeout', async () => {
-  const error = await captureFailure({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
-    await spawn('anna', async () => {
-      for (;;) await sleep(1);
-    }).done;
-  });
-  expect(error.message).toMatch(/^A run does not end/);
-});
+test(
+  'a test that awaits a server that never returns fails with a hint before the timeout',
+  LONG,
+  async () => {
+    const error = await captureFailure({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
+      await spawn('anna', async () => {
+        for (;;) await sleep(1);
+      }).done;
+    });
+    expect(error.message).toMatch(/^A run does not end/);
+  },
+);
 
 test('a global client and a lazily loaded module work in all processes of a program', async () => {
   // The simulation cannot detect this wait, just as with import() in test runners.

@@ -6,6 +6,7 @@ import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { sharedCluster, startCluster, until } from '../../cluster/support.ts';
+import { LONG } from '../../support/long.ts';
 
 const healthy = sharedCluster({ clientPorts: true });
 
@@ -55,7 +56,7 @@ test('all other actions work on a real cluster under load', async () => {
   expect(executor.workload.rate).toBe(0);
 });
 
-test('another program that writes and deletes the same keys causes no false violation', async () => {
+test('another program that writes and deletes the same keys causes no false violation', LONG, async () => {
   const cluster = await healthy();
   const { executor, run } = openExecutor(cluster);
   const other = await connect(cluster.node(1).client);

@@ -5,6 +5,7 @@ import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { makeLongWhere } from '../../support/long.ts';
 import { play, playRandomly, withExecutor } from './traced-executor.ts';
 
 const PAPER = { eager: [1, 2], extensions: [] };
@@ -85,6 +86,7 @@ describe('a trace', () => {
 
   test.each([1, 2])(
     'agrees with the nodes and accounts for every message, under the faults of seed %i',
+    makeLongWhere(/seed 2/),
     (seed) =>
       withExecutor({ nodes: 5, seed, extensions: [] }, async (stage) => {
         await playRandomly(stage, seed, 25, () => {

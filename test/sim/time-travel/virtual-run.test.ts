@@ -9,6 +9,7 @@ import { at } from '../../../src/lib/assert.ts';
 import type { NodeHost } from '../../../src/sim/engine/host.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { LONG } from '../../support/long.ts';
 
 const NODES = [1, 2, 3];
 const SEED = 'again';
@@ -86,7 +87,7 @@ describe('VirtualRun', () => {
     expect(NODES.filter((id) => run.network.isIsolated(id))).toHaveLength(1);
   });
 
-  test('replay() ends in the same state after going back and forward a hundred times', async () => {
+  test('replay() ends in the same state after going back and forward a hundred times', LONG, async () => {
     const run = begin();
     const positions = play(run);
     for (let i = 0; i < 100; i++) {

@@ -11,6 +11,7 @@ import {
   save,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
+import { LONG } from '../../support/long.ts';
 import { VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
@@ -257,31 +258,35 @@ describe('sending and receiving', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('after a failed installation the old tree is readable, and a restart finds the complete old or new tree', () => {
-    const from = createFilledStore(TINY, { rounds: 12 }).store;
-    for (let n = 1; n < 14; n++) {
-      const { fs, store, model, index } = createFilledStore(TINY, { rounds: 3 });
-      // Versions that are not in a checkpoint would be lost in the restart.
-      save(store, { index: index + 1, term: 1 });
-      const source = openSource(from);
-      const incoming = store.receive(getSourceIdentity(from, source));
-      for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
-      source.close();
-      expect(verifyIncoming(incoming)).toBe('whole');
-      fs.intercept = nthCall(fs.calls + n, { kind: 'error', errno: 'EIO' });
-      let isInstalled = true;
-      try {
-        store.install(incoming);
-      } catch (error) {
-        expect(error).toBeInstanceOf(StorageError);
-        isInstalled = false;
+  test(
+    'after a failed installation the old tree is readable, and a restart finds the complete old or new tree',
+    LONG,
+    () => {
+      const from = createFilledStore(TINY, { rounds: 12 }).store;
+      for (let n = 1; n < 14; n++) {
+        const { fs, store, model, index } = createFilledStore(TINY, { rounds: 3 });
+        // Versions that are not in a checkpoint would be lost in the restart.
+        save(store, { index: index + 1, term: 1 });
+        const source = openSource(from);
+        const incoming = store.receive(getSourceIdentity(from, source));
+        for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
+        source.close();
+        expect(verifyIncoming(incoming)).toBe('whole');
+        fs.intercept = nthCall(fs.calls + n, { kind: 'error', errno: 'EIO' });
+        let isInstalled = true;
+        try {
+          store.install(incoming);
+        } catch (error) {
+          expect(error).toBeInstanceOf(StorageError);
+          isInstalled = false;
+        }
+        fs.intercept = undefined;
+        expect(collectResults(store.engine)).toEqual(collectResults(isInstalled ? from.engine : model));
+        store.close();
+        const found = collectResults(openStore(fs.crash(new Random(n), 'worst')).engine);
+        if (isInstalled) expect(found).toEqual(collectResults(from.engine));
+        else expect([collectResults(model), collectResults(from.engine)]).toContainEqual(found);
       }
-      fs.intercept = undefined;
-      expect(collectResults(store.engine)).toEqual(collectResults(isInstalled ? from.engine : model));
-      store.close();
-      const found = collectResults(openStore(fs.crash(new Random(n), 'worst')).engine);
-      if (isInstalled) expect(found).toEqual(collectResults(from.engine));
-      else expect([collectResults(model), collectResults(from.engine)]).toContainEqual(found);
-    }
-  });
+    },
+  );
 });

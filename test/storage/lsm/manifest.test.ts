@@ -18,6 +18,7 @@ import {
 } from '../../../src/storage/lsm/tree-state.ts';
 import { RecordEncoder, hex32 } from '../../../src/storage/wal/record.ts';
 import { scaleIterations, getStride } from '../../support/iterations.ts';
+import { makeLongWhere } from '../../support/long.ts';
 import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
@@ -301,6 +302,7 @@ describe('Manifest, power cuts and failures', () => {
 
   test.each(FAULTS)(
     '%o at any call leaves the last completed edit or the one in progress, and the result is durable',
+    makeLongWhere(/errno/),
     (fault) => {
       for (const editBytesMax of [1, 700, 1_000_000]) {
         for (let n = 1, calls = Infinity; n <= calls; n++) {

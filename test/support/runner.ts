@@ -1,0 +1,36 @@
+/**
+ * Divides the tests of ordinary files between `npm test` and `npm run test:long`, according to the marks of long.ts. Vitest's own
+ * tags would report the other part as skipped, and here a skipped test means that the machine lacks something.
+ */
+import { type RunnerTask, type RunnerTestFile, TestRunner } from 'vitest';
+
+/** Returns only the long tests or only the quick ones. Suites that become empty are dropped, so that their hooks do not run. */
+function selectTasks(tasks: readonly RunnerTask[], wantsLong: boolean): RunnerTask[] {
+  return tasks.filter((task) => {
+    const { longTitles } = task.meta;
+    if (longTitles !== undefined && new RegExp(longTitles).test(task.name)) return wantsLong;
+    if (task.type === 'test') return !wantsLong;
+    // A suite that never had a test stays, so that Vitest reports it.
+    if (task.tasks.length === 0) return true;
+    task.tasks = selectTasks(task.tasks, wantsLong);
+    return task.tasks.length > 0;
+  });
+}
+
+export default class DividingRunner extends TestRunner {
+  /** Vitest sets this to the function that reports the collected tests. */
+  declare onCollected: (files: RunnerTestFile[]) => Promise<void>;
+
+  override onCollectStart(file: RunnerTestFile): void {
+    super.onCollectStart(file);
+    const mode = process.env['MODE'];
+    if ((mode !== 'quick' && mode !== 'long') || file.filepath.endsWith('.long.test.ts')) return;
+    // Vitest reports the tests before it calls a subclass's onCollected(), so the selection has to wrap its function.
+    const report = this.onCollected;
+    this.onCollected = (files) => {
+      this.onCollected = report;
+      file.tasks = selectTasks(file.tasks, mode === 'long');
+      return report(files);
+    };
+  }
+}
