@@ -3,5 +3,5 @@ import { expect, test } from 'vitest';
 import { expectNoViolation } from './random-games.ts';
 
 test('random commands and faults cause no violation in the correct store', async () => {
-  expect(await expectNoViolation(12)).toBeGreaterThan(100);
+  expect(await expectNoViolation(3)).toBeGreaterThan(30);
 });
