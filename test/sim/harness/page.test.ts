@@ -34,7 +34,7 @@ async function play(marks: readonly string[], seeds: number): Promise<void> {
 
 /** Returns the report of a failure without the name of its replay file. */
 function formatReport(error: unknown): string {
-  const [text = ''] = String(error).split('\n\nAgain, only');
+  const [text = ''] = String(error).split('\n\nRepeat only this seed');
   return text.replace(' // Object.is equality', '');
 }
 
