@@ -1,7 +1,7 @@
 /** Reads keys and values from arguments, base64 and standard input, and formats them for terminals, pipes and JSON. */
 import type { SetOptions } from '../client/api.ts';
 import { LEASE_TTL_SECONDS_MAX } from '../kv/operation.ts';
-import { decodeUtf8Lossy, decodeUtf8, toBase64, utf8 } from '../lib/bytes.ts';
+import { decodeUtf8Lossy, decodeUtf8, toBase64, encodeUtf8 } from '../lib/bytes.ts';
 import { sanitize } from '../lib/text.ts';
 import { LIMITS } from '../net/protocol.ts';
 import type { Args } from './args.ts';
@@ -9,7 +9,7 @@ import type { Context } from './command.ts';
 import { UsageError } from './failure.ts';
 
 export function readKey(text: string, args: Args): Uint8Array {
-  return args.has('base64-key') ? fromBase64(text, 'KEY') : utf8(checkWellFormed(text, 'KEY'));
+  return args.has('base64-key') ? fromBase64(text, 'KEY') : encodeUtf8(checkWellFormed(text, 'KEY'));
 }
 
 export function parseTtl(args: Args): SetOptions {
@@ -27,7 +27,8 @@ export async function readValue(
   args: Args,
   context: Context,
 ): Promise<Uint8Array> {
-  if (text !== '-') return args.has('base64') ? fromBase64(text, what) : utf8(checkWellFormed(text, what));
+  if (text !== '-')
+    return args.has('base64') ? fromBase64(text, what) : encodeUtf8(checkWellFormed(text, what));
   if (!args.has('base64')) return context.readStdin(LIMITS.requestBytesMax);
   // Base64 takes four characters for three bytes, and may contain line breaks.
   const encoded = await context.readStdin(LIMITS.requestBytesMax * 2);

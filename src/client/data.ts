@@ -1,5 +1,5 @@
 /** Validates the keys and values that users pass in. They are copied at once, because the caller may change its buffers later. */
-import { isBytes, latin1, textToLatin1, decodeUtf8 } from '../lib/bytes.ts';
+import { isBytes, toLatin1, textToLatin1, decodeUtf8 } from '../lib/bytes.ts';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { type OptionValidators, checkOptions } from '../lib/options.ts';
 import { expectNumber } from '../lib/validate.ts';
@@ -52,7 +52,7 @@ export function parseData(data: unknown, what: string): string {
   let problem: string;
   try {
     if (typeof data === 'string' && data.isWellFormed()) return textToLatin1(data);
-    if (isBytes(data)) return latin1(data);
+    if (isBytes(data)) return toLatin1(data);
     problem = describeInvalidData(data);
   } catch (error) {
     // Reading can fail for a proxy, for a getter that throws, or for a buffer that was transferred.

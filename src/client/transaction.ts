@@ -9,7 +9,7 @@ import {
   decodeUtf8Lossy,
   fromLatin1,
   isBytes,
-  latin1,
+  toLatin1,
   toOwnedBuffer,
   latin1ToOwnedBuffer,
 } from '../lib/bytes.ts';
@@ -309,7 +309,7 @@ export class Attempt implements Transaction {
   /** Applies a put made by {@link buildCasOperation}. @returns whether it has set the key */
   async cas({ onlyIf, ...put }: Put): Promise<boolean> {
     const found = await this.#readKey(put.key);
-    if ((found && latin1(found.value)) !== onlyIf?.value) return false;
+    if ((found && toLatin1(found.value)) !== onlyIf?.value) return false;
     this.put(put);
     return true;
   }

@@ -18,7 +18,7 @@ import { hostname } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
 import { join } from 'node:path';
-import { utf8 } from '../lib/bytes.ts';
+import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from '../lib/crc32.ts';
 import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { LOCK_PREFIX, checkContents } from '../storage/data-directory.ts';
@@ -273,7 +273,7 @@ async function contendForPipe(directory: string, untilMs: number): Promise<Claim
       `Cannot lock data directory "${directory}": other machines can reach it, and may use it unnoticed; choose one on a disk of this machine`,
     );
   const state = { isHeld: false };
-  const pipe = `\\\\.\\pipe\\oxide-kv-${crc32(utf8(path.toLowerCase())).toString(16)}`;
+  const pipe = `\\\\.\\pipe\\oxide-kv-${crc32(encodeUtf8(path.toLowerCase())).toString(16)}`;
   for (;;) {
     try {
       return { name: undefined, server: await listenAt(pipe, () => state.isHeld), state };

@@ -4,7 +4,7 @@
  *
  *   {"format":2,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
  */
-import { utf8 } from '../lib/bytes.ts';
+import { encodeUtf8 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError, StorageError } from '../lib/errors.ts';
 import {
   tryValidate,
@@ -204,7 +204,7 @@ export class ClusterIdentity {
 
   #write(record: Contents): void {
     const json = JSON.stringify({ format: FORMAT, ...record });
-    replaceFile(this.#fs, this.#dataDir, NAME, [utf8(`${json}\n`)]);
+    replaceFile(this.#fs, this.#dataDir, NAME, [encodeUtf8(`${json}\n`)]);
     this.#record = record;
   }
 }

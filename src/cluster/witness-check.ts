@@ -2,7 +2,7 @@
  * Rejects the data directory of a cluster with a witness. A witness is a voter without data, which the on-disk format can
  * describe but this program does not support. A node that ran on such a directory would count the witness as a copy of the data.
  */
-import { latin1 } from '../lib/bytes.ts';
+import { toLatin1 } from '../lib/bytes.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
 import { decodeLogRecord, createEmptyReplay, replayRecord } from '../node/log-replay.ts';
 import type { Entry } from '../raft/entry.ts';
@@ -41,7 +41,7 @@ function findWitness(fs: FileSystem, path: string): string | undefined {
   const header = readCheckpointHeader(fs, path);
   const entry = findNewestConfig(fs, `${path}/wal`, WITNESSES.test(header));
   const isLogNewer = entry !== undefined && entry.index > Number(/"index":(\d+)/.exec(header)?.[1] ?? 0);
-  return WITNESSES.exec(isLogNewer ? latin1(entry.payload) : header)?.[1];
+  return WITNESSES.exec(isLogNewer ? toLatin1(entry.payload) : header)?.[1];
 }
 
 /** Reads the first line of the newest checkpoint of either engine. The result is empty if there is no checkpoint. */
@@ -53,7 +53,7 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
     .at(-1);
   if (newest === undefined) return '';
   const length = Math.min(readFileSize(fs, newest), SNAPSHOT_SLICE_BYTES);
-  return latin1(withFile(fs, newest, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
+  return toLatin1(withFile(fs, newest, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
 }
 
 /** Finds the last configuration in the log before any damage. Unless `isNeeded`, a log without a witness is not decoded. */

@@ -38,14 +38,14 @@ export const BUDGET: Budget = {
  */
 const REVISION_SHARE = 1 / 16;
 
-const VISITS = `${BUDGET.keysVisitedMax} keys or ${BUDGET.bytesVisitedMax / 2 ** 20} MiB`;
-const CHANGES = `${BUDGET.keysChangedMax} keys or ${BUDGET.bytesChangedMax / 2 ** 20} MiB`;
+const VISIT_LIMIT_TEXT = `${BUDGET.keysVisitedMax} keys or ${BUDGET.bytesVisitedMax / 2 ** 20} MiB`;
+const CHANGE_LIMIT_TEXT = `${BUDGET.keysChangedMax} keys or ${BUDGET.bytesChangedMax / 2 ** 20} MiB`;
 
 /** The limit and the remedy for each rejection, in the same words for all protocols. */
 export const BUDGET_MESSAGES = {
-  tooManyVisits: `the request visits more than ${VISITS}, or ranges at too many revisions; split it into requests with fewer or smaller ranges`,
-  tooManyChanges: `the request changes more than ${CHANGES}; split it into smaller requests, as "oxide-kv del --prefix" does`,
-  leaseFull: `a lease may have at most ${CHANGES} of keys; attach further keys to another lease`,
+  tooManyVisits: `the request visits more than ${VISIT_LIMIT_TEXT}, or ranges at too many revisions; split it into requests with fewer or smaller ranges`,
+  tooManyChanges: `the request changes more than ${CHANGE_LIMIT_TEXT}; split it into smaller requests, as "oxide-kv del --prefix" does`,
+  leaseFull: `a lease may have at most ${CHANGE_LIMIT_TEXT} of keys; attach further keys to another lease`,
 } as const;
 
 /** Counts what an operation would visit and change, while it is checked and before anything is written. */

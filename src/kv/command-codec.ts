@@ -39,7 +39,7 @@ const FLAG_SESSION = 1;
 const FLAG_EXPECTED = 2;
 const FLAG_ABSENT = 4;
 const FLAG_BUDGET = 8;
-const HEAD_BYTES = 2;
+const HEADER_BYTES = 2;
 const SESSION_BYTES = 24;
 
 const sessionTag: Schema<CommandSession> = checked(
@@ -51,7 +51,7 @@ const sessionTag: Schema<CommandSession> = checked(
   ({ id, seq, ackedBelow }) =>
     id >= 1 && seq >= 1 && ackedBelow >= 0 ? undefined : 'session numbers out of range',
 );
-const openedId: Schema<number | undefined> = maybe(
+const openedIdSchema: Schema<number | undefined> = maybe(
   checked(integer, (id) => (id >= 1 ? undefined : 'session id out of range')),
 );
 const budgetSchema: Schema<Budget> = struct({
@@ -63,7 +63,7 @@ const budgetSchema: Schema<Budget> = struct({
 const encodings = {
   budget: compileBinaryEncoding(budgetSchema),
   sessionTag: compileBinaryEncoding(sessionTag),
-  openedId: compileBinaryEncoding(openedId),
+  openedId: compileBinaryEncoding(openedIdSchema),
   operation: compileBinaryEncoding(operation),
 };
 
@@ -71,18 +71,18 @@ const encodings = {
  * This encoding is written by hand, because each replica decodes every command twice and a declared schema takes twice as long.
  */
 const commandEncoding: BinaryEncoding<Command> = {
-  bytesMin: HEAD_BYTES,
-  write(writer, of) {
-    if (of.kind === 'openSession') {
+  bytesMin: HEADER_BYTES,
+  write(writer, command) {
+    if (command.kind === 'openSession') {
       writer.byte(CODE_OPEN_SESSION);
-      return encodings.openedId.write(writer, of.id);
+      return encodings.openedId.write(writer, command.id);
     }
-    const { session, operation: it } = of;
+    const { session, operation: it } = command;
     const put = it.kind === 'put' && isPlainPut(it) ? it : undefined;
     const expected = put?.onlyIf?.value;
     const condition = put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_ABSENT : FLAG_EXPECTED;
     writer.byte(put === undefined ? CODE_OPERATION : CODE_PUT);
-    const budget = put === undefined ? of.budget : undefined;
+    const budget = put === undefined ? command.budget : undefined;
     writer.byte(
       condition + (session === undefined ? 0 : FLAG_SESSION) + (budget === undefined ? 0 : FLAG_BUDGET),
     );
@@ -133,12 +133,12 @@ export const ANY_SESSION: CommandSession = { id: 1, seq: 1, ackedBelow: 0 };
 /** Returns a copy of a command that was encoded without a session, with the session added. */
 export function addSession(bytes: Uint8Array, tag: CommandSession): Uint8Array {
   assert(!hasSession(bytes), 'The command already has a session');
-  const tagged = new Uint8Array(bytes.length + SESSION_BYTES);
-  tagged.set(bytes.subarray(0, HEAD_BYTES));
-  tagged.set(bytes.subarray(HEAD_BYTES), HEAD_BYTES + SESSION_BYTES);
-  tagged[1] = (bytes[1] ?? 0) | FLAG_SESSION;
-  tagCommand(tagged, tag);
-  return tagged;
+  const commandWithSession = new Uint8Array(bytes.length + SESSION_BYTES);
+  commandWithSession.set(bytes.subarray(0, HEADER_BYTES));
+  commandWithSession.set(bytes.subarray(HEADER_BYTES), HEADER_BYTES + SESSION_BYTES);
+  commandWithSession[1] = (bytes[1] ?? 0) | FLAG_SESSION;
+  tagCommand(commandWithSession, tag);
+  return commandWithSession;
 }
 
 /**
@@ -150,17 +150,17 @@ export function addBudget(bytes: Uint8Array): Uint8Array {
   if (bytes[0] !== CODE_OPERATION) return bytes;
   const flags = bytes[1] ?? 0;
   assert((flags & FLAG_BUDGET) === 0, 'The command already has a budget');
-  const start = HEAD_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
+  const start = HEADER_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
   if (!BUDGETED_CODES.has(bytes[start] ?? 0)) return bytes;
-  const limited = concatBytes([bytes.subarray(0, start), ENCODED_BUDGET, bytes.subarray(start)]);
-  limited[1] = flags | FLAG_BUDGET;
-  return limited;
+  const commandWithBudget = concatBytes([bytes.subarray(0, start), ENCODED_BUDGET, bytes.subarray(start)]);
+  commandWithBudget[1] = flags | FLAG_BUDGET;
+  return commandWithBudget;
 }
 
 /** Fills in the session of a command that was encoded with one. */
 export function tagCommand(bytes: Uint8Array, tag: CommandSession): void {
   assert(hasSession(bytes), 'The command was encoded without a session');
-  const view = new DataView(bytes.buffer, bytes.byteOffset + HEAD_BYTES);
+  const view = new DataView(bytes.buffer, bytes.byteOffset + HEADER_BYTES);
   writeUint64(view, 0, tag.id);
   writeUint64(view, 8, tag.seq);
   writeUint64(view, 16, tag.ackedBelow);
@@ -172,13 +172,13 @@ export function hasSession(bytes: Uint8Array): boolean {
 
 /** Reads the session id from bytes that need not be a valid command. @returns undefined if they have no session */
 export function readSessionId(bytes: Uint8Array): number | undefined {
-  if (!hasSession(bytes) || bytes.length < HEAD_BYTES + SESSION_BYTES) return undefined;
-  return readUint32At(bytes, HEAD_BYTES) + readUint32At(bytes, HEAD_BYTES + 4) * 2 ** 32;
+  if (!hasSession(bytes) || bytes.length < HEADER_BYTES + SESSION_BYTES) return undefined;
+  return readUint32At(bytes, HEADER_BYTES) + readUint32At(bytes, HEADER_BYTES + 4) * 2 ** 32;
 }
 
 /** Whether {@link addSession} accepts these bytes, which need not be a valid command. */
 export function lacksSession(bytes: Uint8Array): boolean {
-  return bytes.length >= HEAD_BYTES && !opensSession(bytes) && !hasSession(bytes);
+  return bytes.length >= HEADER_BYTES && !opensSession(bytes) && !hasSession(bytes);
 }
 
 export function opensSession(bytes: Uint8Array): boolean {
@@ -187,7 +187,7 @@ export function opensSession(bytes: Uint8Array): boolean {
 
 /** Whether an encoded command without a budget only deletes keys. */
 export function isDeletion(bytes: Uint8Array): boolean {
-  const start = HEAD_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
+  const start = HEADER_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
   return bytes[0] === CODE_OPERATION && bytes[start] === CODE_DELETE_RANGE;
 }
 

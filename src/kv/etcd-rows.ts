@@ -37,7 +37,7 @@ const LEASE = createProtobufCodec(
 );
 
 const UNDERSCORE = 0x5f;
-const T = 0x74;
+const TOMBSTONE_MARKER = 0x74;
 
 export function encodeRevisionKey(revision: number, sub: number, isTombstone = false): Uint8Array {
   const key = new Uint8Array(isTombstone ? 18 : 17);
@@ -45,7 +45,7 @@ export function encodeRevisionKey(revision: number, sub: number, isTombstone = f
   writeBigEndian(key, 4, revision);
   key[8] = UNDERSCORE;
   writeBigEndian(key, 13, sub);
-  if (isTombstone) key[17] = T;
+  if (isTombstone) key[17] = TOMBSTONE_MARKER;
   return key;
 }
 
@@ -57,11 +57,11 @@ function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): voi
 export function encodeVersionRow(version: Version): EtcdRow {
   const { key, revision, sub, lease } = version;
   const isTombstone = version.version === 0;
-  const isOwn = lease < KEY_LEASES_END;
+  const isSingleKeyLease = lease < KEY_LEASES_END;
   return {
     key: encodeRevisionKey(revision, sub, isTombstone),
     value: KEY_VALUE.encode(
-      isTombstone ? { key } : isOwn ? { ...version, lease: toEtcdLeaseId(lease) } : version,
+      isTombstone ? { key } : isSingleKeyLease ? { ...version, lease: toEtcdLeaseId(lease) } : version,
     ),
   };
 }
@@ -85,7 +85,7 @@ export function encodeBigEndian(integer: bigint | number): Uint8Array {
 
 /** The inverse of {@link encodeVersionRow}. @throws OxideError `bad_request` */
 export function decodeVersionRow({ key, value }: EtcdRow): Version {
-  const isTombstone = key[17] === T;
+  const isTombstone = key[17] === TOMBSTONE_MARKER;
   if (key[8] !== UNDERSCORE || key.length !== (isTombstone ? 18 : 17))
     throwBadRequest('Cannot read row: its key is not a revision');
   const view = new DataView(key.buffer, key.byteOffset);

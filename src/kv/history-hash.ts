@@ -2,7 +2,7 @@
  * The hash by which etcd compares histories (`HashKV`). It is a CRC-32C over the rows as etcd stores them (etcd-rows.ts), so a
  * store can also be compared with an etcd cluster.
  */
-import { utf8 } from '../lib/bytes.ts';
+import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32c } from '../lib/crc32.ts';
 import { ALL_KEYS } from '../lib/key-range.ts';
 import type { Version } from '../storage/version-engine.ts';
@@ -19,21 +19,21 @@ export function hashHistory(store: Store, revision: number): number | undefined 
   const { compactedRevision } = store;
   const versions: Version[] = [];
   let bytes = 0;
-  const take = (version: Version): void => {
+  const addVersion = (version: Version): void => {
     bytes += ROW_BYTES + version.key.length + version.value.length;
     if (bytes <= HASH_BYTES_MAX) versions.push(version);
   };
-  for (const version of store.changes(ALL_KEYS, compactedRevision, revision)) take(version);
+  for (const version of store.changes(ALL_KEYS, compactedRevision, revision)) addVersion(version);
   // Of the versions that survived the compaction, etcd hashes only those of keys that still exist, or all if no key does.
   let isEmpty = true;
   for (const version of store.scan(ALL_KEYS, revision)) {
     isEmpty = false;
-    if (version.revision <= compactedRevision) take(version);
+    if (version.revision <= compactedRevision) addVersion(version);
   }
   if (isEmpty && compactedRevision > 0)
-    for (const version of store.scan(ALL_KEYS, compactedRevision)) take(version);
+    for (const version of store.scan(ALL_KEYS, compactedRevision)) addVersion(version);
   if (bytes > HASH_BYTES_MAX) return undefined;
-  let hash = crc32c(utf8('key'));
+  let hash = crc32c(encodeUtf8('key'));
   for (const version of versions.toSorted((a, b) => a.revision - b.revision || a.sub - b.sub)) {
     const { key, value } = encodeVersionRow(version);
     hash = crc32c(value, 0, value.length, crc32c(key, 0, key.length, hash));

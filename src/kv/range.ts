@@ -40,28 +40,36 @@ export function toKeyValue(version: Version): KeyValue {
 export function readRange(store: RangeSource, query: RangeQuery, bytesMax: number): RangeResult | undefined {
   const { range, limit, countOnly, keysOnly } = query;
   const revision = query.revision <= 0 ? store.readRevision : query.revision;
-  const isWhole = range.start === '' && range.end === undefined && revision === store.readRevision;
+  const isWholeKeyspace = range.start === '' && range.end === undefined && revision === store.readRevision;
   const isSorted = query.sortTarget === 'key' && query.sortOrder !== 'descending';
-  const rowsMax = countKeysToSort(query);
-  const found: Version[] = [];
+  const keysMax = countKeysToSort(query);
+  const versions: Version[] = [];
   let count = 0;
   let bytes = 0;
   let more = false;
-  for (const version of isWhole && countOnly ? [] : store.scan(range, revision)) {
+  for (const version of isWholeKeyspace && countOnly ? [] : store.scan(range, revision)) {
     count += 1;
     if (countOnly || !matchesFilters(version, query)) continue;
-    more = found.length >= rowsMax;
-    if (more && isWhole) break;
+    more = versions.length >= keysMax;
+    if (more && isWholeKeyspace) break;
     if (more) continue;
     bytes += KEY_VALUE_OVERHEAD_BYTES + version.key.length + (keysOnly ? 0 : version.value.length);
     if (bytes > bytesMax) return undefined;
     // Values that are not returned do not count against the limit, so they must not stay in memory.
-    found.push(keysOnly && query.sortTarget !== 'value' ? { ...version, value: '' } : version);
+    versions.push(keysOnly && query.sortTarget !== 'value' ? { ...version, value: '' } : version);
   }
-  const sorted = isSorted ? found : found.toSorted(createComparator(query));
+  const sorted = isSorted ? versions : versions.toSorted(createComparator(query));
   more ||= limit > 0 && sorted.length > limit;
-  const rows = (limit > 0 ? sorted.slice(0, limit) : sorted).map(keysOnly ? withoutValue : toKeyValue);
-  return { kind: 'range', revision: store.readRevision, rows, more, count: isWhole ? store.count : count };
+  const keyValues = (limit > 0 ? sorted.slice(0, limit) : sorted).map(
+    keysOnly ? toKeyValueWithoutValue : toKeyValue,
+  );
+  return {
+    kind: 'range',
+    revision: store.readRevision,
+    rows: keyValues,
+    more,
+    count: isWholeKeyspace ? store.count : count,
+  };
 }
 
 /**
@@ -77,12 +85,12 @@ export function canSortValues(
   isAfterWrites = false,
 ): boolean {
   if (query.sortTarget !== 'value' || query.countOnly || !(query.keysOnly || isAfterWrites)) return true;
-  let rowsLeft = isAfterWrites ? Infinity : countKeysToSort(query);
+  let keysLeft = isAfterWrites ? Infinity : countKeysToSort(query);
   let bytes = 0;
   for (const version of store.scan(query.range, query.revision <= 0 ? store.readRevision : query.revision)) {
     if (!matchesFilters(version, query)) continue;
     bytes += version.value.length;
-    if (bytes > bytesMax || --rowsLeft === 0) break;
+    if (bytes > bytesMax || --keysLeft === 0) break;
   }
   return bytes <= bytesMax;
 }
@@ -100,21 +108,26 @@ function countKeysToSort(query: RangeQuery): number {
 
 /** Executes a page query, whose revision must be readable. It reads no further than the end of the page. */
 export function readPage(store: Store, { range, revision, limit }: PageQuery): PageResult {
-  const rows: KeyValue[] = [];
-  const page = (more: boolean): PageResult => ({ kind: 'page', revision: store.readRevision, rows, more });
+  const keyValues: KeyValue[] = [];
+  const createPage = (more: boolean): PageResult => ({
+    kind: 'page',
+    revision: store.readRevision,
+    rows: keyValues,
+    more,
+  });
   let bytes = 0;
   for (const version of store.scan(range, revision <= 0 ? store.readRevision : revision)) {
-    if (rows.length >= limit || bytes >= PAGE_BYTES_MAX) return page(true);
-    rows.push(toKeyValue(version));
+    if (keyValues.length >= limit || bytes >= PAGE_BYTES_MAX) return createPage(true);
+    keyValues.push(toKeyValue(version));
     bytes += version.key.length + version.value.length;
   }
-  return page(false);
+  return createPage(false);
 }
 
-const NOTHING = new Uint8Array(0);
+const EMPTY_VALUE = new Uint8Array(0);
 
-function withoutValue(version: Version): KeyValue {
-  return { ...toKeyValue(version), value: NOTHING };
+function toKeyValueWithoutValue(version: Version): KeyValue {
+  return { ...toKeyValue(version), value: EMPTY_VALUE };
 }
 
 function matchesFilters(version: Version, query: RangeQuery): boolean {

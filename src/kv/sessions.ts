@@ -45,7 +45,7 @@ interface Session {
 export class SessionTable {
   /** The least recently used session comes first. The order depends only on the log, and never on a clock. */
   readonly #sessions = new Map<number, Session>();
-  #newest: Session | undefined;
+  #newestSession: Session | undefined;
   #bytes = 0;
 
   get count(): number {
@@ -71,7 +71,7 @@ export class SessionTable {
    *   earlier response or a rejection, and the command must not be applied
    */
   admit(tag: CommandSession): Result | undefined {
-    const session = this.#newest?.id === tag.id ? this.#newest : this.#sessions.get(tag.id);
+    const session = this.#newestSession?.id === tag.id ? this.#newestSession : this.#sessions.get(tag.id);
     if (session === undefined) return { kind: 'sessionExpired', id: tag.id };
     this.#touch(session);
     if (tag.ackedBelow > session.ackedBelow) this.#acknowledge(session, tag.ackedBelow);
@@ -79,21 +79,21 @@ export class SessionTable {
       const why = `Answer ${tag.seq} was already acknowledged: ackedBelow is ${session.ackedBelow}`;
       return { kind: 'sessionRefused', id: tag.id, why };
     }
-    const answer = session.answers.get(tag.seq);
-    if (answer !== undefined) return answer;
+    const response = session.answers.get(tag.seq);
+    if (response !== undefined) return response;
     const isFull =
       session.answers.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
     return isFull ? { kind: 'sessionExpired', id: tag.id } : undefined;
   }
 
   /** Stores the response to the command that was just admitted. The table owns the response from now on. */
-  remember(tag: CommandSession, answer: SessionResponse): void {
+  remember(tag: CommandSession, response: SessionResponse): void {
     // `admit` has made the command's session the newest.
-    const session = this.#newest;
+    const session = this.#newestSession;
     assert(session?.id === tag.id, 'Expected the command that was just admitted');
     assert(!session.answers.has(tag.seq), 'The command was already applied');
-    const bytes = estimateResultBytes(answer.result);
-    session.answers.set(tag.seq, answer);
+    const bytes = estimateResultBytes(response.result);
+    session.answers.set(tag.seq, response);
     session.bytes += bytes;
     this.#bytes += bytes;
     while (this.#bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.#evictOldest();
@@ -113,10 +113,10 @@ export class SessionTable {
       answers: new InFlight(),
       bytes: 0,
     };
-    for (const [seq, answer] of state.answers) {
+    for (const [seq, response] of state.answers) {
       if (seq < state.ackedBelow || session.answers.size >= SESSION_RESPONSES_MAX) return false;
-      session.answers.set(seq, answer);
-      session.bytes += estimateResultBytes(answer.result);
+      session.answers.set(seq, response);
+      session.bytes += estimateResultBytes(response.result);
     }
     this.#bytes += session.bytes;
     this.#add(session);
@@ -125,34 +125,34 @@ export class SessionTable {
 
   clear(): void {
     this.#sessions.clear();
-    this.#newest = undefined;
+    this.#newestSession = undefined;
     this.#bytes = 0;
   }
 
   #add(session: Session): void {
     assert(!this.#sessions.has(session.id), 'The session is already open');
     this.#sessions.set(session.id, session);
-    this.#newest = session;
+    this.#newestSession = session;
   }
 
   #touch(session: Session): void {
-    if (this.#newest === session) return;
+    if (this.#newestSession === session) return;
     this.#sessions.delete(session.id);
     this.#sessions.set(session.id, session);
-    this.#newest = session;
+    this.#newestSession = session;
   }
 
   #acknowledge(session: Session, ackedBelow: number): void {
-    const before = session.bytes;
+    const bytesBefore = session.bytes;
     // The client chooses the sequence numbers, so the loop must be bounded by the number of responses and not by the numbers'
     // range.
     if (ackedBelow - session.ackedBelow <= session.answers.size) {
-      for (let seq = session.ackedBelow; seq < ackedBelow; seq++) forget(session, seq);
+      for (let seq = session.ackedBelow; seq < ackedBelow; seq++) dropResponse(session, seq);
     } else {
-      for (const [seq] of session.answers) if (seq < ackedBelow) forget(session, seq);
+      for (const [seq] of session.answers) if (seq < ackedBelow) dropResponse(session, seq);
     }
     session.ackedBelow = ackedBelow;
-    this.#bytes -= before - session.bytes;
+    this.#bytes -= bytesBefore - session.bytes;
   }
 
   #evictOldest(): void {
@@ -164,11 +164,11 @@ export class SessionTable {
   }
 }
 
-function forget(session: Session, seq: number): void {
-  const answer = session.answers.get(seq);
-  if (answer === undefined) return;
+function dropResponse(session: Session, seq: number): void {
+  const response = session.answers.get(seq);
+  if (response === undefined) return;
   session.answers.delete(seq);
-  session.bytes -= estimateResultBytes(answer.result);
+  session.bytes -= estimateResultBytes(response.result);
 }
 
 function estimateResultBytes(result: OperationResult | TxnStepResult): number {
@@ -180,6 +180,6 @@ function estimateResultBytes(result: OperationResult | TxnStepResult): number {
   return result.kind === 'range' ? RESULT_BYTES + estimateKeyValueBytes(result.rows) : RESULT_BYTES;
 }
 
-function estimateKeyValueBytes(rows: readonly KeyValue[]): number {
-  return rows.reduce((sum, { key, value }) => sum + KEY_VALUE_BYTES + key.length + value.length, 0);
+function estimateKeyValueBytes(keyValues: readonly KeyValue[]): number {
+  return keyValues.reduce((sum, { key, value }) => sum + KEY_VALUE_BYTES + key.length + value.length, 0);
 }

@@ -11,7 +11,7 @@ export class SetHash {
 
   /** Adds a version with all its fields. The version must not be in the set yet. */
   addVersion({ key, value, revision, sub, created, version, lease }: Version): void {
-    begin();
+    resetLanes();
     mixText(key);
     mixText(value);
     mixInteger(revision);
@@ -19,7 +19,7 @@ export class SetHash {
     mixInteger(created);
     mixInteger(version);
     if (lease !== 0n) mixBigInteger(lease);
-    end();
+    finalizeLanes();
     this.#add(1);
   }
 
@@ -56,7 +56,7 @@ export class SetHash {
 
   /** Returns the hash as sixteen hexadecimal digits, which are all zero for the empty set. */
   hex(): string {
-    return hex32(this.#a) + hex32(this.#b);
+    return formatHex32(this.#a) + formatHex32(this.#b);
   }
 
   /** Adds or subtracts the element hash that was just computed in `laneA` and `laneB`. */
@@ -74,23 +74,23 @@ let laneA = 0;
 let laneB = 0;
 
 function hashIntegers(integers: readonly (number | bigint)[]): void {
-  begin();
+  resetLanes();
   for (const integer of integers) {
     if (typeof integer === 'number') mixInteger(integer);
     else mixBigInteger(integer);
   }
   mix(integers.length);
-  end();
+  finalizeLanes();
 }
 
-function begin(): void {
+function resetLanes(): void {
   laneA = 0x2545f491;
   laneB = 0x6c078965;
 }
 
-function end(): void {
-  laneA = finish(laneA);
-  laneB = finish(laneB);
+function finalizeLanes(): void {
+  laneA = finalizeLane(laneA);
+  laneB = finalizeLane(laneB);
 }
 
 function mixInteger(integer: number): void {
@@ -106,8 +106,8 @@ function mixBigInteger(integer: bigint): void {
 /** Up to this length, a loop copies a text faster than Buffer. */
 const LOOP_CHARS_MAX = 64;
 /** A buffer for a part of the text that is being hashed. V8 reads bytes several times as fast as characters. */
-const piece = Buffer.alloc(4096);
-const pieceView = new DataView(piece.buffer, piece.byteOffset, piece.length);
+const textBuffer = Buffer.alloc(4096);
+const textBufferView = new DataView(textBuffer.buffer, textBuffer.byteOffset, textBuffer.length);
 
 /** Mixes in a latin-1 string, four characters per word, and then its length. */
 function mixText(text: string): void {
@@ -115,16 +115,16 @@ function mixText(text: string): void {
   // The loop uses local copies, because values may be large and V8 accesses memory for each use of a module variable.
   let a = laneA;
   let b = laneB;
-  for (let start = 0; start < length; start += piece.length) {
-    const size = copyToPiece(text, start);
+  for (let start = 0; start < length; start += textBuffer.length) {
+    const size = copyToTextBuffer(text, start);
     let i = 0;
     for (; i + 4 <= size; i += 4) {
-      const word = pieceView.getInt32(i, true);
+      const word = textBufferView.getInt32(i, true);
       a = mixLaneA(a, word);
       b = mixLaneB(b, word);
     }
     for (; i < size; i++) {
-      const byte = pieceView.getUint8(i);
+      const byte = textBufferView.getUint8(i);
       a = mixLaneA(a, byte);
       b = mixLaneB(b, byte);
     }
@@ -135,10 +135,10 @@ function mixText(text: string): void {
 }
 
 /** Copies as many characters from `start` on as fit into the buffer, and returns their number. */
-function copyToPiece(text: string, start: number): number {
-  const size = Math.min(text.length - start, piece.length);
-  if (size > LOOP_CHARS_MAX) return piece.write(text.slice(start, start + size), 'latin1');
-  for (let i = 0; i < size; i++) piece[i] = text.charCodeAt(start + i);
+function copyToTextBuffer(text: string, start: number): number {
+  const size = Math.min(text.length - start, textBuffer.length);
+  if (size > LOOP_CHARS_MAX) return textBuffer.write(text.slice(start, start + size), 'latin1');
+  for (let i = 0; i < size; i++) textBuffer[i] = text.charCodeAt(start + i);
   return size;
 }
 
@@ -164,7 +164,7 @@ function mixLaneB(lane: number, word: number): number {
   return (Math.imul(h, 5) + 0x0bcaa747) | 0;
 }
 
-function finish(lane: number): number {
+function finalizeLane(lane: number): number {
   let h = lane ^ (lane >>> 16);
   h = Math.imul(h, 0x85ebca6b);
   h ^= h >>> 13;
@@ -172,6 +172,6 @@ function finish(lane: number): number {
   return h ^ (h >>> 16);
 }
 
-function hex32(lane: number): string {
+function formatHex32(lane: number): string {
   return (lane >>> 0).toString(16).padStart(8, '0');
 }

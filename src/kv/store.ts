@@ -11,7 +11,7 @@ export const FIRST_REVISION = 1;
 export const OLD_VERSION_BYTES = 256;
 
 /** Reading or writing this many versions takes some milliseconds. A large version counts as several. */
-const VERSIONS_PER_PROGRESS = 1024;
+const VERSIONS_PER_PROGRESS_CALL = 1024;
 const BYTES_PER_VERSION = 4096;
 
 /** The state of a store besides the versions in its engine. */
@@ -57,7 +57,7 @@ export class Store {
   /** The changes since the last commit. */
   #changes: Version[] = [];
   /** Counts the versions that were read or written since the last commit or call of {@link onProgress}. */
-  #work = 0;
+  #versionsSinceProgress = 0;
 
   /** @param engine the store owns it from now on, and no other code may write to it or compact it */
   constructor(engine: VersionEngine) {
@@ -147,16 +147,16 @@ export class Store {
 
   /** Counts a version that was read or written, and calls {@link onProgress} when that is due. */
   recordWork({ key, value }: Version): void {
-    this.#work += 1 + Math.floor((key.length + value.length) / BYTES_PER_VERSION);
-    if (this.#work < VERSIONS_PER_PROGRESS) return;
-    this.#work = 0;
+    this.#versionsSinceProgress += 1 + Math.floor((key.length + value.length) / BYTES_PER_VERSION);
+    if (this.#versionsSinceProgress < VERSIONS_PER_PROGRESS_CALL) return;
+    this.#versionsSinceProgress = 0;
     this.onProgress();
   }
 
   /** Ends a write and returns its changes in order. A write without changes creates no revision. */
   commit(): readonly Version[] {
     const changes = this.#changes;
-    this.#work = 0;
+    this.#versionsSinceProgress = 0;
     if (changes.length === 0) return changes;
     this.revision += 1;
     this.#changes = [];

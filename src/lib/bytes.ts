@@ -20,7 +20,7 @@ export function isBytes(value: unknown): value is Uint8Array {
 }
 
 /** Encodes well-formed text as UTF-8. Callers must check outside input with `text.isWellFormed()` first. */
-export function utf8(text: string): Uint8Array {
+export function encodeUtf8(text: string): Uint8Array {
   return encoder.encode(text);
 }
 
@@ -28,7 +28,7 @@ export function utf8(text: string): Uint8Array {
 export function decodeUtf8(bytes: Uint8Array): string | undefined {
   const text = lossyDecoder.decode(bytes);
   // A decoder that throws would be slower, because binary values are common and exceptions are expensive.
-  return !text.includes('\ufffd') || equalBytes(utf8(text), bytes) ? text : undefined;
+  return !text.includes('\ufffd') || equalBytes(encodeUtf8(text), bytes) ? text : undefined;
 }
 
 /** Removes the byte order mark (EF BB BF) that Windows editors and shells write at the start of a text file. */
@@ -41,7 +41,7 @@ export function decodeUtf8Lossy(bytes: Uint8Array): string {
   return lossyDecoder.decode(bytes);
 }
 
-export function latin1(bytes: Uint8Array): string {
+export function toLatin1(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('latin1');
 }
 
@@ -50,13 +50,13 @@ export function toBase64(bytes: Uint8Array): string {
 }
 
 /* The Buffer of the most recently read array is cached, because creating a Buffer costs more than creating the string. */
-let lastRead: Uint8Array | undefined;
+let lastReadBytes: Uint8Array | undefined;
 let lastBuffer: Buffer | undefined;
 
 /** Returns `bytes[start..end)` as a latin-1 string. It is optimized for reading many strings from the same array. */
 export function readLatin1(bytes: Uint8Array, start: number, end: number): string {
-  if (lastRead !== bytes || lastBuffer === undefined) {
-    lastRead = bytes;
+  if (lastReadBytes !== bytes || lastBuffer === undefined) {
+    lastReadBytes = bytes;
     lastBuffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
   return lastBuffer.toString('latin1', start, end);
@@ -73,44 +73,44 @@ export function fromLatin1(text: string): Uint8Array {
  */
 export function toOwnedBuffer(bytes: Uint8Array): Buffer {
   if (bytes.length === bytes.buffer.byteLength) return Buffer.from(bytes.buffer);
-  const own = Buffer.allocUnsafeSlow(bytes.length);
-  own.set(bytes);
-  return own;
+  const buffer = Buffer.allocUnsafeSlow(bytes.length);
+  buffer.set(bytes);
+  return buffer;
 }
 
 /** Like {@link toOwnedBuffer}, but takes a latin-1 string. */
 export function latin1ToOwnedBuffer(text: string): Buffer {
-  const own = Buffer.allocUnsafeSlow(text.length);
-  writeLatin1(text, own, 0);
-  return own;
+  const buffer = Buffer.allocUnsafeSlow(text.length);
+  writeLatin1(text, buffer, 0);
+  return buffer;
 }
 
 /** Above this length, Buffer is faster than a loop. */
 const LOOP_CHARS_MAX = 256;
 /** V8 rejects this pattern at once for a one-byte string. The inverse pattern would scan the string, at 0.4 ms per megabyte. */
 // oxlint-disable-next-line no-control-regex -- every byte is one of these
-const WIDE = /[^\0-\xff]/;
+const NON_LATIN1_CHARACTER = /[^\0-\xff]/;
 
 /** Writes the bytes of a latin-1 string to `bytes`, starting at `offset`. */
 export function writeLatin1(text: string, bytes: Uint8Array, offset: number): void {
   assert(offset + text.length <= bytes.length, 'The text does not fit into the array');
   if (text.length > LOOP_CHARS_MAX) {
-    assert(!WIDE.test(text), 'Expected a latin-1 string');
+    assert(!NON_LATIN1_CHARACTER.test(text), 'Expected a latin-1 string');
     Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).write(text, offset, 'latin1');
     return;
   }
-  let seen = 0;
+  let combinedBits = 0;
   for (let i = 0; i < text.length; i++) {
     const character = text.charCodeAt(i);
-    seen |= character;
+    combinedBits |= character;
     bytes[offset + i] = character;
   }
-  assert(seen <= 0xff, 'Expected a latin-1 string');
+  assert(combinedBits <= 0xff, 'Expected a latin-1 string');
 }
 
 /** Encodes well-formed text as UTF-8, and returns the bytes as a latin-1 string. */
 export function textToLatin1(text: string): string {
-  return isAscii(text) ? text : latin1(utf8(text));
+  return isAscii(text) ? text : toLatin1(encodeUtf8(text));
 }
 
 // oxlint-disable-next-line no-control-regex -- the control characters are ASCII too
@@ -147,18 +147,18 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   return joined;
 }
 
-const HIGH = 0x1_0000_0000;
+const TWO_POW_32 = 0x1_0000_0000;
 
 /** Writes a safe non-negative integer as eight bytes, little-endian. */
 export function writeUint64(view: DataView, offset: number, value: number): void {
   assert(Number.isSafeInteger(value) && value >= 0, 'Integer out of the safe range');
-  view.setUint32(offset, value % HIGH, true);
-  view.setUint32(offset + 4, Math.floor(value / HIGH), true);
+  view.setUint32(offset, value % TWO_POW_32, true);
+  view.setUint32(offset + 4, Math.floor(value / TWO_POW_32), true);
 }
 
 /** The inverse of {@link writeUint64}. Untrusted bytes may yield an integer above 2^53 - 1, so callers must check it. */
 export function readUint64(view: DataView, offset: number): number {
-  return view.getUint32(offset, true) + view.getUint32(offset + 4, true) * HIGH;
+  return view.getUint32(offset, true) + view.getUint32(offset + 4, true) * TWO_POW_32;
 }
 
 /** Reads four bytes, little-endian. It avoids a DataView, which costs more to create than reading a few integers. */
@@ -170,5 +170,5 @@ export function readUint32At(bytes: Uint8Array, offset: number): number {
 
 /** Like {@link readUint64}, but needs no DataView. */
 export function readUint64At(bytes: Uint8Array, offset: number): number {
-  return readUint32At(bytes, offset) + readUint32At(bytes, offset + 4) * HIGH;
+  return readUint32At(bytes, offset) + readUint32At(bytes, offset + 4) * TWO_POW_32;
 }

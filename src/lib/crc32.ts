@@ -12,18 +12,21 @@ function createChecksum(polynomial: number): Checksum {
     let i = start;
     for (const last = end - 7; i < last; i += 8) {
       crc ^=
-        byte(bytes, i) | (byte(bytes, i + 1) << 8) | (byte(bytes, i + 2) << 16) | (byte(bytes, i + 3) << 24);
+        getByte(bytes, i) |
+        (getByte(bytes, i + 1) << 8) |
+        (getByte(bytes, i + 2) << 16) |
+        (getByte(bytes, i + 3) << 24);
       crc =
-        word(t7, crc & 0xff) ^
-        word(t6, (crc >>> 8) & 0xff) ^
-        word(t5, (crc >>> 16) & 0xff) ^
-        word(t4, crc >>> 24) ^
-        word(t3, byte(bytes, i + 4)) ^
-        word(t2, byte(bytes, i + 5)) ^
-        word(t1, byte(bytes, i + 6)) ^
-        word(t0, byte(bytes, i + 7));
+        getWord(t7, crc & 0xff) ^
+        getWord(t6, (crc >>> 8) & 0xff) ^
+        getWord(t5, (crc >>> 16) & 0xff) ^
+        getWord(t4, crc >>> 24) ^
+        getWord(t3, getByte(bytes, i + 4)) ^
+        getWord(t2, getByte(bytes, i + 5)) ^
+        getWord(t1, getByte(bytes, i + 6)) ^
+        getWord(t0, getByte(bytes, i + 7));
     }
-    for (; i < end; i++) crc = (crc >>> 8) ^ word(t0, (crc ^ byte(bytes, i)) & 0xff);
+    for (; i < end; i++) crc = (crc >>> 8) ^ getWord(t0, (crc ^ getByte(bytes, i)) & 0xff);
     return ~crc >>> 0;
   };
 }
@@ -38,7 +41,7 @@ export function crc32Combine(first: number, second: number, secondBytes: number)
   let shift = ONE;
   let power = 3; // x^(2^3) shifts by one byte.
   for (let left = secondBytes; left > 0; left = Math.floor(left / 2)) {
-    if (left % 2 === 1) shift = multiply(word(POWERS, power % 32), shift);
+    if (left % 2 === 1) shift = multiply(getWord(POWERS, power % 32), shift);
     power += 1;
   }
   return (multiply(shift, first) ^ second) >>> 0;
@@ -71,11 +74,11 @@ function multiply(a: number, b: number): number {
   return product >>> 0;
 }
 
-function byte(bytes: Uint8Array, i: number): number {
+function getByte(bytes: Uint8Array, i: number): number {
   return bytes[i] ?? 0;
 }
 
-function word(table: Uint32Array, i: number): number {
+function getWord(table: Uint32Array, i: number): number {
   return table[i] ?? 0;
 }
 
@@ -92,20 +95,21 @@ type Tables = readonly [
 
 /** Builds the tables that give the effect of each byte on the checksum, at each of eight positions. */
 function buildTables(polynomial: number): Tables {
-  const next = (crc: number): number => (crc & 1 ? (crc >>> 1) ^ polynomial : crc >>> 1);
+  const shiftOneBit = (crc: number): number => (crc & 1 ? (crc >>> 1) ^ polynomial : crc >>> 1);
   const first = Uint32Array.from({ length: 256 }, (_, value) => {
     let crc = value;
-    for (let bit = 0; bit < 8; bit++) crc = next(crc);
+    for (let bit = 0; bit < 8; bit++) crc = shiftOneBit(crc);
     return crc;
   });
-  const after = (table: Uint32Array): Uint32Array => table.map((crc) => (crc >>> 8) ^ at(first, crc & 0xff));
-  const second = after(first);
-  const third = after(second);
-  const fourth = after(third);
-  const fifth = after(fourth);
-  const sixth = after(fifth);
-  const seventh = after(sixth);
-  return [first, second, third, fourth, fifth, sixth, seventh, after(seventh)];
+  const buildNextTable = (table: Uint32Array): Uint32Array =>
+    table.map((crc) => (crc >>> 8) ^ at(first, crc & 0xff));
+  const second = buildNextTable(first);
+  const third = buildNextTable(second);
+  const fourth = buildNextTable(third);
+  const fifth = buildNextTable(fourth);
+  const sixth = buildNextTable(fifth);
+  const seventh = buildNextTable(sixth);
+  return [first, second, third, fourth, fifth, sixth, seventh, buildNextTable(seventh)];
 }
 
 /** CRC-32 of zlib, gzip and Ethernet (IEEE 802.3). */

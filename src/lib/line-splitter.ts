@@ -13,7 +13,7 @@ export class LineSplitter {
   #chunk: Uint8Array = EMPTY;
   #offset = 0;
   /** The first `#partialBytes` bytes of this buffer hold the unfinished line. */
-  #partial: Uint8Array = EMPTY;
+  #partialLine: Uint8Array = EMPTY;
   #partialBytes = 0;
   #overflowed = false;
 
@@ -30,7 +30,7 @@ export class LineSplitter {
 
   /** The unfinished line, once {@link next} has returned undefined. The view is valid until the next call. */
   get unfinished(): Uint8Array {
-    return this.#partial.subarray(0, this.#partialBytes);
+    return this.#partialLine.subarray(0, this.#partialBytes);
   }
 
   /** Appends bytes, which must not change until {@link next} has returned undefined. */
@@ -57,38 +57,38 @@ export class LineSplitter {
       this.#offset = end + 1;
       return stripCarriageReturn(line);
     }
-    this.#keep(end < 0 ? this.#chunk.length : end);
+    this.#appendToPartialLine(end < 0 ? this.#chunk.length : end);
     if (end < 0 || this.#overflowed) return undefined;
     this.#offset += 1;
     const line = this.unfinished;
     this.#partialBytes = 0;
-    if (this.#partial.length > KEEP_BYTES_MAX) this.#partial = EMPTY;
+    if (this.#partialLine.length > KEEP_BYTES_MAX) this.#partialLine = EMPTY;
     return stripCarriageReturn(line);
   }
 
   /** Moves the chunk's bytes up to `end` to the unfinished line. */
-  #keep(end: number): void {
+  #appendToPartialLine(end: number): void {
     const bytes = this.#chunk.subarray(this.#offset, end);
     const total = this.#partialBytes + bytes.length;
     this.#offset = end;
     if (total > this.#lineBytesMax) return this.#overflow();
-    if (total > this.#partial.length) this.#grow(total);
-    this.#partial.set(bytes, this.#partialBytes);
+    if (total > this.#partialLine.length) this.#grow(total);
+    this.#partialLine.set(bytes, this.#partialBytes);
     this.#partialBytes = total;
     if (end === this.#chunk.length) this.#forgetChunk();
   }
 
   #grow(needed: number): void {
     const larger = new Uint8Array(
-      Math.min(this.#lineBytesMax, Math.max(needed, 2 * this.#partial.length, 256)),
+      Math.min(this.#lineBytesMax, Math.max(needed, 2 * this.#partialLine.length, 256)),
     );
     larger.set(this.unfinished);
-    this.#partial = larger;
+    this.#partialLine = larger;
   }
 
   #overflow(): void {
     this.#overflowed = true;
-    this.#partial = EMPTY;
+    this.#partialLine = EMPTY;
     this.#partialBytes = 0;
     this.#forgetChunk();
   }

@@ -3,7 +3,7 @@ import { OxideError, getErrorMessage } from './errors.ts';
 import { findNearestWord } from './nearest.ts';
 import { type Validator, describeValue } from './validate.ts';
 
-/** A validator for each option of `T`. The compiler requires all of them. */
+/** A validator for each option of `TOMBSTONE_MARKER`. The compiler requires all of them. */
 export type OptionValidators<T> = { readonly [Name in keyof T]-?: Validator<Exclude<T[Name], undefined>> };
 
 /** Returns a copy of the options without those that are undefined. */
@@ -66,19 +66,22 @@ export function checkOptions(
       'bad_request',
       `${call} takes its options as an object, and got ${describeValue(options)}`,
     );
-  const known = Object.keys(validators);
-  const found: Record<string, unknown> = {};
+  const knownNames = Object.keys(validators);
+  const checkedOptions: Record<string, unknown> = {};
   // Inherited properties are checked too, because the options may be an instance of a class.
-  for (const name of new Set([...Object.keys(options), ...known])) {
+  for (const name of new Set([...Object.keys(options), ...knownNames])) {
     const value: unknown = Reflect.get(options, name);
     if (value === undefined) continue;
     const validator = Object.hasOwn(validators, name) ? validators[name] : undefined;
     if (validator === undefined) {
-      const near = findNearestWord(name, known);
-      const hint = near === undefined ? `it knows ${known.join(', ') || 'none'}` : `did you mean ${near}?`;
+      const nearestName = findNearestWord(name, knownNames);
+      const hint =
+        nearestName === undefined
+          ? `it knows ${knownNames.join(', ') || 'none'}`
+          : `did you mean ${nearestName}?`;
       throw new OxideError('bad_request', `${call} has no option ${name}: ${hint}`);
     }
-    found[name] = checkArgument(call, name, value, validator);
+    checkedOptions[name] = checkArgument(call, name, value, validator);
   }
-  return found;
+  return checkedOptions;
 }

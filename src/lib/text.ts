@@ -6,7 +6,7 @@
  * Joiners and variation selectors only change how the preceding character looks, and Persian, Hindi and emoji need them. So they
  * are safe after a character that they can change, and unsafe elsewhere, where they would be invisible.
  */
-const UNSAFE =
+const UNSAFE_CHARACTER =
   // oxlint-disable-next-line no-control-regex -- matching control characters is the purpose
   /[\u0000-\u001f\u007f-\u009f\u00ad\u061c\u180e\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb\u{e0000}-\u{e00ff}\u{e01f0}-\u{e0fff}]|(?:(?<![\p{L}\p{M}\p{S}])|(?<=\p{ASCII}))[\u200c\u200d]|(?:(?<![\p{L}\p{N}\p{P}\p{S}])|(?<=[A-Za-z]))\p{Variation_Selector}|\p{Surrogate}/gu;
 
@@ -23,6 +23,6 @@ export function sanitize(text: string): string {
 }
 
 /** Replaces each character that could control a terminal. A character may be two UTF-16 units long. */
-export function replaceUnsafe(text: string, by: (character: string) => string): string {
-  return text.replace(UNSAFE, by);
+export function replaceUnsafe(text: string, replacer: (character: string) => string): string {
+  return text.replace(UNSAFE_CHARACTER, replacer);
 }

@@ -100,7 +100,7 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
 
 /** Returns the value at a path of property names, or undefined if there is none. */
 export function getValueAtPath(value: unknown, ...path: readonly string[]): unknown {
-  return path.reduce((of: unknown, name) => (isObject(of) ? of[name] : undefined), value);
+  return path.reduce((parent: unknown, name) => (isObject(parent) ? parent[name] : undefined), value);
 }
 
 /** Accepts an object with these properties and no others. */
@@ -111,26 +111,30 @@ export function expectFields(fields: Fields): Validator<object> {
     return { name, isOptional, shape: isOptional ? field.optional : field };
   });
   return (value, what) => {
-    const given = expectObject(value, what);
-    const found: Record<string, unknown> = {};
+    const object = expectObject(value, what);
+    const result: Record<string, unknown> = {};
     let count = 0;
     for (const { name, isOptional, shape } of validators) {
-      const of = given[name];
-      if (isOptional && of === undefined) continue;
-      found[name] = shape(of, name);
+      const fieldValue = object[name];
+      if (isOptional && fieldValue === undefined) continue;
+      result[name] = shape(fieldValue, name);
       count += 1;
     }
-    const names = Object.keys(given);
-    if (names.length === count) return found;
-    const unknown = names.find((name) => !Object.hasOwn(fields, name));
-    if (unknown === undefined) return found;
-    throw new CorruptionError(`field ${unknown.slice(0, SHOWN_CHARS_MAX)} is unknown`);
+    const names = Object.keys(object);
+    if (names.length === count) return result;
+    const unknownField = names.find((name) => !Object.hasOwn(fields, name));
+    if (unknownField === undefined) return result;
+    throw new CorruptionError(`field ${unknownField.slice(0, SHOWN_CHARS_MAX)} is unknown`);
   };
 }
 
-/** Converts a value after validating it. `back` returns undefined to reject the value. */
-export function mapValidator<T, U>(validator: Validator<U>, back: (form: U) => T | undefined): Validator<T> {
-  return (value, name) => back(validator(value, name)) ?? throwValidationError(value, name, 'a valid value');
+/** Converts a value after validating it. `convert` returns undefined to reject the value. */
+export function mapValidator<T, U>(
+  validator: Validator<U>,
+  convert: (value: U) => T | undefined,
+): Validator<T> {
+  return (value, name) =>
+    convert(validator(value, name)) ?? throwValidationError(value, name, 'a valid value');
 }
 
 /** Returns undefined if the text is not valid JSON. */

@@ -5,11 +5,11 @@
  */
 
 /** The write rate is averaged over this period. */
-const AVERAGE_MS = 5000;
+const AVERAGING_PERIOD_MS = 5000;
 /** The minimum write rate that is assumed, in case the engine is already behind when the node starts. */
 const BYTES_PER_MS_MIN = 1024;
 /** Unused budget is kept for this long. */
-const SAVED_MS = 50;
+const BURST_MS = 50;
 /** The minimum length of a pause. All waiting writes are retried after each pause. */
 const PAUSE_MS_MIN = 5;
 
@@ -36,16 +36,16 @@ export class BackPressure {
    * @param pressurePercent see `VersionEngine`
    */
   update(nowMs: number, pressurePercent: number): void {
-    const passedMs = Math.max(0, nowMs - this.#nowMs);
+    const elapsedMs = Math.max(0, nowMs - this.#nowMs);
     this.#nowMs = nowMs;
-    if (passedMs > 0) {
-      const share = this.#pressurePercent > 0 ? 0 : passedMs / (passedMs + AVERAGE_MS);
-      this.#bytesPerMs += share * (this.#appliedBytes / passedMs - this.#bytesPerMs);
+    if (elapsedMs > 0) {
+      const share = this.#pressurePercent > 0 ? 0 : elapsedMs / (elapsedMs + AVERAGING_PERIOD_MS);
+      this.#bytesPerMs += share * (this.#appliedBytes / elapsedMs - this.#bytesPerMs);
       this.#appliedBytes = 0;
     }
     this.#pressurePercent = pressurePercent;
     const rate = this.#slowedBytesPerMs;
-    this.#budgetBytes = Math.min(this.#budgetBytes + rate * passedMs, rate * SAVED_MS);
+    this.#budgetBytes = Math.min(this.#budgetBytes + rate * elapsedMs, rate * BURST_MS);
   }
 
   /** In the state `shut`, writes wait. In the state `refusing`, they are rejected, because the engine can take no more. */

@@ -3,7 +3,7 @@
  * at the moment it began. The node writes it in slices, and serves requests between them.
  */
 import { assert } from '../lib/assert.ts';
-import { utf8 } from '../lib/bytes.ts';
+import { encodeUtf8 } from '../lib/bytes.ts';
 import { OxideError, StorageError, getExhaustedResource } from '../lib/errors.ts';
 import {
   type EtcdLease,
@@ -33,9 +33,10 @@ const STEPS_PER_SLICE = 2;
 const LEASES_PER_SLICE = 1024;
 
 const CLOSED = createErrorReply('closed', 'The backup is closed');
-const DISK_FULL =
+const DISK_FULL_MESSAGE =
   'The disk of this node is too full to sort the data for a backup: use "oxide-kv export", which needs no space on the node';
-const REPLACED = 'This node installed a snapshot from the leader during the backup: try again';
+const SNAPSHOT_INSTALLED_MESSAGE =
+  'This node installed a snapshot from the leader during the backup: try again';
 
 export interface BackupContext extends ExclusionContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
@@ -48,8 +49,8 @@ export interface BackupContext extends ExclusionContext {
 /** The backups in progress. */
 export class Backups {
   readonly #node: BackupContext;
-  readonly #open: Set<OpenBackup> = new Set();
-  #closed: ErrorReply | undefined;
+  readonly #openBackups: Set<OpenBackup> = new Set();
+  #closeError: ErrorReply | undefined;
 
   constructor(node: BackupContext) {
     this.#node = node;
@@ -57,11 +58,11 @@ export class Backups {
 
   /** See `NodeService.backup`. */
   open(): Backup {
-    const backup = new OpenBackup(this.#node, () => this.#open.delete(backup));
+    const backup = new OpenBackup(this.#node, () => this.#openBackups.delete(backup));
     const rejection = this.#findRejection();
     if (rejection !== undefined) backup.end(rejection);
     else {
-      this.#open.add(backup);
+      this.#openBackups.add(backup);
       backup.begin();
     }
     return backup;
@@ -69,18 +70,18 @@ export class Backups {
 
   /** Ends all backups and rejects new ones, because the node has stopped. */
   close(why: ErrorReply): void {
-    this.#closed = why;
-    for (const backup of this.#open) backup.end(why);
+    this.#closeError = why;
+    for (const backup of this.#openBackups) backup.end(why);
   }
 
   #findRejection(): ErrorReply | undefined {
     const { raft } = this.#node;
-    if (this.#closed !== undefined) return this.#closed;
+    if (this.#closeError !== undefined) return this.#closeError;
     // Without a leader, a node backs up the state that it has, as etcd does, because that may be the last copy. A node that has
     // lost data has no such state.
     const why = findExclusionReason(this.#node) ?? raft.abstainReason;
     if (why !== undefined) return createErrorReply('unavailable', why);
-    if (this.#open.size < BACKUPS_MAX) return undefined;
+    if (this.#openBackups.size < BACKUPS_MAX) return undefined;
     return createErrorReply('overloaded', `${BACKUPS_MAX} backups are already in progress`);
   }
 }
@@ -89,7 +90,7 @@ class OpenBackup implements Backup {
   readonly #node: BackupContext;
   readonly #onEnd: () => void;
   readonly #steps: Generator<BoltPart | undefined, void>;
-  #end: ErrorReply | undefined;
+  #endError: ErrorReply | undefined;
 
   constructor(node: BackupContext, onEnd: () => void) {
     this.#node = node;
@@ -103,21 +104,21 @@ class OpenBackup implements Backup {
   }
 
   next(): BackupPart | ErrorReply | undefined {
-    for (let count = 0; count < STEPS_PER_SLICE && this.#end === undefined; count++) {
+    for (let count = 0; count < STEPS_PER_SLICE && this.#endError === undefined; count++) {
       const part = this.#step();
       if (part !== undefined) return { kind: 'part', ...part };
     }
-    return this.#end;
+    return this.#endError;
   }
 
   close(): void {
-    this.#end ??= CLOSED;
+    this.#endError ??= CLOSED;
     this.#steps.return();
     this.#onEnd();
   }
 
   end(why: ErrorReply): void {
-    this.#end = why;
+    this.#endError = why;
     this.close();
   }
 
@@ -132,7 +133,7 @@ class OpenBackup implements Backup {
         this.end(
           createErrorReply(
             'unavailable',
-            getExhaustedResource(error) === 'space' ? DISK_FULL : error.message,
+            getExhaustedResource(error) === 'space' ? DISK_FULL_MESSAGE : error.message,
           ),
         );
       else this.#node.failStorage(error);
@@ -146,13 +147,13 @@ function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, v
   const { machine, checkpoints } = node;
   const { compactedRevision, count } = machine.store;
   const meta = buildMetaRows(node);
-  const held = [...machine.leases.values()];
+  const capturedLeases = [...machine.leases.values()];
   const history = yield* checkpoints.engine.history(compactedRevision);
   try {
-    if (history.keys !== count) throw new OxideError('unavailable', REPLACED);
+    if (history.keys !== count) throw new OxideError('unavailable', SNAPSHOT_INSTALLED_MESSAGE);
     // The first step only captures the state, and must yield no part, even if the store is empty.
     yield undefined;
-    const leases = yield* collectLeases(held, machine.leases);
+    const leases = yield* collectLeases(capturedLeases, machine.leases);
     yield* encodeBoltFile(buildBuckets(history, leases, meta));
   } finally {
     history.close();
@@ -174,9 +175,9 @@ function* collectLeases(
     found.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
     if (found.length % LEASES_PER_SLICE === 0) yield undefined;
   }
-  const inOrder = yield* sortInSteps(found, compareLeases);
+  const sortedLeases = yield* sortInSteps(found, compareLeases);
   // A client may have chosen the id that the backup assigns to the lease of a single key.
-  return inOrder.filter(({ id }, i) => id !== inOrder[i - 1]?.id);
+  return sortedLeases.filter(({ id }, i) => id !== sortedLeases[i - 1]?.id);
 }
 
 /** Orders leases by the bytes of their ids, so negative ids come last. */
@@ -208,13 +209,16 @@ function* mapIterable<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIte
 function buildMetaRows({ machine, raft }: BackupContext): readonly BoltKeyValue[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;
-  const compacted = encodeRevisionKey(compactedRevision, 0);
+  const compactedRevisionKey = encodeRevisionKey(compactedRevision, 0);
   const rows: Readonly<Record<string, Uint8Array>> = {
     // Without this field and the term, etcd 3.6 rejects the file as coming from etcd 3.4.
-    confState: utf8(JSON.stringify({ voters, learners, auto_leave: false })),
+    confState: encodeUtf8(JSON.stringify({ voters, learners, auto_leave: false })),
     consistent_index: encodeBigEndian(machine.applied),
-    ...(compactedRevision > 0 && { finishedCompactRev: compacted, scheduledCompactRev: compacted }),
+    ...(compactedRevision > 0 && {
+      finishedCompactRev: compactedRevisionKey,
+      scheduledCompactRev: compactedRevisionKey,
+    }),
     term: encodeBigEndian(raft.term),
   };
-  return Object.entries(rows).map(([name, value]) => ({ key: utf8(name), value }));
+  return Object.entries(rows).map(([name, value]) => ({ key: encodeUtf8(name), value }));
 }

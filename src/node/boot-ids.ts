@@ -16,8 +16,8 @@ import type { FileSystem } from '../storage/fs.ts';
 /** The number of boot ids that a directory keeps. A peer that knows only older ones accepts the directory unchecked. */
 const BOOT_IDS_MAX = 64;
 /** The interval at which the age is incremented. A copy that is more recent than this is not detected. */
-const AGE_MS = 300_000;
-const NAME = /^life\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
+const AGE_INTERVAL_MS = 300_000;
+const FILE_NAME_PATTERN = /^life\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
 
 /** The boot ids of one directory, which the caller has locked. */
 export class BootIds {
@@ -26,18 +26,18 @@ export class BootIds {
   /** The boot ids, oldest first. The last is the current one. */
   all: readonly BootId[];
   /** The time and the last log index when the current boot id was created or last aged. */
-  #reached: { readonly atMs: number; readonly last: LogIndex } | undefined;
+  #lastAged: { readonly atMs: number; readonly last: LogIndex } | undefined;
 
   /** Durably adds a new boot id. @throws StorageError */
   constructor(fs: FileSystem, directory: string, run: number) {
     this.#fs = fs;
     this.#directory = directory;
-    const before = readBootIds(fs, directory);
-    const bootId = { generation: (before.at(-1)?.generation ?? 0) + 1, age: 0, run };
-    const [oldest, ...others] = before;
-    const isKept = before.length < BOOT_IDS_MAX && this.#create(bootId, oldest === undefined);
-    if (!isKept && oldest !== undefined) this.#rename(oldest, bootId);
-    this.all = isKept ? [...before, bootId] : [...others, bootId];
+    const previousBootIds = readBootIds(fs, directory);
+    const bootId = { generation: (previousBootIds.at(-1)?.generation ?? 0) + 1, age: 0, run };
+    const [oldest, ...others] = previousBootIds;
+    const isCreated = previousBootIds.length < BOOT_IDS_MAX && this.#create(bootId, oldest === undefined);
+    if (!isCreated && oldest !== undefined) this.#rename(oldest, bootId);
+    this.all = isCreated ? [...previousBootIds, bootId] : [...others, bootId];
     fs.syncDirectory(directory);
   }
 
@@ -47,9 +47,10 @@ export class BootIds {
    */
   get isPresent(): boolean {
     const { run } = defined(this.all.at(-1), 'current boot id');
-    const found = readBootIds(this.#fs, this.#directory);
-    const isOver = found.some((bootId) => bootId.run === run) && found.at(-1)?.run !== run;
-    if (!isOver) return found.at(-1)?.run === run;
+    const bootIdsOnDisk = readBootIds(this.#fs, this.#directory);
+    const isSuperseded =
+      bootIdsOnDisk.some((bootId) => bootId.run === run) && bootIdsOnDisk.at(-1)?.run !== run;
+    if (!isSuperseded) return bootIdsOnDisk.at(-1)?.run === run;
     throw new StorageError(
       `Another process has started on "${this.#directory}", whose lock was removed: only one process may write there, so this one stops`,
     );
@@ -57,17 +58,17 @@ export class BootIds {
 
   /** Returns whether {@link age} should be called now. Call it every turn, with the last index of the log. */
   isDue(nowMs: number, last: LogIndex): boolean {
-    this.#reached ??= { atMs: nowMs, last };
-    return nowMs - this.#reached.atMs >= AGE_MS && last > this.#reached.last;
+    this.#lastAged ??= { atMs: nowMs, last };
+    return nowMs - this.#lastAged.atMs >= AGE_INTERVAL_MS && last > this.#lastAged.last;
   }
 
   /** Increments the age of the current boot id. If it throws StorageError, the age may still have changed. */
   age(nowMs: number, last: LogIndex): void {
-    const present = defined(this.all.at(-1), 'current boot id');
-    const older = { ...present, age: present.age + 1 };
-    this.#rename(present, older);
-    this.all = [...this.all.slice(0, -1), older];
-    this.#reached = { atMs: nowMs, last };
+    const currentBootId = defined(this.all.at(-1), 'current boot id');
+    const agedBootId = { ...currentBootId, age: currentBootId.age + 1 };
+    this.#rename(currentBootId, agedBootId);
+    this.all = [...this.all.slice(0, -1), agedBootId];
+    this.#lastAged = { atMs: nowMs, last };
     this.#fs.syncDirectory(this.#directory);
   }
 
@@ -94,7 +95,7 @@ export class BootIds {
 /** Reads the boot ids of the data directory at `path`, oldest first. */
 export function readBootIds(fs: FileSystem, path: string): readonly BootId[] {
   const bootIds = fs.list(path).flatMap((name) => {
-    const [, generation, age, run] = NAME.exec(name) ?? [];
+    const [, generation, age, run] = FILE_NAME_PATTERN.exec(name) ?? [];
     return generation === undefined
       ? []
       : [{ generation: Number(generation), age: Number(age), run: Number(run) }];

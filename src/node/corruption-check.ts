@@ -34,8 +34,8 @@ export class CorruptionCheck {
   #index: LogIndex = 0;
   /** The hashes of the states at `#index`, including this node's. */
   #hashes: Map<NodeId, string> = new Map();
-  #nextMs = -Infinity;
-  #differing: readonly NodeId[] = [];
+  #nextCheckMs = -Infinity;
+  #differingNodes: readonly NodeId[] = [];
 
   constructor(options: CorruptionCheckOptions) {
     this.#options = options;
@@ -43,15 +43,15 @@ export class CorruptionCheck {
 
   /** Describes the mismatch that the last check found. It is undefined if all replicas agree. */
   get problem(): string | undefined {
-    if (this.#differing.length === 0) return undefined;
-    const others = this.#differing.map((id) => `n${id}`).join(' and ');
+    if (this.#differingNodes.length === 0) return undefined;
+    const others = this.#differingNodes.map((id) => `n${id}`).join(' and ');
     return `Its state differs from that of ${others} at entry ${this.#index}: one of them is wrong`;
   }
 
   /** Starts a check if one is due. Call it on the leader, with the last index of its log. */
   startIfDue(nowMs: number, last: LogIndex): void {
-    if (nowMs < this.#nextMs || last <= this.#index) return;
-    this.#nextMs = nowMs + CHECK_INTERVAL_MS;
+    if (nowMs < this.#nextCheckMs || last <= this.#index) return;
+    this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
     this.#begin(last);
     this.#sendToAll({ kind: 'audit', index: last, hash: '' });
     this.onApplied(this.#options.machine.applied);
@@ -84,17 +84,19 @@ export class CorruptionCheck {
 
   #compareHashes(): void {
     const { id, report } = this.#options;
-    const own = this.#hashes.get(id);
+    const ownHash = this.#hashes.get(id);
     const members = this.#options.members();
     const received = members.filter((member) => this.#hashes.has(member));
-    if (own === undefined || received.length < majority(members.length)) return;
-    const before = this.#differing;
-    this.#differing = received.filter((member) => this.#hashes.get(member) !== own);
-    if (this.#differing.some((other) => this.#countMatching(other, received) >= majority(members.length)))
+    if (ownHash === undefined || received.length < majority(members.length)) return;
+    const before = this.#differingNodes;
+    this.#differingNodes = received.filter((member) => this.#hashes.get(member) !== ownHash);
+    if (
+      this.#differingNodes.some((other) => this.#countMatching(other, received) >= majority(members.length))
+    )
       throw new DiskDamageError(
         `At entry ${this.#index} the state of a majority differs from that of this node`,
       );
-    if (this.#differing.some((other) => !before.includes(other)))
+    if (this.#differingNodes.some((other) => !before.includes(other)))
       report(defined(this.problem, 'a difference'));
   }
 

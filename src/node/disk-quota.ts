@@ -90,16 +90,16 @@ export interface DiskQuotaContext extends EventSink {
 
 export class DiskQuota {
   readonly #node: DiskQuotaContext;
-  #waiting: Write[] = [];
+  #waitingWrites: Write[] = [];
   #retryAtMs = Infinity;
   #resumeAtMs = Infinity;
   /** The reason why the waiting writes cannot be written. */
   #obstacle: WriteObstacle = 'space';
   /** The exhausted resource that stopped background work. It is reset to undefined when such work succeeds again. */
-  #pausedFor: ExhaustedResource | undefined;
-  #isLow = false;
+  #exhaustedResource: ExhaustedResource | undefined;
+  #isSpaceLow = false;
   /** Whether the data directory was deleted or replaced. */
-  #isGone = false;
+  #isDirectoryMissing = false;
   #checkDirectoryAtMs = -Infinity;
   /** Whether the last report to the core said that a resource is exhausted. */
   #hasReportedExhaustion = false;
@@ -122,13 +122,13 @@ export class DiskQuota {
 
   /** Whether writes of the core are waiting, or would have to wait because the directory is gone. */
   get isWaiting(): boolean {
-    return this.#isGone || this.#waiting.length > 0;
+    return this.#isDirectoryMissing || this.#waitingWrites.length > 0;
   }
 
   /** The reason why client writes are rejected, or undefined if they are accepted. */
   get writeObstacle(): WriteObstacle | undefined {
     if (this.isWaiting) return this.#obstacle;
-    return this.#isLow ? 'space' : undefined;
+    return this.#isSpaceLow ? 'space' : undefined;
   }
 
   /** Periodically checks that the directory still exists. Throws StorageError if another process writes to it. */
@@ -136,8 +136,8 @@ export class DiskQuota {
     if (nowMs < this.#checkDirectoryAtMs || this.failure !== undefined) return;
     this.#checkDirectoryAtMs = nowMs + CHECK_DIRECTORY_MS;
     const isGone = this.#isDirectoryGone();
-    if (isGone === this.#isGone) return;
-    this.#isGone = isGone;
+    if (isGone === this.#isDirectoryMissing) return;
+    this.#isDirectoryMissing = isGone;
     this.#obstacle = 'directory';
     const { what, remedy } = OBSTACLE_TEXTS.directory;
     if (isGone) this.#logEvent(`${what}: it acknowledges nothing more, and serves reads; ${remedy}`);
@@ -152,7 +152,7 @@ export class DiskQuota {
       const code = error instanceof StorageError ? getErrorCode(error.cause) : undefined;
       if (code === undefined) throw error;
       // Any other error, such as a lack of file descriptors, says nothing about the directory.
-      return this.#isGone || code === 'ENOENT';
+      return this.#isDirectoryMissing || code === 'ENOENT';
     }
   }
 
@@ -166,9 +166,9 @@ export class DiskQuota {
     this.spareBytes =
       this.freeBytes - reserveBytes - snapshotter.neededBytes - checkpoints.estimateMergeBytes(machine.store);
     // Writes resume only when a second reserve is free. Without this hysteresis, the next write would stop them again.
-    const isLow = this.spareBytes < (this.#isLow ? reserveBytes : 0);
-    if (isLow === this.#isLow) return;
-    this.#isLow = isLow;
+    const isLow = this.spareBytes < (this.#isSpaceLow ? reserveBytes : 0);
+    if (isLow === this.#isSpaceLow) return;
+    this.#isSpaceLow = isLow;
     if (isLow)
       this.#logEvent(
         `refuses writes, ${this.describe('space')}: the rest is kept for its next snapshot and for elections; free some space`,
@@ -179,13 +179,13 @@ export class DiskQuota {
 
   /** Whether an accepted snapshot waits to be installed. Until then, no later entry is applied and no checkpoint written. */
   get isInstalling(): boolean {
-    return this.#waiting.some(({ snapshot }) => snapshot !== undefined);
+    return this.#waitingWrites.some(({ snapshot }) => snapshot !== undefined);
   }
 
   /** See {@link NodeStatus}. */
   get state(): NodeStatus['storage'] {
     if (this.failure !== undefined) return 'failed';
-    const writeObstacle = this.writeObstacle ?? this.#pausedFor;
+    const writeObstacle = this.writeObstacle ?? this.#exhaustedResource;
     if (writeObstacle === undefined) return 'ok';
     return writeObstacle === 'space' ? 'full' : 'short';
   }
@@ -195,7 +195,7 @@ export class DiskQuota {
    */
   get problem(): string | undefined {
     if (this.failure !== undefined) return undefined;
-    const writeObstacle = this.writeObstacle ?? this.#pausedFor;
+    const writeObstacle = this.writeObstacle ?? this.#exhaustedResource;
     if (writeObstacle !== undefined)
       return `It cannot complete its writes, ${this.describe(writeObstacle)}: ${OBSTACLE_TEXTS[writeObstacle].remedy}`;
     const { options, machine } = this.#node;
@@ -213,14 +213,14 @@ export class DiskQuota {
   /** Stops all writing permanently. */
   fail(why: string): void {
     this.failure ??= why;
-    this.#waiting = [];
+    this.#waitingWrites = [];
     this.#retryAtMs = Infinity;
     this.#resumeAtMs = Infinity;
   }
 
   /** Whether background work must wait, because it was aborted recently or the directory is gone. */
   get isPaused(): boolean {
-    return this.#isGone || this.#resumeAtMs < Infinity;
+    return this.#isDirectoryMissing || this.#resumeAtMs < Infinity;
   }
 
   /** The time at which {@link retry} or paused background work is due. */
@@ -235,7 +235,7 @@ export class DiskQuota {
    * @returns false if the write has to wait, in which case the core is informed
    */
   write(write: Write, nowMs: number): boolean {
-    if (this.#waiting.length === 0 && this.#attempt([write], nowMs)) return true;
+    if (this.#waitingWrites.length === 0 && this.#tryWrite([write], nowMs)) return true;
     if (!this.isWaiting) {
       const { what, remedy } = OBSTACLE_TEXTS[this.#obstacle];
       this.#logEvent(
@@ -244,11 +244,11 @@ export class DiskQuota {
       );
     }
     // A later hard state replaces an earlier one.
-    const { append, snapshot, lost } = this.#waiting.at(-1) ?? {};
-    if ((append ?? snapshot ?? lost) === undefined) this.#waiting.pop();
-    if (this.#waiting.length >= WAITING_MAX)
+    const { append, snapshot, lost } = this.#waitingWrites.at(-1) ?? {};
+    if ((append ?? snapshot ?? lost) === undefined) this.#waitingWrites.pop();
+    if (this.#waitingWrites.length >= WAITING_MAX)
       throw new StorageError(`Too many writes are waiting: ${OBSTACLE_TEXTS[this.#obstacle].what}`);
-    this.#waiting.push(write);
+    this.#waitingWrites.push(write);
     this.#reportExhaustion(nowMs);
     return false;
   }
@@ -283,9 +283,9 @@ export class DiskQuota {
   #writeWaiting(nowMs: number): number | undefined {
     if (nowMs >= this.#resumeAtMs) this.#resumeAtMs = Infinity;
     if (nowMs < this.#retryAtMs) return undefined;
-    const last = this.#waiting.at(-1);
-    if (last === undefined || !this.#attempt(this.#waiting, nowMs)) return undefined;
-    this.#waiting = [];
+    const last = this.#waitingWrites.at(-1);
+    if (last === undefined || !this.#tryWrite(this.#waitingWrites, nowMs)) return undefined;
+    this.#waitingWrites = [];
     this.#retryAtMs = Infinity;
     this.#logEvent(
       'can write again: the waiting writes are on disk',
@@ -306,7 +306,7 @@ export class DiskQuota {
     if (!(error instanceof StorageError) || this.#node.store.hasFailed) return false;
     this.#checkDirectoryAtMs = -Infinity;
     this.#checkDirectory(this.#node.nowMs);
-    return this.#isGone;
+    return this.#isDirectoryMissing;
   }
 
   /** Runs work that will be retried anyway, and ignores a failure that is caused by an exhausted resource. */
@@ -326,25 +326,25 @@ export class DiskQuota {
     } catch (error) {
       if (!this.#isObstacle(error)) throw error;
       this.#resumeAtMs = this.#node.nowMs + PAUSE_MS;
-      if (this.#pausedFor === undefined)
+      if (this.#exhaustedResource === undefined)
         this.#logEvent(`gives up ${what} and tries again later: ${getErrorMessage(error)}`);
-      this.#pausedFor = getExhaustedResource(error);
+      this.#exhaustedResource = getExhaustedResource(error);
       return false;
     }
   }
 
   /** Records that background work has succeeded again. */
   markResumed(): void {
-    this.#pausedFor = undefined;
+    this.#exhaustedResource = undefined;
   }
 
   #logEvent(text: string, detail?: NodeEventDetail): void {
     this.#node.logEvent(1, 'disk', text, detail);
   }
 
-  #attempt(writes: readonly Write[], nowMs: number): boolean {
+  #tryWrite(writes: readonly Write[], nowMs: number): boolean {
     const { store, snapshots, metrics, env } = this.#node;
-    if (this.#isGone) {
+    if (this.#isDirectoryMissing) {
       this.#retryAtMs = nowMs + RETRY_MS;
       return false;
     }

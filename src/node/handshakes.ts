@@ -29,13 +29,13 @@ const HELLO_MS_MAX = 200;
 /** The interval between hellos to a peer that is rejected, or that skips the handshake. */
 const REJECTED_HELLO_MS = 1000;
 /** The maximum number of unanswered hellos to a non-member. After that, the non-member must begin the handshake itself. */
-const TRIES_MAX = 16;
+const HELLO_ATTEMPTS_MAX = 16;
 /** The remedy when a node that was started with `--join` seems to belong to another cluster. */
-const JOINING =
+const JOIN_REMEDY =
   'a node that joins needs an empty directory, an --id of its own, and --peers with the addresses of all initial members';
 
 /** A duplicate process that has not connected for this long is assumed to be gone. */
-const DUPLICATE_MS = 10_000;
+const DUPLICATE_TIMEOUT_MS = 10_000;
 
 interface Peer {
   /** The log index at which the peer was added. It is 0 for an initial member, and undefined for a non-member. */
@@ -162,8 +162,8 @@ export class Handshakes {
   onSkippedHandshake(id: NodeId, nowMs: number): void {
     if (id === this.#options.id) return;
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
-    if (peer.tries < TRIES_MAX) return;
-    peer.tries = TRIES_MAX - 1;
+    if (peer.tries < HELLO_ATTEMPTS_MAX) return;
+    peer.tries = HELLO_ATTEMPTS_MAX - 1;
     peer.helloMs = nowMs + REJECTED_HELLO_MS;
   }
 
@@ -205,21 +205,21 @@ export class Handshakes {
   get deadlineMs(): number {
     let deadlineMs = Infinity;
     for (const peer of this.#peers.values())
-      if (isWaiting(peer)) deadlineMs = Math.min(deadlineMs, peer.helloMs);
+      if (needsHello(peer)) deadlineMs = Math.min(deadlineMs, peer.helloMs);
     return deadlineMs;
   }
 
   /** Returns the peers that need a hello now, and schedules their next one. Hellos are resent until the peer responds. */
   takeDuePeers(nowMs: number): readonly NodeId[] {
-    const takeDuePeers: NodeId[] = [];
+    const duePeers: NodeId[] = [];
     for (const [id, peer] of this.#peers) {
-      if (!isWaiting(peer) || peer.helloMs > nowMs) continue;
-      takeDuePeers.push(id);
+      if (!needsHello(peer) || peer.helloMs > nowMs) continue;
+      duePeers.push(id);
       peer.helloMs = nowMs + (peer.rejectReason === '' ? peer.helloAfterMs : REJECTED_HELLO_MS);
       peer.helloAfterMs = Math.min(2 * peer.helloAfterMs, HELLO_MS_MAX);
       peer.tries += 1;
     }
-    return takeDuePeers;
+    return duePeers;
   }
 
   hello(id: NodeId, client: string): Hello {
@@ -242,12 +242,14 @@ export class Handshakes {
 
   /** Returns one sentence for each current problem between this node and others. */
   listProblems(nowMs: number): readonly string[] {
-    const each = [...this.#peers].flatMap(([id, { alarm, duplicateMs }]) => [
+    const peerProblems = [...this.#peers].flatMap(([id, { alarm, duplicateMs }]) => [
       ...this.#describeRejections(id),
       ...(alarm === '' ? [] : [`n${id} has stopped: ${alarm}`]),
-      ...(nowMs - duplicateMs < DUPLICATE_MS ? [`It refuses a second n${id}: ${describeDuplicate(id)}`] : []),
+      ...(nowMs - duplicateMs < DUPLICATE_TIMEOUT_MS
+        ? [`It refuses a second n${id}: ${describeDuplicate(id)}`]
+        : []),
     ]);
-    return [...this.#describeMajorityLoss(), ...each];
+    return [...this.#describeMajorityLoss(), ...peerProblems];
   }
 
   /** Reports a problem if so many voters have lost their data that no majority is left to remove them and add them again. */
@@ -274,12 +276,12 @@ export class Handshakes {
 
   /** Returns one sentence for each rejection between this node and a peer, in either direction. */
   #describeRejections(id: NodeId): readonly string[] {
-    const refusal = this.#peers.get(id)?.refusal;
+    const rejection = this.#peers.get(id)?.refusal;
     const why = this.getRejectReason(id);
-    const isRejected = refusal !== undefined && refusal.index >= this.#configIndex;
+    const isRejected = rejection !== undefined && rejection.index >= this.#configIndex;
     return [
       ...(why === undefined ? [] : [`It refuses n${id}: ${why}`]),
-      ...(isRejected ? [formatRejection(id, refusal)] : []),
+      ...(isRejected ? [formatRejection(id, rejection)] : []),
     ];
   }
 
@@ -296,8 +298,8 @@ export class Handshakes {
     // A late hello from an earlier boot of the peer is ignored.
     if (peer.isKnown && this.#isOutdated(from, peer, hello))
       return { refusal: undefined, isAccepted: false, isNew: false };
-    const objection = this.#checkHello(from, peer, hello);
-    const isAccepted = objection === undefined;
+    const rejectionReason = this.#checkHello(from, peer, hello);
+    const isAccepted = rejectionReason === undefined;
     peer.isKnown = isAccepted;
     if (isAccepted) {
       peer.hasAcceptedOurHello = hello.greeted === this.#options.run;
@@ -305,12 +307,12 @@ export class Handshakes {
       if (peer.hasAcceptedOurHello && peer.refusal === undefined) peer.loggedRejection = '';
       peer.hello = hello;
     }
-    const why = objection ?? this.#describeRemoval(from, peer, hello);
+    const why = rejectionReason ?? this.#describeRemoval(from, peer, hello);
     const isNew = why !== undefined && why !== peer.loggedRejectReason;
     peer.rejectReason = why ?? '';
     peer.loggedRejectReason = peer.rejectReason;
-    const refusal = why === undefined ? undefined : this.#createRejection(why, getCurrentBootId(hello).run);
-    return { refusal, isAccepted, isNew };
+    const rejection = why === undefined ? undefined : this.#createRejection(why, getCurrentBootId(hello).run);
+    return { refusal: rejection, isAccepted, isNew };
   }
 
   /** Records that a peer has stopped permanently. Returns false if this was already known. */
@@ -330,19 +332,19 @@ export class Handshakes {
     nowMs: number,
   ): { readonly refusal: Rejection; readonly isNew: boolean } {
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
-    const isNew = nowMs - peer.duplicateMs > DUPLICATE_MS;
+    const isNew = nowMs - peer.duplicateMs > DUPLICATE_TIMEOUT_MS;
     peer.duplicateMs = nowMs;
     return { refusal: this.#createRejection(describeDuplicate(id), run), isNew };
   }
 
   /** Records that a peer rejects this node. Returns true if the rejection is new and not outdated. */
-  recordRejection(from: NodeId, refusal: Rejection): boolean {
+  recordRejection(from: NodeId, rejection: Rejection): boolean {
     const peer = this.#peers.get(from);
-    const isMeant = refusal.run === this.#options.run && refusal.index >= this.#configIndex;
-    if (peer === undefined || !isMeant) return false;
-    const isNew = peer.loggedRejection !== refusal.why;
-    peer.refusal = refusal;
-    peer.loggedRejection = refusal.why;
+    const isCurrent = rejection.run === this.#options.run && rejection.index >= this.#configIndex;
+    if (peer === undefined || !isCurrent) return false;
+    const isNew = peer.loggedRejection !== rejection.why;
+    peer.refusal = rejection;
+    peer.loggedRejection = rejection.why;
     return isNew;
   }
 
@@ -368,21 +370,21 @@ export class Handshakes {
     if (from === id) return `n${from} is this node`;
     const { founders } = this;
     if (hello.cluster !== cluster) {
-      const joins = [hello, { founders, since: this.#since }].some(isWaitingToJoin);
-      const remedy = joins ? `; ${JOINING}` : '';
+      const isEitherJoining = [hello, { founders, since: this.#since }].some(isWaitingToJoin);
+      const remedy = isEitherJoining ? `; ${JOIN_REMEDY}` : '';
       return `n${from} belongs to another cluster: to "${hello.cluster}", not to "${cluster}"${remedy}`;
     }
-    const hasOtherFounders =
+    const hasOtherInitialMembers =
       founders.length > 0 && hello.founders.length > 0 && !isEqual(founders, hello.founders);
-    if (hasOtherFounders)
+    if (hasOtherInitialMembers)
       return `n${from} was started as one of ${formatNodeNames(hello.founders)}, but this cluster began with ${formatNodeNames(founders)}`;
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
     if (hello.engine !== this.#options.engine()) return this.#describeWrongEngine(from, hello);
     // The peer is a non-member, or it was added again and this node does not know that yet. Its directory is recorded later.
     if (peer.since === undefined || hello.since > peer.since) return undefined;
     const { incarnation } = hello;
-    const life = getCurrentBootId(hello);
-    const shown = { since: peer.since, incarnation, ...life };
+    const bootId = getCurrentBootId(hello);
+    const presentedDirectory = { since: peer.since, incarnation, ...bootId };
     const known = this.#peerStore.getDirectory(from, peer.since);
     // Every voter has recorded on disk that it is an initial member or was added, so a wiped one is recognized even on its first
     // connection.
@@ -393,12 +395,13 @@ export class Handshakes {
     // neither `since` nor `founders`.
     const isOld = hello.since < peer.since && (hello.since > 0 || hello.founders.length > 0);
     if (known === undefined && isOld) return undefined;
-    if (known === undefined) this.#peerStore.record(from, shown);
+    if (known === undefined) this.#peerStore.record(from, presentedDirectory);
     else if (!this.#safetyHooks.isSameDirectory(known.incarnation, incarnation))
       return this.#describeWiped(from);
     else if (this.#isOutdated(from, peer, hello)) return this.#describeOutdated(from);
-    else if (known.run !== life.run || known.age !== life.age) this.#peerStore.updateBootId(from, shown);
-    if (known?.run !== life.run) peer.alarm = '';
+    else if (known.run !== bootId.run || known.age !== bootId.age)
+      this.#peerStore.updateBootId(from, presentedDirectory);
+    if (known?.run !== bootId.run) peer.alarm = '';
     return undefined;
   }
 
@@ -406,8 +409,8 @@ export class Handshakes {
   #describeWrongEngine(from: NodeId, { engine }: Hello): string {
     const { id, engine: ownEngine } = this.#options;
     const own = ownEngine();
-    const [wrong, right] = isVoter(this.#config, id) ? [from, own] : [id, engine];
-    return `n${from} uses the storage engine "${engine}", but n${id} uses "${own}": start n${wrong} with --engine ${right} on an empty directory`;
+    const [nodeToRestart, requiredEngine] = isVoter(this.#config, id) ? [from, own] : [id, engine];
+    return `n${from} uses the storage engine "${engine}", but n${id} uses "${own}": start n${nodeToRestart} with --engine ${requiredEngine} on an empty directory`;
   }
 
   #describeWiped(id: NodeId): string {
@@ -493,8 +496,8 @@ function describeDuplicate(id: NodeId): string {
   return `n${id} runs twice: stop the one on a copy of the data directory, or give it an id of its own`;
 }
 
-function isWaiting({ isKnown, hasAcceptedOurHello, since, tries }: Peer): boolean {
-  return (!isKnown || !hasAcceptedOurHello) && (since !== undefined || tries < TRIES_MAX);
+function needsHello({ isKnown, hasAcceptedOurHello, since, tries }: Peer): boolean {
+  return (!isKnown || !hasAcceptedOurHello) && (since !== undefined || tries < HELLO_ATTEMPTS_MAX);
 }
 
 function isEqual(a: readonly NodeId[], b: readonly NodeId[]): boolean {

@@ -29,7 +29,7 @@ const RETRY_MS = 200;
 const LEASES_PER_TURN_MAX = 128;
 
 /** A proposed compaction. Its `index` is known once it is committed. */
-interface Compacting {
+interface PendingCompaction {
   readonly id: number;
   index: LogIndex | undefined;
 }
@@ -53,10 +53,10 @@ export class LeaderTasks {
    * The leases whose revocation was proposed and has no outcome yet. They are not proposed again. If commits are slow, every
    * retry would make them slower, and the log would grow faster than it is committed.
    */
-  readonly #revoking: Set<bigint> = new Set();
+  readonly #revokingLeaseIds: Set<bigint> = new Set();
   /** The ids of the leases that are being revoked, by the id of their proposal. */
   readonly #revocations: Map<number, bigint> = new Map();
-  #compacting: Compacting | undefined;
+  #pendingCompaction: PendingCompaction | undefined;
   #compactAtMs = -Infinity;
   #leasesDueMs = Infinity;
   #nextId = -1;
@@ -92,7 +92,7 @@ export class LeaderTasks {
     const revision = this.#findCompactionRevision(nowMs);
     if (revision !== undefined) {
       const proposal = this.#createProposal({ kind: 'compact', revision });
-      this.#compacting = { id: proposal.id, index: undefined };
+      this.#pendingCompaction = { id: proposal.id, index: undefined };
       proposals.push(proposal);
     }
     if (proposals.length > 0) raft.step(nowMs, { kind: 'propose', proposals });
@@ -105,30 +105,30 @@ export class LeaderTasks {
     const clockMs =
       this.#term !== undefined && quota.isWriting ? this.#clock.takeDueCheckpoint(nowMs, true) : undefined;
     if (clockMs === undefined) return false;
-    const note = this.#createProposal({ kind: 'leaseClock', clockMs, applied: machine.applied });
-    raft.step(nowMs, { kind: 'propose', proposals: [note] });
+    const clockProposal = this.#createProposal({ kind: 'leaseClock', clockMs, applied: machine.applied });
+    raft.step(nowMs, { kind: 'propose', proposals: [clockProposal] });
     return true;
   }
 
   /** Handles the core's outcome of a proposal. A lease whose revocation was rejected stays due. */
   settle(outcome: RequestOutcome, nowMs: number): void {
     const lease = this.#revocations.get(outcome.id);
-    if (lease !== undefined) this.#revoking.delete(lease);
+    if (lease !== undefined) this.#revokingLeaseIds.delete(lease);
     this.#revocations.delete(outcome.id);
-    const compacting = this.#compacting;
-    if (compacting?.id !== outcome.id) return;
-    if (outcome.ok && outcome.kind === 'committed') compacting.index = outcome.index;
+    const compaction = this.#pendingCompaction;
+    if (compaction?.id !== outcome.id) return;
+    if (outcome.ok && outcome.kind === 'committed') compaction.index = outcome.index;
     else {
-      this.#compacting = undefined;
+      this.#pendingCompaction = undefined;
       this.#compactAtMs = nowMs + RETRY_MS;
     }
   }
 
   #setLeaderTerm(term: Term | undefined, nowMs: number): void {
     this.#term = term;
-    this.#revoking.clear();
+    this.#revokingLeaseIds.clear();
     this.#revocations.clear();
-    this.#compacting = undefined;
+    this.#pendingCompaction = undefined;
     // No lease could be renewed while there was no leader, so all leases get extra time.
     const { electionMs = RAFT_CONFIG.electionMs } = this.#node.options.raft ?? {};
     if (term !== undefined) return this.#clock.promote(nowMs, 2 * electionMs);
@@ -143,7 +143,7 @@ export class LeaderTasks {
     const { applied } = this.#node.machine;
     const operations: Operation[] = clock
       .takeExpired(nowMs, LEASES_PER_TURN_MAX)
-      .filter((id) => !this.#revoking.has(id))
+      .filter((id) => !this.#revokingLeaseIds.has(id))
       .map((id) => ({ kind: 'leaseRevoke', id, applied }));
     const clockMs = clock.takeDueCheckpoint(nowMs);
     if (clockMs !== undefined) operations.push({ kind: 'leaseClock', clockMs, applied });
@@ -155,19 +155,19 @@ export class LeaderTasks {
   #findCompactionRevision(nowMs: number): number | undefined {
     const { machine, options, checkpoints } = this.#node;
     const { revision, compactedRevision, historyBytes } = machine.store;
-    const index = this.#compacting?.index;
-    if (index !== undefined && machine.applied >= index) this.#compacting = undefined;
-    if (this.#compacting !== undefined || nowMs < this.#compactAtMs) return undefined;
-    const due = machine.findDueCompaction(options.historyRevisions ?? HISTORY_REVISIONS);
-    if (due !== undefined) return due;
+    const index = this.#pendingCompaction?.index;
+    if (index !== undefined && machine.applied >= index) this.#pendingCompaction = undefined;
+    if (this.#pendingCompaction !== undefined || nowMs < this.#compactAtMs) return undefined;
+    const dueRevision = machine.findDueCompaction(options.historyRevisions ?? HISTORY_REVISIONS);
+    if (dueRevision !== undefined) return dueRevision;
     const bytesMax = this.#historyBytesMax;
     if (historyBytes <= bytesMax || revision === compactedRevision) return undefined;
     if (bytesMax === 0) return revision;
-    const half = Math.ceil((compactedRevision + revision) / 2);
+    const middleRevision = Math.ceil((compactedRevision + revision) / 2);
     // If a few values are large, half of the revisions may contain hardly any bytes. A compaction keeps the changes at its own
     // revision.
-    const needed = (checkpoints.engine.findCompactionRevision?.(bytesMax / 2) ?? 0) + 1;
-    return Math.min(revision, Math.max(half, needed));
+    const neededRevision = (checkpoints.engine.findCompactionRevision?.(bytesMax / 2) ?? 0) + 1;
+    return Math.min(revision, Math.max(middleRevision, neededRevision));
   }
 
   /** The size limit of the history. It is 0 on a full disk, where the history is the first thing to be dropped. */
@@ -177,8 +177,8 @@ export class LeaderTasks {
     if (raft.lacksWriteQuorum && (quota.writeObstacle ?? 'space') === 'space') return 0;
     const { revision, compactedRevision, bytes } = machine.store;
     const overheadBytes = (revision - compactedRevision) * OLD_VERSION_BYTES;
-    const usual = Math.max(HISTORY_BYTES_MAX + overheadBytes, bytes * HISTORY_RATIO_MAX);
-    return Math.max(0, Math.min(usual, quota.spareBytes / 4));
+    const usualBytesMax = Math.max(HISTORY_BYTES_MAX + overheadBytes, bytes * HISTORY_RATIO_MAX);
+    return Math.max(0, Math.min(usualBytesMax, quota.spareBytes / 4));
   }
 
   #createProposal(operation: Operation): Proposal {
@@ -187,7 +187,7 @@ export class LeaderTasks {
       payload: encodeCommand({ kind: 'operation', operation, session: undefined }),
     };
     if (operation.kind === 'leaseRevoke') {
-      this.#revoking.add(operation.id);
+      this.#revokingLeaseIds.add(operation.id);
       this.#revocations.set(proposal.id, operation.id);
     }
     // Every command except the lease clock frees space.

@@ -30,7 +30,7 @@ import {
 } from './log-replay.ts';
 
 const LOSS_FILE = 'lost.json';
-const FIELDS = expectFields({
+const LOSS_FILE_VALIDATOR = expectFields({
   index: allowMissing(expectNatural()),
   term: expectNatural(),
   vote: expectNatural(),
@@ -77,35 +77,37 @@ export interface LogOptions {
 export function openLog(options: LogOptions): OpenedLog {
   const { fs, directory, mayLose, segmentBytesMax } = options;
   const wal = { fs, directory: `${directory}/wal`, segmentBytesMax };
-  let note = readLossFile(fs, directory);
-  if (note?.cutting !== undefined) note = truncateLog(fs, directory, note, note.cutting);
+  let lossRecord = readLossFile(fs, directory);
+  if (lossRecord?.cutting !== undefined)
+    lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.cutting);
   try {
-    return { ...Wal.open(wal), loss: note, damage: undefined };
+    return { ...Wal.open(wal), loss: lossRecord, damage: undefined };
   } catch (error) {
     if (!(error instanceof DiskDamageError)) throw error;
-    const found = findDamage(fs, wal.directory);
-    const loss = found === undefined ? undefined : computeLoss(found, note);
-    if (found === undefined || loss === undefined || !mayLose(findConfigBeforeDamage(found))) throw error;
-    writeLossFile(fs, directory, { ...loss, cutting: found.place });
-    note = truncateLog(fs, directory, loss, found.place);
-    return { ...Wal.open(wal), loss: note, damage: getErrorMessage(error) };
+    const walDamage = findDamage(fs, wal.directory);
+    const loss = walDamage === undefined ? undefined : computeLoss(walDamage, lossRecord);
+    if (walDamage === undefined || loss === undefined || !mayLose(findConfigBeforeDamage(walDamage)))
+      throw error;
+    writeLossFile(fs, directory, { ...loss, cutting: walDamage.place });
+    lossRecord = truncateLog(fs, directory, loss, walDamage.place);
+    return { ...Wal.open(wal), loss: lossRecord, damage: getErrorMessage(error) };
   }
 }
 
 /**
  * Sets the whole log aside because the state before it is lost, and records the last vote and the end of the log.
  *
- * @param begin is called before anything is changed
+ * @param onBegin is called before anything is changed
  * @returns false if peers could not restore the log, in which case nothing has changed
  * @throws CorruptionError if the end of the log is unknown
  */
-export function setLogAside(options: LogOptions, begin: () => void): boolean {
+export function setLogAside(options: LogOptions, onBegin: () => void): boolean {
   const { fs, directory, mayLose } = options;
   const { wal, records, loss } = openLog(options);
   wal.close();
   const { replay } = replayAll(records, directory);
   if (!mayLose(findNewestConfig(replay))) return false;
-  begin();
+  onBegin();
   // The log was already set aside before a crash. The empty log that followed must not replace the files that were set aside.
   if (loss !== undefined && getLastIndex(replay) === 0) return true;
   const hard = loss === undefined ? replay.hard : mergeHardState(loss, replay.hard);
@@ -113,10 +115,10 @@ export function setLogAside(options: LogOptions, begin: () => void): boolean {
     getLastIndex(replay),
     findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base),
   );
-  const cutting = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
-  const note = { lost: { index, term: hard.term }, vote: hard.vote };
-  writeLossFile(fs, directory, { ...note, cutting });
-  truncateLog(fs, directory, note, cutting);
+  const truncationPoint = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
+  const lossRecord = { lost: { index, term: hard.term }, vote: hard.vote };
+  writeLossFile(fs, directory, { ...lossRecord, cutting: truncationPoint });
+  truncateLog(fs, directory, lossRecord, truncationPoint);
   return true;
 }
 
@@ -138,11 +140,20 @@ export function removeLossRecord(fs: FileSystem, directory: string): void {
   fs.syncDirectory(directory);
 }
 
-function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, place: TruncationPoint): LossFile {
-  quarantineDamage(fs, { directory: `${directory}/wal`, aside: `${directory}/damaged`, place });
-  const note = { lost: loss.lost, vote: loss.vote, cutting: undefined };
-  writeLossFile(fs, directory, note);
-  return note;
+function truncateLog(
+  fs: FileSystem,
+  directory: string,
+  loss: LossRecord,
+  truncationPoint: TruncationPoint,
+): LossFile {
+  quarantineDamage(fs, {
+    directory: `${directory}/wal`,
+    aside: `${directory}/damaged`,
+    place: truncationPoint,
+  });
+  const lossRecord = { lost: loss.lost, vote: loss.vote, cutting: undefined };
+  writeLossFile(fs, directory, lossRecord);
+  return lossRecord;
 }
 
 /**
@@ -197,7 +208,7 @@ function writeLossFile(fs: FileSystem, directory: string, { lost, vote, cutting 
 function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
   const path = `${directory}/${LOSS_FILE}`;
   if (!fs.exists(path)) return undefined;
-  const { index = Infinity, term, vote, segment, offset } = readSealedJson(fs, path, FIELDS);
-  const cutting = segment === undefined || offset === undefined ? undefined : { segment, offset };
-  return { lost: { index, term }, vote, cutting };
+  const { index = Infinity, term, vote, segment, offset } = readSealedJson(fs, path, LOSS_FILE_VALIDATOR);
+  const truncationPoint = segment === undefined || offset === undefined ? undefined : { segment, offset };
+  return { lost: { index, term }, vote, cutting: truncationPoint };
 }

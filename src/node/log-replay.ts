@@ -13,26 +13,26 @@ import type { HardState, LogPosition, Write } from '../raft/messages.ts';
 import type { WalRecord } from '../storage/wal/segment.ts';
 
 /** The type of a record that holds one write of the Raft core. */
-export const WRITE = 1;
+export const WRITE_RECORD = 1;
 /** The type of a record after which the log restarts, or continues in a new segment. */
-export const RESTART = 2;
+export const RESTART_RECORD = 2;
 
 const hard: Schema<HardState> = struct({ term: integer, vote: integer, commit: integer });
 /** The header of a write. If the write has entries, `after` is the index before the first one. */
-const HEAD = createCodec('write', struct({ hard, hasAppend: flag, after: integer }));
-const HEAD_BYTES = 33;
+const WRITE_HEADER = createCodec('write', struct({ hard, hasAppend: flag, after: integer }));
+const WRITE_HEADER_BYTES = 33;
 const RESTART_CODEC = createCodec(
   'restart',
   struct({ hard, base: struct({ index: integer, term: integer }), keep: flag }),
 );
 
 export function encodeWrite(state: HardState, append: Write['append']): readonly Uint8Array[] {
-  const head = { hard: state, hasAppend: append !== undefined, after: append?.after ?? 0 };
-  return [HEAD.encode(head), encodeEntries(append?.entries ?? [])];
+  const header = { hard: state, hasAppend: append !== undefined, after: append?.after ?? 0 };
+  return [WRITE_HEADER.encode(header), encodeEntries(append?.entries ?? [])];
 }
 
-export function encodeRestart(restarted: Omit<Extract<LogRecord, { kind: 'restart' }>, 'kind'>): Uint8Array {
-  return RESTART_CODEC.encode(restarted);
+export function encodeRestart(record: Omit<Extract<LogRecord, { kind: 'restart' }>, 'kind'>): Uint8Array {
+  return RESTART_CODEC.encode(record);
 }
 
 /** A decoded record. A write without `entries` has only the hard state. */
@@ -70,18 +70,19 @@ export function getLastIndex(replay: Replay): LogIndex {
 
 /** Decodes a record, whose entries are views into `payload`. If the record is malformed, returns the reason as a string. */
 export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | string {
-  if (type === RESTART) {
+  if (type === RESTART_RECORD) {
     const found = RESTART_CODEC.decodeIfValid(payload);
     if (found !== undefined) return { kind: 'restart', ...found };
   }
-  const head = type === WRITE ? HEAD.decodeIfValid(payload.subarray(0, HEAD_BYTES)) : undefined;
-  if (head === undefined) return `record of type ${type} with ${payload.length} bytes is unknown`;
-  const { after, hasAppend } = head;
-  if (!hasAppend) return { kind: 'write', hard: head.hard, after, entries: undefined };
-  const entries = decodeEntries(payload.subarray(HEAD_BYTES));
+  const header =
+    type === WRITE_RECORD ? WRITE_HEADER.decodeIfValid(payload.subarray(0, WRITE_HEADER_BYTES)) : undefined;
+  if (header === undefined) return `record of type ${type} with ${payload.length} bytes is unknown`;
+  const { after, hasAppend } = header;
+  if (!hasAppend) return { kind: 'write', hard: header.hard, after, entries: undefined };
+  const entries = decodeEntries(payload.subarray(WRITE_HEADER_BYTES));
   if (entries === undefined || (entries[0]?.index ?? after + 1) !== after + 1)
     return `a record has no valid entries after ${after}`;
-  return { kind: 'write', hard: head.hard, after, entries };
+  return { kind: 'write', hard: header.hard, after, entries };
 }
 
 /**
@@ -97,7 +98,7 @@ export function replayRecord(
 ): string | undefined {
   if (record.kind === 'restart') {
     replay.hard = { ...record.hard, commit: replay.hard.commit };
-    restart(replay, record.base, record.keep);
+    restartLog(replay, record.base, record.keep);
     return undefined;
   }
   replay.hard = record.hard;
@@ -105,8 +106,8 @@ export function replayRecord(
   if (entries === undefined) return undefined;
   // If older segments were removed, the rest of the log begins here, or further back when this record replaces entries that were
   // in those segments. The term of such a base is unknown, and the newest snapshot must cover everything before it.
-  const isSeen = replay.entries.length > 0 || after <= replay.base.index;
-  if (!isSeen || (replay.base.term === 0 && after < replay.base.index)) {
+  const isLogStartKnown = replay.entries.length > 0 || after <= replay.base.index;
+  if (!isLogStartKnown || (replay.base.term === 0 && after < replay.base.index)) {
     replay.base = { index: after, term: 0 };
     replay.entries = [];
   }
@@ -150,7 +151,7 @@ export function replayAll(
 }
 
 /** Replays a restart record. If `keep` is set, earlier entries stay. Otherwise the log restarts after `base`. */
-function restart(replay: Replay, base: LogPosition, keep: boolean): void {
+function restartLog(replay: Replay, base: LogPosition, keep: boolean): void {
   if (keep) {
     const end = getLastIndex(replay);
     if (end < base.index || (replay.entries.length === 0 && replay.base.index < base.index)) {

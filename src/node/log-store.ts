@@ -20,7 +20,14 @@ import {
   openLog,
   removeLossRecord,
 } from './log-damage.ts';
-import { RESTART, type Replay, WRITE, encodeRestart, encodeWrite, replayAll } from './log-replay.ts';
+import {
+  RESTART_RECORD,
+  type Replay,
+  WRITE_RECORD,
+  encodeRestart,
+  encodeWrite,
+  replayAll,
+} from './log-replay.ts';
 
 /** The log after the newest checkpoint, as recovered. */
 export interface Recovered {
@@ -43,18 +50,18 @@ export interface LogStoreOptions extends LogOptions {
 }
 
 /** Few segments are deleted per turn, because each deletion syncs the directory, which takes 100 ms on a busy disk. */
-const REMOVED_AT_ONCE_MAX = 1;
+const SEGMENTS_REMOVED_PER_TURN_MAX = 1;
 
 export class LogStore {
   readonly #fs: FileSystem;
   readonly #directory: string;
   readonly #wal: Readonly<Wal>;
-  readonly #covered: Pick<Checkpoints, 'position'>;
+  readonly #checkpoints: Pick<Checkpoints, 'position'>;
   /** The highest index in each segment that has a record. A segment may be deleted once that index is compacted. */
-  readonly #segmentLast: Map<number, LogIndex>;
-  #hard: HardState;
+  readonly #lastIndexBySegment: Map<number, LogIndex>;
+  #hardState: HardState;
   /** Segments below this number may be deleted. */
-  #keepFrom = 0;
+  #firstKeptSegment = 0;
 
   private constructor(
     options: LogStoreOptions,
@@ -64,10 +71,10 @@ export class LogStore {
   ) {
     this.#fs = options.fs;
     this.#directory = options.directory;
-    this.#covered = options.covered;
+    this.#checkpoints = options.covered;
     this.#wal = wal;
-    this.#hard = hard;
-    this.#segmentLast = segmentLast;
+    this.#hardState = hard;
+    this.#lastIndexBySegment = segmentLast;
   }
 
   /**
@@ -76,11 +83,11 @@ export class LogStore {
    * @throws CorruptionError when durable records are damaged and may not be lost, or when the log does not continue the checkpoint
    */
   static open(options: LogStoreOptions): { readonly store: LogStore; readonly recovered: Recovered } {
-    const opening = openLog(options);
+    const openedLog = openLog(options);
     try {
-      return LogStore.#begin(opening, options);
+      return LogStore.#begin(openedLog, options);
     } catch (error) {
-      opening.wal.close();
+      openedLog.wal.close();
       throw error;
     }
   }
@@ -128,16 +135,20 @@ export class LogStore {
    * @param segmentBytesMax the next segment begins at this size, or earlier if the log's own limit is lower
    */
   write(write: Write, segmentBytesMax: number = Infinity): void {
-    this.#hard = write.hard ?? this.#hard;
+    this.#hardState = write.hard ?? this.#hardState;
     if (write.lost !== undefined)
-      recordLoss(this.#fs, this.#directory, { lost: write.lost, vote: this.#hard.vote });
+      recordLoss(this.#fs, this.#directory, { lost: write.lost, vote: this.#hardState.vote });
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
     // The current segment may have no record yet, because it is new, or because a failed write or a crash followed its header.
     const { segment, firstSegment } = this.#wal;
-    if (segment > firstSegment && !this.#segmentLast.has(segment))
-      this.#appendRestart(write.snapshot?.position ?? this.#covered.position, true);
+    if (segment > firstSegment && !this.#lastIndexBySegment.has(segment))
+      this.#appendRestart(write.snapshot?.position ?? this.#checkpoints.position, true);
     if (write.snapshot !== undefined) this.#appendRestart(write.snapshot.position, write.snapshot.keepLog);
-    this.#append(WRITE, encodeWrite(this.#hard, write.append), write.append?.entries.at(-1)?.index);
+    this.#append(
+      WRITE_RECORD,
+      encodeWrite(this.#hardState, write.append),
+      write.append?.entries.at(-1)?.index,
+    );
   }
 
   /** Makes every write so far durable. */
@@ -150,25 +161,25 @@ export class LogStore {
    * removeSlice} deletes the rest.
    */
   compact(index: LogIndex): void {
-    assert(index <= this.#covered.position.index, 'A checkpoint must cover the compacted entries');
+    assert(index <= this.#checkpoints.position.index, 'A checkpoint must cover the compacted entries');
     // Every record contains the term and the vote. If the current segment has no record yet, only the previous segment has them.
-    this.#keepFrom = Math.max(0, ...this.#segmentLast.keys());
-    for (const [segment, last] of this.#segmentLast)
-      if (last > index) this.#keepFrom = Math.min(this.#keepFrom, segment);
-    for (const segment of this.#segmentLast.keys())
-      if (segment < this.#keepFrom) this.#segmentLast.delete(segment);
+    this.#firstKeptSegment = Math.max(0, ...this.#lastIndexBySegment.keys());
+    for (const [segment, last] of this.#lastIndexBySegment)
+      if (last > index) this.#firstKeptSegment = Math.min(this.#firstKeptSegment, segment);
+    for (const segment of this.#lastIndexBySegment.keys())
+      if (segment < this.#firstKeptSegment) this.#lastIndexBySegment.delete(segment);
     this.removeSlice();
   }
 
   /** Whether there are segments left to delete. */
   get isRemoving(): boolean {
-    return this.#wal.firstSegment < this.#keepFrom;
+    return this.#wal.firstSegment < this.#firstKeptSegment;
   }
 
   /** Deletes one segment. Deleting many at once would delay heartbeats for seconds. */
   removeSlice(): void {
     this.#wal.sync();
-    this.#wal.removeBefore(this.#keepFrom, REMOVED_AT_ONCE_MAX);
+    this.#wal.removeBefore(this.#firstKeptSegment, SEGMENTS_REMOVED_PER_TURN_MAX);
   }
 
   close(): void {
@@ -176,14 +187,14 @@ export class LogStore {
   }
 
   #appendRestart(base: LogPosition, keep: boolean): void {
-    this.#append(RESTART, [encodeRestart({ hard: this.#hard, base, keep })]);
+    this.#append(RESTART_RECORD, [encodeRestart({ hard: this.#hardState, base, keep })]);
   }
 
   /** @param last the highest log index in the record */
   #append(type: number, payload: readonly Uint8Array[], last: LogIndex = 0): void {
     this.#wal.append(type, 0, payload);
     const { segment } = this.#wal;
-    this.#segmentLast.set(segment, Math.max(this.#segmentLast.get(segment) ?? 0, last));
+    this.#lastIndexBySegment.set(segment, Math.max(this.#lastIndexBySegment.get(segment) ?? 0, last));
   }
 }
 
@@ -220,17 +231,18 @@ function trimToCheckpoint(
       `Cannot open "${directory}": the log begins after ${replay.base.index}, but the newest snapshot ends at ${snapshot.index}`,
     );
   }
-  const own = replay.entries[snapshot.index - replay.base.index - 1];
+  const entryAtSnapshot = replay.entries[snapshot.index - replay.base.index - 1];
   // The term of the base is unknown if its segment was deleted. Then only a complete log is sure to continue the snapshot.
   const isBaseTrusted = !isIncomplete || replay.base.term === snapshot.term;
-  const agrees = snapshot.index === replay.base.index ? isBaseTrusted : own?.term === snapshot.term;
+  const continuesSnapshot =
+    snapshot.index === replay.base.index ? isBaseTrusted : entryAtSnapshot?.term === snapshot.term;
   // After a crash between installing a peer's snapshot and writing the log, the log does not reach the snapshot.
-  replay.entries = agrees ? replay.entries.slice(snapshot.index - replay.base.index) : [];
+  replay.entries = continuesSnapshot ? replay.entries.slice(snapshot.index - replay.base.index) : [];
   replay.base = snapshot;
   replay.hard = {
     term: Math.max(replay.hard.term, snapshot.term),
     vote: replay.hard.term >= snapshot.term ? replay.hard.vote : 0,
     commit: Math.max(replay.hard.commit, snapshot.index),
   };
-  return agrees;
+  return continuesSnapshot;
 }

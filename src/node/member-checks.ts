@@ -52,9 +52,12 @@ function findAdditionConflict(
   const rejection = handshakes.getRejectReason(node);
   if (rejection !== undefined) return rejection;
   const hello = handshakes.isKnown(node) ? handshakes.getHello(node) : undefined;
-  const command = (client: string): string => `run "oxide-kv member add ${node} ${client}"`;
-  const own = hello?.address ?? '';
-  const remedy = own === '' ? `${command('ADDR')} with the --addr of that node` : command(own);
+  const formatCommand = (client: string): string => `run "oxide-kv member add ${node} ${client}"`;
+  const announcedAddress = hello?.address ?? '';
+  const remedy =
+    announcedAddress === ''
+      ? `${formatCommand('ADDR')} with the --addr of that node`
+      : formatCommand(announcedAddress);
   const { addresses } = raft.log.config;
   const owner =
     members.find((id) => isSameAddress(addresses.get(id), address)) ??

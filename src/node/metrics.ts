@@ -5,7 +5,7 @@ import type { NodeId } from '../raft/entry.ts';
 import type { Message } from '../raft/messages.ts';
 
 /** After this time an unanswered heartbeat counts as lost, and the next one is measured instead. */
-const LOST_MS = 10_000;
+const HEARTBEAT_TIMEOUT_MS = 10_000;
 
 interface Heartbeat {
   readonly term: number;
@@ -21,7 +21,7 @@ export class Metrics implements NodeMetrics {
   readonly #transport: Pick<Transport, 'traffic'>;
   #leader: NodeId = 0;
   /** The unanswered heartbeat to each peer whose round trip is measured. */
-  readonly #awaited: Map<NodeId, Heartbeat> = new Map();
+  readonly #pendingHeartbeats: Map<NodeId, Heartbeat> = new Map();
 
   constructor(transport: Pick<Transport, 'traffic'> = {}) {
     this.#transport = transport;
@@ -41,21 +41,21 @@ export class Metrics implements NodeMetrics {
   recordSent(message: Message, nowMs: number): void {
     if (message.kind !== 'heartbeat' || message.round === 0 || message.quiesce === true) return;
     const { to, term, round } = message;
-    const awaited = this.#awaited.get(to);
-    if (awaited?.term === term && nowMs - awaited.sentMs < LOST_MS) return;
-    this.#awaited.set(to, { term, round, sentMs: nowMs });
+    const heartbeat = this.#pendingHeartbeats.get(to);
+    if (heartbeat?.term === term && nowMs - heartbeat.sentMs < HEARTBEAT_TIMEOUT_MS) return;
+    this.#pendingHeartbeats.set(to, { term, round, sentMs: nowMs });
   }
 
   recordReceived(message: Message, nowMs: number): void {
     if (message.kind !== 'heartbeatReply') return;
     const { from, term, round } = message;
-    const awaited = this.#awaited.get(from);
-    if (awaited === undefined || awaited.term !== term || round < awaited.round) return;
-    this.#awaited.delete(from);
+    const heartbeat = this.#pendingHeartbeats.get(from);
+    if (heartbeat === undefined || heartbeat.term !== term || round < heartbeat.round) return;
+    this.#pendingHeartbeats.delete(from);
     // This is the response to a later heartbeat, so the measured heartbeat was lost.
-    if (round > awaited.round) return;
+    if (round > heartbeat.round) return;
     const roundTrips = this.roundTrips.get(from) ?? new Histogram();
     this.roundTrips.set(from, roundTrips);
-    roundTrips.add(nowMs - awaited.sentMs);
+    roundTrips.add(nowMs - heartbeat.sentMs);
   }
 }

@@ -12,7 +12,7 @@ import { type Validator, expectList, expectNatural, expectFields, expectText } f
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 
-const NAME = 'peers.json';
+const FILE_NAME = 'peers.json';
 const PEERS_MAX = 10_000;
 
 /** The data directory of a member, as identified by its hello. */
@@ -56,17 +56,17 @@ export class PeerStore {
   constructor(fs: FileSystem, directory: string, founders: readonly NodeId[]) {
     this.#fs = fs;
     this.#directory = directory;
-    const path = `${directory}/${NAME}`;
-    const found = fs.exists(path) ? readSealedJson(fs, path, PEERS_FILE) : undefined;
-    this.founders = found?.founders ?? founders.toSorted((a, b) => a - b);
-    this.#directories = new Map(found?.peers.map(({ id, ...pin }) => [id, pin]));
-    if (found === undefined) this.#write();
+    const path = `${directory}/${FILE_NAME}`;
+    const fileContents = fs.exists(path) ? readSealedJson(fs, path, PEERS_FILE) : undefined;
+    this.founders = fileContents?.founders ?? founders.toSorted((a, b) => a - b);
+    this.#directories = new Map(fileContents?.peers.map(({ id, ...pin }) => [id, pin]));
+    if (fileContents === undefined) this.#write();
   }
 
   /** Returns the directory of the member that was added at `since`, or undefined if that member has not connected yet. */
   getDirectory(id: NodeId, since: LogIndex): PeerDirectory | undefined {
-    const pin = this.#directories.get(id);
-    return pin?.since === since ? pin : undefined;
+    const peerDirectory = this.#directories.get(id);
+    return peerDirectory?.since === since ? peerDirectory : undefined;
   }
 
   /** The members whose directory is known. */
@@ -75,9 +75,9 @@ export class PeerStore {
   }
 
   /** Records a member's directory durably. If it throws StorageError, nothing is recorded. */
-  record(id: NodeId, pin: PeerDirectory): void {
+  record(id: NodeId, peerDirectory: PeerDirectory): void {
     const before = this.#directories.get(id);
-    this.#directories.set(id, pin);
+    this.#directories.set(id, peerDirectory);
     try {
       this.#write();
     } catch (error) {
@@ -88,8 +88,8 @@ export class PeerStore {
   }
 
   /** Updates the boot id of a member. If a resource is exhausted, the update stays in memory until the next write. */
-  updateBootId(id: NodeId, pin: PeerDirectory): void {
-    this.#directories.set(id, pin);
+  updateBootId(id: NodeId, peerDirectory: PeerDirectory): void {
+    this.#directories.set(id, peerDirectory);
     try {
       this.#write();
     } catch (error) {
@@ -103,7 +103,7 @@ export class PeerStore {
   }
 
   #write(): void {
-    const peers = [...this.#directories].map(([id, pin]) => ({ id, ...pin }));
-    writeSealedJson(this.#fs, this.#directory, NAME, { founders: this.founders, peers });
+    const peers = [...this.#directories].map(([id, peerDirectory]) => ({ id, ...peerDirectory }));
+    writeSealedJson(this.#fs, this.#directory, FILE_NAME, { founders: this.founders, peers });
   }
 }

@@ -34,10 +34,10 @@ export class Peers {
   /**
    * The peers whose connection broke or is new, so that messages in flight are lost. They have not been reported to the core yet.
    */
-  readonly #lost: Set<NodeId> = new Set();
-  #client = '';
+  readonly #unreachablePeers: Set<NodeId> = new Set();
+  #clientAddress = '';
   /** The reason why this node has stopped permanently. It is empty while the node works. */
-  #alarm = '';
+  #alarmReason = '';
   /** A description of the last connection that lacked the cluster's secret. */
   #rejectedConnection = { text: '', atMs: -Infinity };
   /** The configuration as of the last {@link adoptConfig}. */
@@ -57,7 +57,9 @@ export class Peers {
 
   /** Returns the address of a node's client port, or an empty string if it is unknown. */
   getClientAddress(id: NodeId): string {
-    return id === this.#node.options.id ? this.#client : (this.#node.handshakes.getHello(id)?.client ?? '');
+    return id === this.#node.options.id
+      ? this.#clientAddress
+      : (this.#node.handshakes.getHello(id)?.client ?? '');
   }
 
   /** Returns the leader hint for clients, or undefined if `leader` is 0. */
@@ -101,23 +103,23 @@ export class Peers {
   onConnected(peer: NodeId): void {
     this.#node.handshakes.onConnected(peer);
     this.#node.outbox.drop(peer);
-    this.#lost.add(peer);
+    this.#unreachablePeers.add(peer);
   }
 
   onDisconnected(peer: NodeId): void {
-    this.#lost.add(peer);
+    this.#unreachablePeers.add(peer);
   }
 
   /** Reports peers as unreachable to the core, if messages to them may have been lost. */
   reportLost(nowMs: number): void {
-    if (this.#lost.size === 0) return;
-    for (const peer of this.#lost) this.#node.raft.step(nowMs, { kind: 'unreachable', peer });
-    this.#lost.clear();
+    if (this.#unreachablePeers.size === 0) return;
+    for (const peer of this.#unreachablePeers) this.#node.raft.step(nowMs, { kind: 'unreachable', peer });
+    this.#unreachablePeers.clear();
   }
 
   /** Sets the address of this node's client port, and sends it to all peers. */
   setClient(client: string): void {
-    this.#client = client;
+    this.#clientAddress = client;
     this.#sendHello(this.#node.handshakes.members);
   }
 
@@ -149,9 +151,9 @@ export class Peers {
   }
 
   /** Handles a message in which a peer rejects this node. */
-  onRejection(from: NodeId, refusal: EnvelopeOf<'refusal'>): void {
-    if (this.#node.handshakes.recordRejection(from, refusal))
-      this.#node.logEvent(1, 'rejectedByPeer', `is refused by n${from}: ${refusal.why}`);
+  onRejection(from: NodeId, rejection: EnvelopeOf<'refusal'>): void {
+    if (this.#node.handshakes.recordRejection(from, rejection))
+      this.#node.logEvent(1, 'rejectedByPeer', `is refused by n${from}: ${rejection.why}`);
     this.#reportRejection();
   }
 
@@ -163,7 +165,7 @@ export class Peers {
 
   /** Tells all peers that this node has stopped permanently, now and with every later hello. */
   stop(why: string): void {
-    this.#alarm = why;
+    this.#alarmReason = why;
     this.#sendHello(this.#node.handshakes.members);
   }
 
@@ -189,8 +191,8 @@ export class Peers {
 
   #sendHello(ids: readonly NodeId[]): void {
     for (const id of ids) {
-      this.#node.outbox.add(id, this.#node.handshakes.hello(id, this.#client));
-      if (this.#alarm !== '') this.#node.outbox.add(id, { kind: 'alarm', why: this.#alarm });
+      this.#node.outbox.add(id, this.#node.handshakes.hello(id, this.#clientAddress));
+      if (this.#alarmReason !== '') this.#node.outbox.add(id, { kind: 'alarm', why: this.#alarmReason });
     }
   }
 }

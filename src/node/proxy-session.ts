@@ -54,15 +54,15 @@ type Submit = (request: WriteRequest, options: SubmitOptions, done: (reply: Repl
 /** The session is opened with the first write, and replaced after it has expired in the store. */
 export class ProxySession {
   readonly #submit: Submit;
-  readonly #opening: WriteRequest;
+  readonly #openRequest: WriteRequest;
   #session: Session | undefined;
   #isOpening = false;
   #isSending = false;
   readonly #waiting: Deque<Write> = new Deque(WAITING_MAX);
 
-  /** `submit` passes a write with its session to the node, which may retry it. `opening` opens the session. */
-  constructor(submit: Submit, opening: WriteRequest = OPEN_NODE_SESSION) {
-    this.#opening = opening;
+  /** `submit` passes a write with its session to the node, which may retry it. `openRequest` opens the session. */
+  constructor(submit: Submit, openRequest: WriteRequest = OPEN_NODE_SESSION) {
+    this.#openRequest = openRequest;
     this.#submit = submit;
   }
 
@@ -109,7 +109,7 @@ export class ProxySession {
   #open(): undefined {
     if (this.#isOpening) return;
     this.#isOpening = true;
-    this.#submit(this.#opening, { forward: true }, (reply) => {
+    this.#submit(this.#openRequest, { forward: true }, (reply) => {
       this.#isOpening = false;
       if (reply.kind === 'session') this.#session = new Session(reply.id);
       // If the session was opened and the reply was lost, no harm is done, because no write was sent in that session.

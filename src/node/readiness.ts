@@ -35,10 +35,10 @@ export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void
   const obstacle = findObstacle(node);
   if (obstacle !== undefined) return done(createErrorReply('unavailable', obstacle));
   node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs: READY_MS_MAX }, (reply) => {
-    const late =
+    const lagMessage =
       reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
     // A node that has just started may have been rejected in the meantime.
-    const why = findObstacle(node) ?? late;
+    const why = findObstacle(node) ?? lagMessage;
     done(
       why === undefined ? { kind: 'ok', index: node.machine.applied } : createErrorReply('unavailable', why),
     );

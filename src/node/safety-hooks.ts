@@ -26,15 +26,15 @@ export interface SafetyHooks {
   endAfterReplay(written: LogIndex, before: LogIndex): LogIndex;
 
   /** A member must keep its data directory, because with a new one it has lost its votes and acknowledgements (§5.2, §5.4). */
-  isSameDirectory(known: string, shown: string): boolean;
+  isSameDirectory(known: string, presented: string): boolean;
 
   /**
    * A member's directory must contain the last boot id that its peers have seen. Otherwise it is an old copy, which lacks votes
    * and acknowledgements, or two processes run on copies of one directory and may vote differently (§5.2, §5.4).
    *
-   * @param lives the most recent boot ids of the directory, oldest first
+   * @param bootIds the most recent boot ids of the directory, oldest first
    */
-  remembers(lives: readonly BootId[], known: BootId): boolean;
+  remembers(bootIds: readonly BootId[], known: BootId): boolean;
 
   /**
    * Returns the time at which a lease is checked. That must be after the value was read, not at the start of the turn. The thread
@@ -53,10 +53,10 @@ export const SAFETY_HOOKS: SafetyHooks = {
   stopsAfter: (error) => error instanceof StorageError,
   waitsAfter: (error) => error.isResourceExhausted,
   endAfterReplay: (written) => written,
-  isSameDirectory: (known, shown) => known === shown,
-  remembers: (lives, known) =>
-    lives.some(({ run, age }) => run === known.run && age >= known.age) ||
-    (lives[0]?.generation ?? 0) > known.generation,
+  isSameDirectory: (known, presented) => known === presented,
+  remembers: (bootIds, known) =>
+    bootIds.some(({ run, age }) => run === known.run && age >= known.age) ||
+    (bootIds[0]?.generation ?? 0) > known.generation,
   leaseClock: (_turnMs, nowMs) => nowMs(),
   request: (request) => request,
 };

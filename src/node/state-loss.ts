@@ -15,9 +15,9 @@ import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 import { type LogOptions, setLogAside } from './log-damage.ts';
 
 const DAMAGE_FILE = 'damage.json';
-const ASIDE = 'damaged-data';
+const QUARANTINE_DIRECTORY = 'damaged-data';
 /** The directories of the engines, see open-store.ts. */
-const DATA = ['snapshots', 'lsm'] as const;
+const ENGINE_DIRECTORIES = ['snapshots', 'lsm'] as const;
 
 /** Returns the description of the recorded damage, or undefined if none is recorded. */
 export function readRecordedDamage(fs: FileSystem, directory: string): string | undefined {
@@ -28,9 +28,10 @@ export function readRecordedDamage(fs: FileSystem, directory: string): string | 
 
 /** Records damage durably, so that the next start sets the data aside. */
 export function recordDamage(fs: FileSystem, directory: string, why: string): void {
-  const aside = `${directory}/${ASIDE}`;
+  const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
   if (fs.exists(`${directory}/${DAMAGE_FILE}`)) return;
-  if (fs.exists(aside)) for (const name of fs.list(aside)) fs.remove(`${aside}/${name}`);
+  if (fs.exists(quarantinePath))
+    for (const name of fs.list(quarantinePath)) fs.remove(`${quarantinePath}/${name}`);
   writeSealedJson(fs, directory, DAMAGE_FILE, { why });
 }
 
@@ -42,17 +43,17 @@ export function recordDamage(fs: FileSystem, directory: string, why: string): vo
  */
 export function setDataAside(log: LogOptions, why: string): boolean {
   const { fs, directory } = log;
-  const isUnderWay = readRecordedDamage(fs, directory) !== undefined;
+  const isInProgress = readRecordedDamage(fs, directory) !== undefined;
   const begin = (): void => recordDamage(fs, directory, why);
-  if (!setLogAside(isUnderWay ? { ...log, mayLose: () => true } : log, begin)) return false;
-  const aside = `${directory}/${ASIDE}`;
-  fs.makeDirectory(aside);
+  if (!setLogAside(isInProgress ? { ...log, mayLose: () => true } : log, begin)) return false;
+  const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
+  fs.makeDirectory(quarantinePath);
   fs.syncDirectory(directory);
-  for (const data of DATA.map((name) => `${directory}/${name}`)) {
-    if (!fs.exists(data)) continue;
-    for (const name of fs.list(data)) fs.rename(`${data}/${name}`, `${aside}/${name}`);
-    fs.syncDirectory(aside);
-    fs.syncDirectory(data);
+  for (const enginePath of ENGINE_DIRECTORIES.map((name) => `${directory}/${name}`)) {
+    if (!fs.exists(enginePath)) continue;
+    for (const name of fs.list(enginePath)) fs.rename(`${enginePath}/${name}`, `${quarantinePath}/${name}`);
+    fs.syncDirectory(quarantinePath);
+    fs.syncDirectory(enginePath);
   }
   fs.remove(`${directory}/${DAMAGE_FILE}`);
   fs.syncDirectory(directory);

@@ -20,7 +20,7 @@ import type { LogStore } from './log-store.ts';
 import type { Peers } from './peers.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
-const CELLS_MAX = 16;
+const LOG_ENTRIES_MAX = 16;
 const TERMS_MAX = 32;
 const KEYS_MAX = 12;
 const VALUE_CHARACTERS_MAX = 24;
@@ -68,7 +68,7 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Req
   const local = {
     failure: node.quota.failure,
     timerTotalMs,
-    log: buildLogCells(node),
+    log: summarizeLogTail(node),
     terms: node.raft.log.findTermStarts(TERMS_MAX),
     recentKeys,
   };
@@ -79,26 +79,35 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Req
  * The summaries of log entries are cached, since the screen refreshes many times a second and a 1 MB command takes milliseconds
  * to decode.
  */
-const shownCells: WeakMap<StatusContext, readonly LogEntrySummary[]> = new WeakMap();
+const logSummaryCache: WeakMap<StatusContext, readonly LogEntrySummary[]> = new WeakMap();
 
-function buildLogCells(node: StatusContext): readonly LogEntrySummary[] {
-  const shown = shownCells.get(node) ?? [];
-  const cells = node.raft.tail(CELLS_MAX).map((entry) => {
+function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
+  const cachedEntries = logSummaryCache.get(node) ?? [];
+  const summaries = node.raft.tail(LOG_ENTRIES_MAX).map((entry) => {
     const { index, term } = entry;
     // Entries with the same index and term are the same (Log Matching, Raft §5.3).
-    const known = shown.find((cell) => cell.index === index && cell.term === term);
+    const known = cachedEntries.find(
+      (cachedEntry) => cachedEntry.index === index && cachedEntry.term === term,
+    );
     return known ?? { index, term, summary: summarizeEntry(entry) };
   });
-  shownCells.set(node, cells);
-  return cells;
+  logSummaryCache.set(node, summaries);
+  return summaries;
 }
 
 function listProblems({ raft, quota, peers, env }: StatusContext): readonly string[] {
-  const stop = quota.failure === undefined ? [] : [`It has stopped: ${quota.failure}`];
-  const lacking = quota.problem === undefined ? [] : [quota.problem];
+  const failureProblems = quota.failure === undefined ? [] : [`It has stopped: ${quota.failure}`];
+  const quotaProblems = quota.problem === undefined ? [] : [quota.problem];
   const obstacle = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
-  const lost = obstacle === undefined ? [] : [`It does not take part in elections: ${obstacle}`];
-  return [...stop, ...lacking, ...lost, ...peers.listProblems(env.nowMs()), ...(env.problems?.() ?? [])];
+  const abstentionProblems =
+    obstacle === undefined ? [] : [`It does not take part in elections: ${obstacle}`];
+  return [
+    ...failureProblems,
+    ...quotaProblems,
+    ...abstentionProblems,
+    ...peers.listProblems(env.nowMs()),
+    ...(env.problems?.() ?? []),
+  ];
 }
 
 /** Reads the most recently written keys and their values as text. If the disk is damaged, they may be unreadable. */

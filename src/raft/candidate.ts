@@ -76,13 +76,13 @@ export class Candidate implements RoleState {
 
   #reportVotes(): void {
     const { quorums } = this.#core;
-    const by = this.granted.toSorted((a, b) => a - b);
+    const grantingVoters = this.granted.toSorted((a, b) => a - b);
     const counts = quorums.map((voters) => {
-      const count = voters.filter((id) => by.includes(id)).length;
+      const count = voters.filter((id) => grantingVoters.includes(id)).length;
       return `${count} ${count === 1 ? 'vote' : 'votes'}, ${majority(voters.length)} needed`;
     });
     const needed = quorums.map((voters) => majority(voters.length));
-    this.#core.event({ kind: 'noQuorum', by, needed, why: counts.join(' and ') });
+    this.#core.event({ kind: 'noQuorum', by: grantingVoters, needed, why: counts.join(' and ') });
   }
 
   #countVote(message: MessageOf<'voteReply'>): void {

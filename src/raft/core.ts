@@ -114,8 +114,8 @@ export class Core {
   #backoffUntilMs = -Infinity;
 
   /** The part of the log that the disk has lost, as long as rule `mustAbstain` applies to it. */
-  #lost: LostLog | undefined;
-  /** Whether the next write must persist `#lost`. */
+  #lostLog: LostLog | undefined;
+  /** Whether the next write must persist `#lostLog`. */
   #isLossUnsaved = false;
 
   #term: Term;
@@ -127,7 +127,7 @@ export class Core {
   /** Whether this node has never run before. */
   readonly #isFresh: boolean;
   /** The writes that were given to the host and are not yet reported as durable, oldest first. */
-  #writing: {
+  #pendingWrites: {
     readonly seq: number;
     readonly mark: LogMark;
     readonly hard: HardState;
@@ -135,10 +135,10 @@ export class Core {
   }[] = [];
   /** The hard state on disk. */
   durable: HardState;
-  readonly #held: HeldMessages = new HeldMessages();
+  readonly #heldMessages: HeldMessages = new HeldMessages();
   /** Messages from this replica to itself whose writes are durable. {@link Raft} delivers them. */
   toSelf: Message[] = [];
-  #send: Message[] = [];
+  #outgoingMessages: Message[] = [];
   #outcomes: RequestOutcome[] = [];
   #events: Event[] = [];
   #snapshotTo: NodeId[] = [];
@@ -160,7 +160,7 @@ export class Core {
     this.#random = options.random;
     this.#ids = options.ids;
     this.nowMs = options.nowMs;
-    this.#lost = options.abstainBelow;
+    this.#lostLog = options.abstainBelow;
     if (this.log.config.voters.length === 0) this.markNotInitialMember();
     this.durable = hard;
     this.#term = hard.term;
@@ -211,7 +211,7 @@ export class Core {
 
   /** Why this replica abstains from elections, if it may have lost votes or acknowledged entries. */
   get abstainReason(): string | undefined {
-    const lost = this.#lost;
+    const lost = this.#lostLog;
     const { last } = this.log;
     if (lost === undefined || !this.rules.mustAbstain(lost, last)) return undefined;
     if (lost.term === Infinity) return 'it waits to be added, and may have been a member before';
@@ -223,15 +223,15 @@ export class Core {
 
   /** Makes this node abstain from elections if its log is empty, because it may be a former member that lost its disk. */
   markNotInitialMember(): void {
-    if (this.log.last.index === 0) this.#lost ??= this.rules.lostBeforeJoining(AFTER_EVERY_LOG);
+    if (this.log.last.index === 0) this.#lostLog ??= this.rules.lostBeforeJoining(AFTER_EVERY_LOG);
   }
 
   /** Records, for the next write, where a leader begins to replicate to this empty log (rule `lostBeforeJoining`). */
   recordJoin(position: LogPosition): void {
-    const lost = this.#lost;
+    const lost = this.#lostLog;
     if (lost === undefined || this.log.last.index > 0) return;
     if (lost.term < Infinity && !this.rules.mustAbstain(position, lost)) return;
-    this.#lost = this.rules.lostBeforeJoining(position);
+    this.#lostLog = this.rules.lostBeforeJoining(position);
     this.#isLossUnsaved = true;
   }
 
@@ -241,9 +241,9 @@ export class Core {
    * @returns false if the loss was already known
    */
   recordLoss({ index, term }: LostLog): boolean {
-    const before = this.#lost ?? { index: 0, term: 0 };
+    const before = this.#lostLog ?? { index: 0, term: 0 };
     if (index <= before.index && term <= before.term) return false;
-    this.#lost = { index: Math.max(index, before.index), term: Math.max(term, before.term) };
+    this.#lostLog = { index: Math.max(index, before.index), term: Math.max(term, before.term) };
     this.#isLossUnsaved = true;
     return true;
   }
@@ -251,7 +251,7 @@ export class Core {
   /** Lets this node vote again once its log is as up to date as the lost one. */
   #clearRestoredLoss(): void {
     if (this.abstainReason !== undefined) return;
-    this.#lost = undefined;
+    this.#lostLog = undefined;
     if (!isVoter(this.log.config, this.id)) return;
     this.#events.push({
       kind: 'logRestored',
@@ -281,12 +281,12 @@ export class Core {
 
   /** The age of the oldest write that is not durable yet, or 0 if there is none. */
   get writeAgeMs(): number {
-    const [oldest] = this.#writing;
-    return oldest === undefined ? 0 : this.#ageMs(oldest);
+    const [oldest] = this.#pendingWrites;
+    return oldest === undefined ? 0 : this.#getWriteAgeMs(oldest);
   }
 
-  #ageMs({ issuedMs: givenMs }: { readonly issuedMs: number }): number {
-    return this.nowMs - Math.max(givenMs, this.#exhaustionReportedMs);
+  #getWriteAgeMs({ issuedMs: issuedMs }: { readonly issuedMs: number }): number {
+    return this.nowMs - Math.max(issuedMs, this.#exhaustionReportedMs);
   }
 
   /** Whether a leader whose write takes this long should step down. */
@@ -307,7 +307,7 @@ export class Core {
 
   /** Sends a message that depends on no write. */
   send(to: NodeId, body: MessageBody, term: Term = this.#term): void {
-    this.#send.push(withHeader(body, this.id, to, term));
+    this.#outgoingMessages.push(withHeader(body, this.id, to, term));
   }
 
   /**
@@ -324,7 +324,7 @@ export class Core {
    * term has changed by then, since replies to an old term are ignored.
    */
   sendWhenDurable(to: NodeId, body: MessageBody, term: Term = this.#term): void {
-    this.#held.hold(withHeader(body, this.id, to, term));
+    this.#heldMessages.hold(withHeader(body, this.id, to, term));
   }
 
   reportOutcome(outcome: RequestOutcome): void {
@@ -353,29 +353,29 @@ export class Core {
     // The log on disk may differ from the log in memory: the entries that match the snapshot may not have been given to the host
     // yet, or the next write may already contain a snapshot that discards the log. In both cases the log on disk must be
     // discarded.
-    const keepsDisk =
+    const keepsLogOnDisk =
       keepLog && this.log.isWriteIssued(position.index + 1) && this.#snapshot?.keepLog !== false;
     this.log.reset(position, config, keepLog, this.#term);
     this.applying = position.index;
-    this.#snapshot = { position, keepLog: keepsDisk };
+    this.#snapshot = { position, keepLog: keepsLogOnDisk };
   }
 
   /** Records that every write up to `seq` is durable. @returns how long the slowest of them took, in milliseconds */
   markPersisted(seq: number): number {
     assert(seq <= this.#seq, 'A write was reported as durable before it was drained');
     this.#persistedSeq = Math.max(this.#persistedSeq, seq);
-    let done = 0;
+    let durableCount = 0;
     let tookMs = 0;
-    for (const written of this.#writing) {
-      if (written.seq > seq) break;
-      this.log.markPersisted(written.mark);
-      this.durable = written.hard;
-      tookMs = Math.max(tookMs, this.#ageMs(written));
-      done += 1;
+    for (const write of this.#pendingWrites) {
+      if (write.seq > seq) break;
+      this.log.markPersisted(write.mark);
+      this.durable = write.hard;
+      tookMs = Math.max(tookMs, this.#getWriteAgeMs(write));
+      durableCount += 1;
     }
-    if (done > 0) this.#writing.splice(0, done);
-    if (this.#writing.length === 0 && this.#snapshot === undefined) this.log.markAllPersisted();
-    this.#release();
+    if (durableCount > 0) this.#pendingWrites.splice(0, durableCount);
+    if (this.#pendingWrites.length === 0 && this.#snapshot === undefined) this.log.markAllPersisted();
+    this.#releaseHeldMessages();
     return tookMs;
   }
 
@@ -388,37 +388,37 @@ export class Core {
   /** Stops this replica from ever voting or acknowledging again, and drops the messages that wait for a write. */
   fail(): void {
     this.failed = true;
-    this.#held.clear();
-    this.#writing = [];
+    this.#heldMessages.clear();
+    this.#pendingWrites = [];
     this.deadlineMs = Infinity;
   }
 
   /** Takes all output since the last call, except {@link toSelf}. Returns undefined if there is none. */
   take(): Output | undefined {
-    if (this.#lost !== undefined) this.#clearRestoredLoss();
+    if (this.#lostLog !== undefined) this.#clearRestoredLoss();
     const write = this.#takeWrite();
-    if (!this.#held.isEmpty) {
-      this.#held.assignWrite(this.#seq, this.rules.canSendReply(this.#seq, this.#persistedSeq));
-      this.#release();
+    if (!this.#heldMessages.isEmpty) {
+      this.#heldMessages.assignWrite(this.#seq, this.rules.canSendReply(this.#seq, this.#persistedSeq));
+      this.#releaseHeldMessages();
     }
     const apply = this.#takeCommitted();
     const isEmpty =
       write === undefined &&
       apply.length === 0 &&
-      this.#send.length === 0 &&
+      this.#outgoingMessages.length === 0 &&
       this.#outcomes.length === 0 &&
       this.#events.length === 0 &&
       this.#snapshotTo.length === 0;
     if (isEmpty) return undefined;
     const output: Output = {
       write,
-      send: this.#send,
+      send: this.#outgoingMessages,
       apply,
       snapshotTo: this.#snapshotTo,
       outcomes: this.#outcomes,
       events: this.#events,
     };
-    this.#send = [];
+    this.#outgoingMessages = [];
     this.#outcomes = [];
     this.#events = [];
     this.#snapshotTo = [];
@@ -429,16 +429,16 @@ export class Core {
     if (this.failed) return undefined;
     const append = this.log.takeUnsaved();
     const snapshot = this.#snapshot;
-    const lost = this.#isLossUnsaved ? this.#lost : undefined;
-    const isSame = append === undefined && snapshot === undefined && lost === undefined;
-    if (isSame && !this.#hardChanged) return undefined;
+    const lost = this.#isLossUnsaved ? this.#lostLog : undefined;
+    const isLogUnchanged = append === undefined && snapshot === undefined && lost === undefined;
+    if (isLogUnchanged && !this.#hardChanged) return undefined;
     this.#seq += 1;
     this.#hardChanged = false;
     this.#isLossUnsaved = false;
     this.#snapshot = undefined;
     const mark = this.log.mark;
     const hard = { term: this.#term, vote: this.#vote, commit: this.log.commit };
-    this.#writing.push({ seq: this.#seq, mark, hard, issuedMs: this.nowMs });
+    this.#pendingWrites.push({ seq: this.#seq, mark, hard, issuedMs: this.nowMs });
     return { seq: this.#seq, mark, snapshot, hard, lost, append };
   }
 
@@ -451,11 +451,11 @@ export class Core {
   }
 
   /** Sends the messages whose writes are durable now. */
-  #release(): void {
-    const mayLeave = (seq: number): boolean => this.rules.canSendReply(seq, this.#persistedSeq);
-    for (const message of this.#held.release(this.#term, mayLeave)) {
+  #releaseHeldMessages(): void {
+    const canSend = (seq: number): boolean => this.rules.canSendReply(seq, this.#persistedSeq);
+    for (const message of this.#heldMessages.release(this.#term, canSend)) {
       if (message.to === this.id) this.toSelf.push(message);
-      else this.#send.push(message);
+      else this.#outgoingMessages.push(message);
     }
   }
 }

@@ -72,7 +72,7 @@ export function makeEntry(fields: {
 }): Entry {
   const { term, index, kind, payload } = fields;
   const encoded = new Uint8Array(ENTRY_HEADER_BYTES + payload.length);
-  write(new DataView(encoded.buffer), encoded, 0, term, index, kind, payload);
+  writeEntry(new DataView(encoded.buffer), encoded, 0, term, index, kind, payload);
   return new Entry(term, index, kind, encoded, 0, encoded.length);
 }
 
@@ -87,14 +87,14 @@ export function makeCommands(term: Term, first: LogIndex, payloads: readonly Uin
   for (const payload of payloads) {
     const index = first + entries.length;
     const end = offset + ENTRY_HEADER_BYTES + payload.length;
-    write(view, bytes, offset, term, index, 'command', payload);
+    writeEntry(view, bytes, offset, term, index, 'command', payload);
     entries.push(new Entry(term, index, 'command', bytes, offset, end));
     offset = end;
   }
   return entries;
 }
 
-function write(
+function writeEntry(
   view: DataView,
   bytes: Uint8Array,
   offset: number,

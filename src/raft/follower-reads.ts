@@ -12,7 +12,7 @@ const REQUESTS_MAX = 64;
 /** The maximum number of waiting reads. The host's own limit is much lower. */
 export const READS_MAX = 1_048_576;
 /** The number of request ids that are reserved for each start of a node. */
-const IDS_PER_RUN = 2 ** 20;
+const IDS_PER_BOOT = 2 ** 20;
 
 interface ReadRequest {
   readonly ids: readonly number[];
@@ -24,7 +24,7 @@ export class FollowerReads {
   /** The requests in flight by their id, oldest first. */
   #requests: InFlight<ReadRequest> = new InFlight();
   /** Reads that are not part of a request yet. */
-  #queued: number[] = [];
+  #queuedReadIds: number[] = [];
   /** The number of waiting reads. */
   waiting = 0;
   /** The leader that gets the requests, and its term. A reply in another term is invalid, even from the same leader. */
@@ -44,7 +44,7 @@ export class FollowerReads {
     this.#leader = leader;
     this.#term = term;
     const capacity = Math.max(0, READS_MAX - this.waiting);
-    for (const id of ids.slice(0, capacity)) this.#queued.push(id);
+    for (const id of ids.slice(0, capacity)) this.#queuedReadIds.push(id);
     this.waiting += Math.min(capacity, ids.length);
     this.#core.reject(ids.slice(capacity), { kind: 'tooManyReads', readsMax: READS_MAX });
   }
@@ -71,21 +71,21 @@ export class FollowerReads {
   /** Sends a request for the new reads, or rejects all reads if the leader has changed. It is called before output is taken. */
   flush(): void {
     this.#checkLeader();
-    if (this.#queued.length === 0 || this.#requests.size >= REQUESTS_MAX) return;
-    this.#nextId ??= this.#core.randomId() * IDS_PER_RUN;
+    if (this.#queuedReadIds.length === 0 || this.#requests.size >= REQUESTS_MAX) return;
+    this.#nextId ??= this.#core.randomId() * IDS_PER_BOOT;
     const id = this.#nextId;
     this.#nextId += 1;
-    this.#requests.set(id, { ids: this.#queued, sentMs: this.#core.nowMs });
-    this.#queued = [];
+    this.#requests.set(id, { ids: this.#queuedReadIds, sentMs: this.#core.nowMs });
+    this.#queuedReadIds = [];
     this.#core.send(this.#leader, { kind: 'readRequest', id });
   }
 
   #checkLeader(): void {
     const { leader, term } = this.#core;
     if (this.waiting === 0 || (leader === this.#leader && term === this.#term)) return;
-    const ids = [...this.#requests].flatMap(([, request]) => request.ids).concat(this.#queued);
+    const ids = [...this.#requests].flatMap(([, request]) => request.ids).concat(this.#queuedReadIds);
     this.#requests = new InFlight();
-    this.#queued = [];
+    this.#queuedReadIds = [];
     this.waiting = 0;
     this.#core.reject(ids, { kind: 'notLeader', leader });
   }

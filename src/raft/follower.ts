@@ -76,8 +76,8 @@ export class Follower implements RoleState {
   }
 
   onTimeout(): void {
-    const since = Math.round(this.#core.nowMs - this.#heardMs);
-    const silentMs = Number.isFinite(since) ? since : undefined;
+    const elapsedMs = Math.round(this.#core.nowMs - this.#heardMs);
+    const silentMs = Number.isFinite(elapsedMs) ? elapsedMs : undefined;
     this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'electionTimeout', silentMs });
   }
 
@@ -161,19 +161,19 @@ export class Follower implements RoleState {
     if (problem !== undefined) return this.#core.drop(message, problem);
     // Committed entries never change (§5.4.3). If the leader has different ones, some node has lost data, so this node stops and
     // keeps its own.
-    const contradiction = this.#findCommittedConflict(entries);
-    if (contradiction !== undefined) return this.#stop(from, contradiction);
+    const conflictingEntry = this.#findCommittedConflict(entries);
+    if (conflictingEntry !== undefined) return this.#stop(from, conflictingEntry);
     this.#core.recordJoin(prev);
     // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3). Entries before
     // our base are committed, so the leader has the same ones (Leader Completeness, §5.4.3).
     const isBehindBase = prev.index < log.base.index;
     if (!isBehindBase && !rules.matchesPrevious(log.term(prev.index), prev.term)) {
       const hint = log.findConflictHint(Math.min(prev.index, log.last.index), prev.term);
-      const own = log.term(prev.index);
+      const ownTerm = log.term(prev.index);
       const why =
-        own === undefined
+        ownTerm === undefined
           ? `entry ${prev.index} is missing, the log ends at ${log.last.index}`
-          : `entry ${prev.index} has term ${own}, the leader's has ${prev.term}`;
+          : `entry ${prev.index} has term ${ownTerm}, the leader's has ${prev.term}`;
       this.#core.event({ kind: 'reject', peer: from, why });
       const reject = { kind: 'appendReject', rejected: prev.index, hint, round } as const;
       // After this reply the leader no longer counts the lost entries as acknowledged, so the loss must be durable first.
@@ -184,13 +184,13 @@ export class Follower implements RoleState {
     const ownLast = log.last.index;
     const configIndex = log.configIndex;
     log.accept(message.term, Math.max(prev.index, log.base.index));
-    this.#merge(isBehindBase ? entries.filter((entry) => entry.index > log.base.index) : entries);
+    this.#mergeEntries(isBehindBase ? entries.filter((entry) => entry.index > log.base.index) : entries);
     if (log.configIndex !== configIndex) this.#reportConfig(from, configIndex);
     // Step 5. The logs are known to match only up to the last entry of this message. Later entries may be from an old leader.
-    const verified = rules.verifiedIndex({ prevIndex: prev.index, entryCount: entries.length, ownLast });
-    this.#commitTo(rules.followerCommit(message.commit, verified, log.last.index));
+    const verifiedIndex = rules.verifiedIndex({ prevIndex: prev.index, entryCount: entries.length, ownLast });
+    this.#commitTo(rules.followerCommit(message.commit, verifiedIndex, log.last.index));
     // The leader counts this copy towards a majority, so the reply waits until the entries are durable.
-    this.#acknowledge(from, Math.max(verified, log.base.index), round);
+    this.#acknowledge(from, Math.max(verifiedIndex, log.base.index), round);
   }
 
   #acknowledge(leader: NodeId, match: LogIndex, round: Round): void {
@@ -206,8 +206,8 @@ export class Follower implements RoleState {
     const core = this.#core;
     const { from, index, round, term } = message;
     this.recordLeaderContact(from, round);
-    const { accTerm, index: verified } = core.log.mark;
-    if (accTerm === term && verified >= index) return core.drop(message, 'it has these entries again');
+    const { accTerm, index: verifiedIndex } = core.log.mark;
+    if (accTerm === term && verifiedIndex >= index) return core.drop(message, 'it has these entries again');
     if (core.recordLoss({ index, term }))
       core.event({
         kind: 'logLoss',
@@ -236,14 +236,15 @@ export class Follower implements RoleState {
     // entries.
     const termMax = log.term(log.commit) ?? Infinity;
     return entries.find(
-      ({ index, term }) => index <= log.commit && (term > termMax || differs(log.term(index), term)),
+      ({ index, term }) =>
+        index <= log.commit && (term > termMax || areTermsDifferent(log.term(index), term)),
     );
   }
 
   #stop(leader: NodeId, { index, term }: Entry): void {
-    const own = this.#core.log.term(index);
-    const here = own === undefined ? 'another one' : `one of term ${own}`;
-    const why = `entry ${index} of term ${term} in the log of n${leader} stands where ${here} is committed here`;
+    const ownTerm = this.#core.log.term(index);
+    const committedEntryText = ownTerm === undefined ? 'another one' : `one of term ${ownTerm}`;
+    const why = `entry ${index} of term ${term} in the log of n${leader} stands where ${committedEntryText} is committed here`;
     this.#core.stopOnDivergence(leader, why);
   }
 
@@ -259,16 +260,16 @@ export class Follower implements RoleState {
     this.#core.event({ kind: 'config', index: configIndex, config, phase, why });
   }
 
-  #merge(entries: readonly Entry[]): void {
+  #mergeEntries(entries: readonly Entry[]): void {
     const { log, rules, term } = this.#core;
     for (const [i, entry] of entries.entries()) {
-      const own = log.term(entry.index);
-      if (own !== undefined && rules.mustTruncate({ term: own, index: entry.index }, entry.term)) {
+      const ownTerm = log.term(entry.index);
+      if (ownTerm !== undefined && rules.mustTruncate({ term: ownTerm, index: entry.index }, entry.term)) {
         const after = entry.index - 1;
-        const why = `entry ${entry.index} has term ${own}, the leader's has ${entry.term}`;
+        const why = `entry ${entry.index} has term ${ownTerm}, the leader's has ${entry.term}`;
         this.#core.event({ kind: 'truncate', after, why });
         log.truncateAfter(after);
-      } else if (own !== undefined) {
+      } else if (ownTerm !== undefined) {
         log.accept(term, entry.index);
         continue;
       }
@@ -290,6 +291,6 @@ export class Follower implements RoleState {
 }
 
 /** Whether two terms are known and differ. */
-function differs(own: Term | undefined, incoming: Term): boolean {
-  return own !== undefined && own !== incoming;
+function areTermsDifferent(ownTerm: Term | undefined, incoming: Term): boolean {
+  return ownTerm !== undefined && ownTerm !== incoming;
 }

@@ -5,14 +5,14 @@
 import type { NodeId, Term } from './entry.ts';
 import type { Message } from './messages.ts';
 
-interface Held {
+interface HeldMessage {
   readonly message: Message;
   /** The write that must be durable first. It is undefined until the next drain assigns it. */
   readonly seq: number | undefined;
 }
 
 export class HeldMessages {
-  #held: Held[] = [];
+  #held: HeldMessage[] = [];
 
   get isEmpty(): boolean {
     return this.#held.length === 0;
@@ -43,8 +43,8 @@ export class HeldMessages {
     const first = this.#held.findIndex((held) => held.seq === undefined);
     if (first === -1) return;
     for (const { message } of this.#held.splice(first)) {
-      const replaced = isDurable ? -1 : this.#indexOfReplaced(message, seq);
-      const [earlier] = replaced === -1 ? [] : this.#held.splice(replaced, 1);
+      const replacedIndex = isDurable ? -1 : this.#indexOfReplaced(message, seq);
+      const [earlier] = replacedIndex === -1 ? [] : this.#held.splice(replacedIndex, 1);
       this.#held.push({
         message: earlier === undefined ? message : mergeMessages(earlier.message, message),
         seq,
@@ -57,16 +57,16 @@ export class HeldMessages {
    * except replies to pre-votes.
    */
   release(term: Term, canSend: (seq: number) => boolean): readonly Message[] {
-    const waiting: Held[] = [];
-    const leaving: Message[] = [];
+    const waiting: HeldMessage[] = [];
+    const releasedMessages: Message[] = [];
     for (const held of this.#held) {
       const { message, seq } = held;
       if (message.term < term && !(message.kind === 'voteReply' && message.pre)) continue;
       if (seq === undefined || !canSend(seq)) waiting.push(held);
-      else leaving.push(message);
+      else releasedMessages.push(message);
     }
     this.#held = waiting;
-    return leaving;
+    return releasedMessages;
   }
 
   clear(): void {
@@ -76,7 +76,7 @@ export class HeldMessages {
   #indexOfReplaced(message: Message, seq: number): number {
     for (let i = this.#held.length - 1; i >= 0 && this.#held[i]?.seq === seq; i--) {
       const earlier = this.#held[i]?.message;
-      if (earlier !== undefined && replaces(message, earlier)) return i;
+      if (earlier !== undefined && canReplace(message, earlier)) return i;
     }
     return -1;
   }
@@ -87,7 +87,7 @@ function hasSameRecipientAndTerm(a: { readonly to: NodeId; readonly term: Term }
 }
 
 /** Whether the later of two messages replaces the earlier one, when both would be sent at the same moment. */
-function replaces(later: Message, earlier: Message): boolean {
+function canReplace(later: Message, earlier: Message): boolean {
   if (earlier.kind !== later.kind || !hasSameRecipientAndTerm(earlier, later)) return false;
   if (earlier.kind === 'voteReply' && later.kind === 'voteReply')
     return earlier.pre === later.pre && earlier.granted === later.granted;

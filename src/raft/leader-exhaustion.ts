@@ -13,7 +13,7 @@ export class ExhaustionTracker {
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   readonly #beganMs: number;
   /** The index of the oldest pending proposal, and the time since which no majority has been able to write it. */
-  #stuck: { readonly index: LogIndex; readonly sinceMs: number } | undefined;
+  #stalledProposal: { readonly index: LogIndex; readonly sinceMs: number } | undefined;
   #othersCanWriteSinceMs = Infinity;
 
   constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>) {
@@ -52,15 +52,16 @@ export class ExhaustionTracker {
   /**
    * Called when a heartbeat is due.
    *
-   * @param oldest the index of the oldest uncommitted proposal, if there is one
+   * @param oldestIndex the index of the oldest uncommitted proposal, if there is one
    * @returns true if no majority has been able to write that proposal for an election timeout, so the waiting proposals should
    * fail
    */
-  checkStalledProposal(oldest: LogIndex | undefined): boolean {
+  checkStalledProposal(oldestIndex: LogIndex | undefined): boolean {
     const { nowMs, config } = this.#core;
-    if (oldest === undefined || !this.lacksWriteQuorum) this.#stuck = undefined;
-    else if (this.#stuck?.index !== oldest) this.#stuck = { index: oldest, sinceMs: nowMs };
-    return this.#stuck !== undefined && nowMs - this.#stuck.sinceMs >= config.electionMs;
+    if (oldestIndex === undefined || !this.lacksWriteQuorum) this.#stalledProposal = undefined;
+    else if (this.#stalledProposal?.index !== oldestIndex)
+      this.#stalledProposal = { index: oldestIndex, sinceMs: nowMs };
+    return this.#stalledProposal !== undefined && nowMs - this.#stalledProposal.sinceMs >= config.electionMs;
   }
 
   #canWrite(voter: NodeId): boolean {

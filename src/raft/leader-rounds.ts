@@ -37,7 +37,7 @@ export class LeaderRounds {
   /** Whether `timeoutNow` was sent to the target of a transfer. No new round begins while this is set. */
   isFrozen = false;
   /** The rounds that no majority has acknowledged yet, oldest first. */
-  #open: { readonly round: Round; readonly sentMs: number }[] = [];
+  #openRounds: { readonly round: Round; readonly sentMs: number }[] = [];
   /** The newest round at the time of the last transfer. No lease is based on this round or an earlier one. */
   #transferRound: Round = 0;
   /** The pending reads, in the order of their rounds. */
@@ -63,7 +63,7 @@ export class LeaderRounds {
    */
   get quorumContactMs(): number {
     const { nowMs, config } = this.#core;
-    const sentMs = (this.#open[0]?.sentMs ?? nowMs) - config.heartbeatMs;
+    const sentMs = (this.#openRounds[0]?.sentMs ?? nowMs) - config.heartbeatMs;
     return Math.max(this.quorumSentMs, sentMs, this.#graceUntilMs);
   }
 
@@ -78,8 +78,8 @@ export class LeaderRounds {
     this.newest += 1;
     stickiness.recordRound(term, this.newest);
     // Without check-quorum, an isolated leader begins rounds forever. Reads do not need the old rounds, and there is no lease.
-    if (!config.checkQuorum && this.#open.length >= ROUNDS_OPEN_MAX) this.#open.shift();
-    this.#open.push({ round: this.newest, sentMs: nowMs });
+    if (!config.checkQuorum && this.#openRounds.length >= ROUNDS_OPEN_MAX) this.#openRounds.shift();
+    this.#openRounds.push({ round: this.newest, sentMs: nowMs });
     for (const progress of this.#progress.values()) this.sendHeartbeat(progress, quiesce);
     // A leader may be a majority by itself.
     this.confirm();
@@ -120,7 +120,7 @@ export class LeaderRounds {
     const validUntilMs = this.leaseUntilMs;
     if (mode === 'index' || nowMs >= validUntilMs) {
       const capacity = Math.max(0, READS_MAX - this.#reads.length);
-      for (const id of ids.slice(0, capacity)) this.#add(0, id);
+      for (const id of ids.slice(0, capacity)) this.#addRead(0, id);
       return this.#core.reject(ids.slice(capacity), { kind: 'tooManyReads', readsMax: READS_MAX });
     }
     const index = this.#readIndex;
@@ -132,7 +132,7 @@ export class LeaderRounds {
     const request = `${from}/${id}`;
     if (this.#requests.size >= REQUESTS_MAX || this.#requests.has(request)) return;
     this.#requests.add(request);
-    this.#add(from, id);
+    this.#addRead(from, id);
   }
 
   /**
@@ -156,56 +156,56 @@ export class LeaderRounds {
 
   /** Drops the open rounds when the cluster quiesces, since followers will not reply to them. */
   dropOpenRounds(): void {
-    this.#open = [];
+    this.#openRounds = [];
   }
 
   /** Begins one round for all new reads. It is called before output is taken. */
   flush(): void {
     const last = this.#reads.at(-1);
     if (last === undefined || last.round <= this.newest || this.isFrozen) return;
-    if (this.#open.length < ROUNDS_OPEN_MAX) this.start();
+    if (this.#openRounds.length < ROUNDS_OPEN_MAX) this.start();
   }
 
   /** Rejects this node's own reads when leadership ends. Followers reject theirs when they notice the change. */
   leave(): void {
-    const own = this.#reads.filter(({ from }) => from === 0).map(({ id }) => id);
-    this.#core.reject(own, { kind: 'lostLeadership', mayCommit: false });
+    const ownReadIds = this.#reads.filter(({ from }) => from === 0).map(({ id }) => id);
+    this.#core.reject(ownReadIds, { kind: 'lostLeadership', mayCommit: false });
     this.#reads = [];
   }
 
   /** Closes the rounds that a majority has acknowledged, renews the lease and completes the confirmed reads. */
   confirm(): void {
     const { rules, quorums, id, nowMs, config } = this.#core;
-    if (this.#open.length === 0 && this.#reads.length === 0) return;
-    const confirmed = rules.confirmedRound(quorums, (voter) =>
+    if (this.#openRounds.length === 0 && this.#reads.length === 0) return;
+    const confirmedRound = rules.confirmedRound(quorums, (voter) =>
       voter === id ? this.newest : getProgress(this.#progress, voter).ackedRound,
     );
-    let done = 0;
-    for (const { round, sentMs } of this.#open) {
-      if (round > confirmed) break;
+    let completedCount = 0;
+    for (const { round, sentMs } of this.#openRounds) {
+      if (round > confirmedRound) break;
       this.quorumSentMs = sentMs;
       if (config.leaseReads && rules.canBaseLeaseOnRound(round, this.#transferRound)) {
         const { electionMs, leaseDrift: drift } = config;
         this.leaseUntilMs = rules.leaseExpiry({ sentMs, answeredMs: nowMs, electionMs, drift });
       }
-      done += 1;
+      completedCount += 1;
     }
-    if (done > 0) this.#open.splice(0, done);
-    this.#completeReads(confirmed);
+    if (completedCount > 0) this.#openRounds.splice(0, completedCount);
+    this.#completeReads(confirmedRound);
   }
 
-  #completeReads(confirmed: Round): void {
-    let done = 0;
+  #completeReads(confirmedRound: Round): void {
+    let completedCount = 0;
     for (const { from, id, index, round } of this.#reads) {
-      if (round > confirmed) break;
-      done += 1;
+      if (round > confirmedRound) break;
+      completedCount += 1;
       if (from === 0) this.#core.reportOutcome({ id, ok: true, kind: 'readable', index });
       else {
         this.#requests.delete(`${from}/${id}`);
         this.#core.send(from, { kind: 'readReply', id, index });
       }
     }
-    if (done > 0) this.#reads.splice(0, done);
+    if (completedCount > 0) this.#reads.splice(0, completedCount);
   }
 
   get #readIndex(): LogIndex {
@@ -213,7 +213,7 @@ export class LeaderRounds {
     return rules.readIndex(log.commit, this.noop);
   }
 
-  #add(from: NodeId, id: number): void {
+  #addRead(from: NodeId, id: number): void {
     const round = this.#core.rules.readRound(this.newest, from === 0 ? 'leader' : 'follower');
     this.#reads.push({ from, id, index: this.#readIndex, round });
   }

@@ -13,7 +13,7 @@ import { listMembers, listSuccessors } from './membership.ts';
 import { type Progress, getProgress } from './progress.ts';
 
 /** After it has stepped down, the old leader waits this many election timeouts for a message from the next leader. */
-const WAIT_ELECTIONS = 2;
+const WAIT_ELECTION_TIMEOUTS = 2;
 
 export class LeaderTransfer {
   readonly #core: Core;
@@ -106,8 +106,8 @@ export class LeaderTransfer {
   /** Returns the other voter with the highest match index, preferably one that is reachable and can write, or 0. */
   #chooseSuccessor(): NodeId {
     const { log, id, nowMs, config } = this.#core;
-    const isHealthy = (one: Progress): boolean =>
-      !one.isExhausted && one.isRecentlyActive(nowMs, config.electionMs);
+    const isHealthy = (candidate: Progress): boolean =>
+      !candidate.isExhausted && candidate.isRecentlyActive(nowMs, config.electionMs);
     let best: Progress | undefined;
     for (const voter of listSuccessors(log.config, id)) {
       const progress = getProgress(this.#progress, voter);
@@ -121,7 +121,7 @@ export class LeaderTransfer {
 }
 
 /** Ends the request for a transfer once its outcome is known. */
-export function settleTransfer(
+export function reportTransferOutcome(
   core: Core,
   pendingTransfer: NonNullable<Core['pendingTransfer']>,
   role: Role,
@@ -129,7 +129,8 @@ export function settleTransfer(
   if (role === 'leader' && pendingTransfer.steppedDownMs === undefined) return;
   const { id, to } = pendingTransfer;
   pendingTransfer.steppedDownMs ??= core.nowMs;
-  const isLate = core.nowMs - pendingTransfer.steppedDownMs >= WAIT_ELECTIONS * core.config.electionMs;
+  const isLate =
+    core.nowMs - pendingTransfer.steppedDownMs >= WAIT_ELECTION_TIMEOUTS * core.config.electionMs;
   if (core.leader === to) {
     core.pendingTransfer = undefined;
     return core.reportOutcome({ id, ok: true, kind: 'transferred', leader: to });

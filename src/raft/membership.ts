@@ -3,7 +3,7 @@
  * goes through a joint configuration, in which majorities of both the old and the new voters must agree. This file has only pure
  * functions. The leader and the rules decide when a change is allowed.
  */
-import { decodeUtf8, utf8 } from '../lib/bytes.ts';
+import { decodeUtf8, encodeUtf8 } from '../lib/bytes.ts';
 import {
   type Validator,
   tryValidate,
@@ -114,14 +114,14 @@ export function applyMemberChanges(
   const promoting = new Set(config.promoting);
   const addresses = new Map(config.addresses);
   const since = new Map(config.since);
-  const named = new Set<NodeId>();
+  const changedNodes = new Set<NodeId>();
   if (changes.length === 0) return { ok: false, problem: 'empty_change', node: 0 };
   for (const change of changes) {
     const { node } = change;
     const isMember = voters.has(node) || learners.has(node);
     // A node removed and added in one step may have lost its data, and would still count among the old voters.
-    if (named.has(node)) return { ok: false, problem: 'named_twice', node };
-    named.add(node);
+    if (changedNodes.has(node)) return { ok: false, problem: 'named_twice', node };
+    changedNodes.add(node);
     const isNew = isAddition(change);
     if (isNew && isMember) return { ok: false, problem: 'already_member', node };
     if (!isNew && !isMember) return { ok: false, problem: 'not_member', node };
@@ -143,10 +143,10 @@ export function applyMemberChanges(
     if (voters.size === 0) return { ok: false, problem: 'cannot_remove_last_server', node };
     if (voters.size + learners.size > MEMBERS_MAX) return { ok: false, problem: 'too_many_members', node };
   }
-  const isSame = voters.size === config.voters.length && config.voters.every((id) => voters.has(id));
+  const hasSameVoters = voters.size === config.voters.length && config.voters.every((id) => voters.has(id));
   const next: Config = {
     voters: sortIds(voters),
-    outgoing: isSame ? [] : config.voters,
+    outgoing: hasSameVoters ? [] : config.voters,
     learners: sortIds(learners),
     promoting: sortIds(promoting),
     addresses,
@@ -184,7 +184,7 @@ function formatNodeIds(ids: readonly NodeId[]): string {
 
 /** Encodes the payload of a config entry. It is JSON, so that people can read it in the log. */
 export function encodeConfig(config: Config): Uint8Array {
-  return utf8(JSON.stringify(toPlainConfig(config)));
+  return encodeUtf8(JSON.stringify(toPlainConfig(config)));
 }
 
 /** The inverse of {@link encodeConfig}. @returns undefined for an invalid payload */
@@ -196,8 +196,8 @@ const IDS: Validator<readonly NodeId[]> = mapValidator(expectList(expectNatural(
   ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined,
 );
 
-function nodeMap<T>(shape: Validator<T>): Validator<ReadonlyMap<NodeId, T>> {
-  return mapValidator(expectList(expectPair(expectNatural(1), shape)), (pairs) => new Map(pairs));
+function expectNodeMap<T>(validator: Validator<T>): Validator<ReadonlyMap<NodeId, T>> {
+  return mapValidator(expectList(expectPair(expectNatural(1), validator)), (pairs) => new Map(pairs));
 }
 
 /** Validates and reads the result of {@link toPlainConfig}. */
@@ -210,8 +210,8 @@ export const CONFIG: Validator<Config> = mapValidator(
     // This field is ignored. An old log may have configurations from before its last witness was removed
     // (cluster/witness-check.ts).
     witnesses: allowMissing(IDS),
-    addresses: nodeMap(expectText(ADDRESS)),
-    since: nodeMap(expectNatural(1)),
+    addresses: expectNodeMap(expectText(ADDRESS)),
+    since: expectNodeMap(expectNatural(1)),
   }),
   ({ voters, outgoing, learners, promoting, addresses, since }) => {
     const config = { voters, outgoing, learners, promoting, addresses, since };
@@ -234,11 +234,11 @@ function sortIds(ids: Iterable<NodeId>): readonly NodeId[] {
 }
 
 /** Returns the voters other than this node, which may succeed it as leader. */
-export function listSuccessors({ voters }: Config, own: NodeId): readonly NodeId[] {
-  return voters.filter((id) => id !== own);
+export function listSuccessors({ voters }: Config, ownId: NodeId): readonly NodeId[] {
+  return voters.filter((id) => id !== ownId);
 }
 
 /** Whether there is another voter, which has the entries that this node has acknowledged. */
-export function hasOtherVoters(config: Config, own: NodeId): boolean {
-  return [...config.voters, ...config.outgoing].some((id) => id !== own);
+export function hasOtherVoters(config: Config, ownId: NodeId): boolean {
+  return [...config.voters, ...config.outgoing].some((id) => id !== ownId);
 }

@@ -14,7 +14,7 @@ export class Quiescence {
   readonly #core: Core;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   /** Since `round` began, the whole log, up to `last`, has been committed and on every member. */
-  #idle: { readonly last: LogIndex; readonly round: Round; readonly sinceMs: number } | undefined;
+  #idlePeriod: { readonly last: LogIndex; readonly round: Round; readonly sinceMs: number } | undefined;
 
   constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>) {
     this.#core = core;
@@ -23,7 +23,7 @@ export class Quiescence {
 
   /** Restarts the idle timer, because there is work. */
   postpone(): void {
-    this.#idle = undefined;
+    this.#idlePeriod = undefined;
   }
 
   /** Returns whether the cluster may quiesce after `nextRound`. It is called before the heartbeat that begins that round. */
@@ -31,13 +31,13 @@ export class Quiescence {
     const { config, log, nowMs } = this.#core;
     if (config.quiesceAfterMs === 0 || config.leaseReads) return false;
     const { last } = log;
-    if (!this.#isCaughtUp(last.index)) this.#idle = undefined;
-    else if (this.#idle?.last !== last.index)
-      this.#idle = { last: last.index, round: nextRound, sinceMs: nowMs };
-    const idle = this.#idle;
-    if (idle === undefined || nowMs - idle.sinceMs < config.quiesceAfterMs) return false;
+    if (!this.#isCaughtUp(last.index)) this.#idlePeriod = undefined;
+    else if (this.#idlePeriod?.last !== last.index)
+      this.#idlePeriod = { last: last.index, round: nextRound, sinceMs: nowMs };
+    const idlePeriod = this.#idlePeriod;
+    if (idlePeriod === undefined || nowMs - idlePeriod.sinceMs < config.quiesceAfterMs) return false;
     // Heartbeats carry the commit index, so a follower that has replied to one since then knows that the whole log is committed.
-    for (const progress of this.#progress.values()) if (progress.ackedRound < idle.round) return false;
+    for (const progress of this.#progress.values()) if (progress.ackedRound < idlePeriod.round) return false;
     return true;
   }
 

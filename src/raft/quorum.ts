@@ -12,18 +12,18 @@ export function majority(voterCount: number): number {
  * Returns the largest value that a majority of every group has reached (Raft §5.3, §5.4.2, §6). For match indexes, this is the
  * index that a quorum stores. For heartbeat rounds, it is the round that a quorum has acknowledged.
  *
- * @param reached returns the highest value of a voter
+ * @param getValue returns the highest value of a voter
  */
-export function computeQuorumValue(quorums: Quorums, reached: (voter: NodeId) => number): number {
+export function computeQuorumValue(quorums: Quorums, getValue: (voter: NodeId) => number): number {
   assert(quorums.length > 0, 'A quorum needs voters');
-  let least = Infinity;
+  let quorumValue = Infinity;
   for (const voters of quorums) {
     assert(voters.length > 0, 'A quorum needs voters');
     // oxlint-disable-next-line no-array-sort -- the array is this call's own
-    const values = voters.map(reached).sort((a, b) => b - a);
-    least = Math.min(least, at(values, majority(voters.length) - 1));
+    const values = voters.map(getValue).sort((a, b) => b - a);
+    quorumValue = Math.min(quorumValue, at(values, majority(voters.length) - 1));
   }
-  return least;
+  return quorumValue;
 }
 
 /** Whether `includes` holds for a majority of every group. */

@@ -15,7 +15,7 @@
  */
 import { assert, at } from '../lib/assert.ts';
 import { fnv64 } from '../lib/fnv64.ts';
-import { utf8, writeUint64 } from '../lib/bytes.ts';
+import { encodeUtf8, writeUint64 } from '../lib/bytes.ts';
 
 export const PAGE_BYTES = 4096;
 export const PAGE_HEADER_BYTES = 16;
@@ -84,7 +84,7 @@ function* writeBuckets(
       count = 0;
       bytes = 0;
     }
-    all.add({ key: utf8(name), value: encodePageNumber(tree.finish(), 16) });
+    all.add({ key: encodeUtf8(name), value: encodePageNumber(tree.finish(), 16) });
   }
   return all.finish();
 }

@@ -2,7 +2,7 @@
  * Reads bbolt files (bolt-file.ts describes the format) from untrusted sources: any page size is accepted, and a file may be
  * damaged.
  */
-import { equalBytes, readUint64, utf8 } from '../lib/bytes.ts';
+import { equalBytes, readUint64, encodeUtf8 } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { fnv64 } from '../lib/fnv64.ts';
 import {
@@ -83,7 +83,7 @@ export class BoltReader {
   }
 
   #findBucket(bucket: string): LocatedKeyValue | undefined {
-    const name = utf8(bucket);
+    const name = encodeUtf8(bucket);
     this.#pagesLeft = this.#meta.pageCount;
     return [...this.#walkInOrder(this.#readPage(this.#meta.root))].find(({ key }) => equalBytes(key, name));
   }

@@ -4,7 +4,7 @@
  *
  *   {"format":3,…,"crc32":"1a2b3c4d"}
  */
-import { latin1, decodeUtf8, utf8 } from '../lib/bytes.ts';
+import { toLatin1, decodeUtf8, encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
 import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
@@ -24,8 +24,8 @@ export function writeSealedJson(
   fields: Readonly<Record<string, unknown>>,
 ): void {
   const open = JSON.stringify({ format: SEALED_FORMAT, ...fields }).slice(0, -1);
-  const seal = `,"crc32":"${hex32(crc32(utf8(open)))}"}\n`;
-  replaceFile(fs, directory, name, [utf8(open), utf8(seal)]);
+  const seal = `,"crc32":"${hex32(crc32(encodeUtf8(open)))}"}\n`;
+  replaceFile(fs, directory, name, [encodeUtf8(open), encodeUtf8(seal)]);
 }
 
 /**
@@ -36,7 +36,7 @@ export function writeSealedJson(
 export function readSealedJson<T>(fs: FileSystem, path: string, shape: Validator<T>): T {
   const bytes = readFile(fs, path);
   const end = bytes.length - SEAL_CHARACTERS;
-  const [, expected] = SEAL.exec(latin1(bytes.subarray(Math.max(0, end)))) ?? [];
+  const [, expected] = SEAL.exec(toLatin1(bytes.subarray(Math.max(0, end)))) ?? [];
   // The checksum is verified first, because the fields of a damaged file cannot be trusted.
   if (expected !== undefined) {
     const actual = hex32(crc32(bytes.subarray(0, end)));

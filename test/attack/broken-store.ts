@@ -1,5 +1,5 @@
 /** A deliberately broken store, which proves that the attacks can detect the bugs that they look for. */
-import { decodeUtf8, utf8 } from '../../src/lib/bytes.ts';
+import { decodeUtf8, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readFile } from '../../src/storage/files.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
@@ -16,13 +16,13 @@ function read(fs: FileSystem): string {
 /** Overwrites a file in place, never syncs, and acknowledges the write even if it failed. */
 export const BROKEN_SCENARIO: Scenario = {
   name: 'careless',
-  setUp: (fs) => fs.poke(PATH, utf8('old')),
+  setUp: (fs) => fs.poke(PATH, encodeUtf8('old')),
   recover: read,
   run: (fs, story) => {
     story.addCandidate('new');
     try {
       const file = fs.open(PATH, 'readWrite');
-      file.write(utf8('new'), 0);
+      file.write(encodeUtf8('new'), 0);
       file.close();
     } catch {
       // The error is ignored on purpose.

@@ -1,5 +1,5 @@
 /** Files of about 4 KiB, one of each kind that the storage writes, for {@link attackByFlips}. */
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { PeerStore } from '../../src/node/peer-store.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
@@ -40,7 +40,7 @@ function createLogTarget(isFinished: boolean): FlipTarget {
   const put = (bytes: number): void => {
     const text = `${texts.length}`.padEnd(bytes, 'r');
     texts.push(text);
-    wal.append(1, 0, [utf8(text)]);
+    wal.append(1, 0, [encodeUtf8(text)]);
   };
   while (wal.bytes < SIZE - 300) {
     put(10 + ((texts.length * 37) % 150));

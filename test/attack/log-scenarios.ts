@@ -1,5 +1,5 @@
 /** Scenarios for the write-ahead log. The compared contents are the texts of its records. */
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
@@ -56,7 +56,7 @@ class LogDriver {
   put(text: string): void {
     this.#records = [...this.#records, { segment: this.#wal.segment, text }];
     this.#offer();
-    this.#oracle.runWithRetries(() => this.#wal.append(1, 0, [utf8(text)]));
+    this.#oracle.runWithRetries(() => this.#wal.append(1, 0, [encodeUtf8(text)]));
   }
 
   sync(): void {
@@ -111,10 +111,10 @@ function writeSegments(fs: CrashFileSystem, count: number): void {
   makeDirectory(fs);
   const { wal } = open(fs);
   for (let i = 1; i < count; i++) {
-    wal.append(1, 0, [utf8(`${i}`)]);
+    wal.append(1, 0, [encodeUtf8(`${i}`)]);
     wal.roll();
   }
-  wal.append(1, 0, [utf8(`${count}`)]);
+  wal.append(1, 0, [encodeUtf8(`${count}`)]);
   wal.close();
 }
 
@@ -125,7 +125,7 @@ function writeTornLog(fs: CrashFileSystem): void {
   const whole = fs.peek(path);
   const longer = new Uint8Array(whole.length + 700);
   longer.set(whole);
-  longer.set(utf8('half a record'), whole.length + 300);
+  longer.set(encodeUtf8('half a record'), whole.length + 300);
   fs.poke(path, longer);
 }
 

@@ -2,7 +2,7 @@
  * Scenarios for a single-node cluster, which test the log, state machine and checkpoints together by comparing its key-values.
  */
 import { createPut } from '../../src/kv/operation.ts';
-import { latin1 } from '../../src/lib/bytes.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import type { NodeEnv } from '../../src/node/env.ts';
@@ -92,7 +92,7 @@ class SingleNode {
     if (reply?.kind === 'error') throw new OxideError(reply.code, reply.message);
     const rows = extractKeyValues(reply);
     if (rows === undefined) throw new Violation(`a scan is answered with ${reply?.kind}`);
-    return new Map(rows.map(({ key, value }) => [key, latin1(value)]));
+    return new Map(rows.map(({ key, value }) => [key, toLatin1(value)]));
   }
 
   stop(): void {

@@ -19,7 +19,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/index.ts';
-import { latin1 } from '../../src/lib/bytes.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
 import { run } from '../../src/cli/main.ts';
 import { openOutput } from '../../src/cli/output-file.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
@@ -48,7 +48,7 @@ async function cli(words: readonly string[], stdin = ''): Promise<CommandResult>
 
 async function scanKeyValues(prefix: string): Promise<readonly (readonly [string, string])[]> {
   const list = await client.scan(prefix, { limit: 10_000 });
-  return list.map(({ key, value }) => [latin1(key), latin1(value)] as const);
+  return list.map(({ key, value }) => [toLatin1(key), toLatin1(value)] as const);
 }
 
 /** Returns the remaining time to live of each key in an export. */

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
 import { type KeyValue, type Txn, compareLockToken } from '../../src/kv/operation.ts';
-import { utf8, fromLatin1 } from '../../src/lib/bytes.ts';
+import { encodeUtf8, fromLatin1 } from '../../src/lib/bytes.ts';
 import { FAKE_CLOCK, FakePort, fakeTimers, openSession, advanceTime } from './support.ts';
 
 fakeTimers();
@@ -108,7 +108,7 @@ test('recognizes a lock that was acquired by an attempt whose response was lost'
 test('waits for a lock that another client holds without polling', async () => {
   const holder = await Holder.begun();
   const { port } = holder;
-  const value = utf8('another');
+  const value = encodeUtf8('another');
   const row = { key: 'job', createRevision: 3, modRevision: 3, version: 1, lease: 1n, value };
   await holder.respond(7, [row]);
   const count = port.frames.length;

@@ -1,7 +1,7 @@
 /** Tests that a scan returns all keys, however many there are, and requests no more than it needs. */
 import { expect, test } from 'vitest';
 import { PagedScan, readPages } from '../../src/client/scan.ts';
-import { latin1 } from '../../src/lib/bytes.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { PageQuery, Query, QueryResult } from '../../src/kv/operation.ts';
 
@@ -27,7 +27,7 @@ class TwoKeysPerPageStore {
 test('continues after each page, at the revision of the first page', async () => {
   const store = new TwoKeysPerPageStore();
   const keys: string[] = [];
-  for await (const { key } of store.scan()) keys.push(latin1(key));
+  for await (const { key } of store.scan()) keys.push(toLatin1(key));
   expect(keys).toEqual(['k0', 'k1', 'k2', 'k3', 'k4', 'k5', 'k6', 'k7', 'k8', 'k9']);
   expect(store.asked.map(({ range, revision }) => [range.start, range.end, revision])).toEqual([
     ['k', 'l', 0],
@@ -50,13 +50,13 @@ test('starts after a key, whether or not that key exists, and stays within the p
     ['z', undefined],
   ] as const) {
     const [row] = await store.scan(1, after);
-    expect(row && latin1(row.key)).toBe(first);
+    expect(row && toLatin1(row.key)).toBe(first);
   }
 });
 
 test('fetches no more pages than the iteration consumes', async () => {
   const store = new TwoKeysPerPageStore();
-  for await (const { key } of store.scan()) if (latin1(key) === 'k2') break;
+  for await (const { key } of store.scan()) if (toLatin1(key) === 'k2') break;
   expect(store.asked).toHaveLength(2);
 });
 

@@ -7,7 +7,7 @@ import { GrpcConnection } from '../../src/client/grpc-connection.ts';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import { makeLongWhere } from '../support/long.ts';
@@ -129,7 +129,7 @@ describe.each(listTransports(() => running))('a client over %s', (_link, open) =
     await Promise.all(names.map((name) => client.set(name, name)));
     const inOrder = names
       .filter((name) => name.startsWith('p/'))
-      .toSorted((a, b) => Buffer.compare(utf8(a), utf8(b)));
+      .toSorted((a, b) => Buffer.compare(encodeUtf8(a), encodeUtf8(b)));
     const rows = await client.scan('p/');
     expect(rows.map((row) => Buffer.from(row.key).toString())).toEqual(inOrder);
     expect(rows.map((row) => Buffer.from(row.value).toString())).toEqual(inOrder);

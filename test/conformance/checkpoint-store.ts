@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -88,7 +88,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         const random = new Random('meanwhile');
         const steps = store.begin({ index: 6, term: 1 }, ['six']);
         // Continue the current revision, and then write both existing and new keys.
-        writer.put('later', utf8('x'));
+        writer.put('later', encodeUtf8('x'));
         writeRandomVersions(writer, random, 100);
         for (let isDone = false; !isDone; isDone = steps.advance()) writeRandomVersions(writer, random, 3);
         expect(store.engine.get('later', NOW)?.value).toBe('x');

@@ -1,7 +1,7 @@
 /** The conformance suite for {@link FileSystem}. The tests of each implementation call it. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 
@@ -21,7 +21,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     const at = (path: string): string => `${subject.root}/${path}`;
     const put = (path: string, text: string): void => {
       const file = fs.open(at(path), 'create');
-      file.write(utf8(text), 0);
+      file.write(encodeUtf8(text), 0);
       file.close();
     };
     const text = (path: string): string => {
@@ -64,20 +64,20 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
 
     test('write() writes at any offset, and a gap reads as zeros', () => {
       const file = fs.open(at('a'), 'create');
-      file.write(utf8('tail'), 6);
-      file.write(utf8('ab'), 1);
+      file.write(encodeUtf8('tail'), 6);
+      file.write(encodeUtf8('ab'), 1);
       file.write(new Uint8Array(0), 100);
       expect(file.size()).toBe(10);
-      expect([...file.read(0, 10)]).toEqual([0, 97, 98, 0, 0, 0, ...utf8('tail')]);
+      expect([...file.read(0, 10)]).toEqual([0, 97, 98, 0, 0, 0, ...encodeUtf8('tail')]);
       file.close();
     });
 
     test('write() copies the bytes, so the caller may reuse its buffer', () => {
       const file = fs.open(at('a'), 'create');
-      const buffer = utf8('abc');
+      const buffer = encodeUtf8('abc');
       file.write(buffer, 0);
       buffer.fill(0);
-      expect([...file.read(0, 3)]).toEqual([...utf8('abc')]);
+      expect([...file.read(0, 3)]).toEqual([...encodeUtf8('abc')]);
       file.close();
     });
 
@@ -94,7 +94,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     test('a file opened for reading rejects writes', () => {
       put('a', 'hello');
       const file = fs.open(at('a'), 'read');
-      expect(() => file.write(utf8('x'), 0)).toThrow(StorageError);
+      expect(() => file.write(encodeUtf8('x'), 0)).toThrow(StorageError);
       expect(() => file.truncate(0)).toThrow(StorageError);
       file.sync();
       file.close();
@@ -106,7 +106,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       const file = fs.open(at('a'), 'readWrite');
       file.truncate(2);
       file.truncate(4);
-      expect([...file.read(0, 10)]).toEqual([...utf8('he'), 0, 0]);
+      expect([...file.read(0, 10)]).toEqual([...encodeUtf8('he'), 0, 0]);
       file.sync();
       file.close();
     });
@@ -115,7 +115,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       const file = fs.open(at('a'), 'create');
       file.close();
       file.close();
-      expect(() => file.write(utf8('x'), 0)).toThrow(/the file is closed/);
+      expect(() => file.write(encodeUtf8('x'), 0)).toThrow(/the file is closed/);
       expect(() => file.read(0, 1)).toThrow(/the file is closed/);
       expect(() => file.size()).toThrow(/the file is closed/);
       expect(() => file.truncate(0)).toThrow(/the file is closed/);

@@ -1,7 +1,7 @@
 /** The conformance suite for {@link Transport}. The tests of each implementation call it with nodes 1 and 2 on a healthy link. */
 import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Envelope, Transport } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
@@ -122,13 +122,13 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
     });
 
     test('is not affected by changes to its arguments after send() returns', async () => {
-      const command = utf8('before');
+      const command = encodeUtf8('before');
       const envelopes: Envelope[] = [{ kind: 'forward', id: 1, request: { kind: 'write', command } }];
       rig.transport(1).send(2, envelopes);
-      command.set(utf8('after!'));
+      command.set(encodeUtf8('after!'));
       envelopes.push(createNumberedEnvelope(2));
       await eventually(() => expect(numbers(2)).toHaveLength(1));
-      expect(rig.received(2)[0]?.envelope).toMatchObject({ request: { command: utf8('before') } });
+      expect(rig.received(2)[0]?.envelope).toMatchObject({ request: { command: encodeUtf8('before') } });
     });
 
     test('silently drops envelopes that it cannot deliver', async () => {

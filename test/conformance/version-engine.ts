@@ -1,7 +1,7 @@
 /** The conformance suite for {@link VersionEngine}. The tests of each implementation call it. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
-import { fromLatin1, latin1, textToLatin1, utf8 } from '../../src/lib/bytes.ts';
+import { fromLatin1, toLatin1, textToLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
@@ -83,7 +83,7 @@ export function versionEngineConformance(
     };
     const put = (key: string, text = key): Version => {
       writer.next();
-      return writer.put(key, utf8(text));
+      return writer.put(key, encodeUtf8(text));
     };
     const remove = (key: string): Version => {
       writer.next();
@@ -102,14 +102,14 @@ export function versionEngineConformance(
 
     test('get() returns the newest version at or below a revision with every field, even a tombstone', () => {
       writer.next(4);
-      writer.put('other', utf8('x'));
-      const first = writer.put('a', utf8('1'), -(2n ** 63n));
+      writer.put('other', encodeUtf8('x'));
+      const first = writer.put('a', encodeUtf8('1'), -(2n ** 63n));
       writer.next(3);
       const second = writer.put('a', NONE, 2n ** 63n - 1n);
       writer.next(2);
       const gone = writer.delete('a');
       writer.next(NOW - writer.revision);
-      const last = writer.put('a', utf8('again'));
+      const last = writer.put('a', encodeUtf8('again'));
       expect([first.sub, second.created, second.version, last.created]).toEqual([1, 4, 2, NOW]);
       const seen: readonly (readonly [number, Version | undefined])[] = [
         [0, undefined],
@@ -207,7 +207,7 @@ export function versionEngineConformance(
       writer.put(longKey, large.subarray(5, 100_000));
       checkBeforeAndAfterFlush(() => {
         expect(engine.get('empty', NOW)?.value.length).toBe(0);
-        expect(engine.get('large', NOW)?.value === latin1(large)).toBe(true);
+        expect(engine.get('large', NOW)?.value === toLatin1(large)).toBe(true);
         expect(engine.get(longKey, NOW)?.value.length).toBe(99_995);
         expect(keys(engine.scan(ALL_KEYS, NOW))).toEqual(['empty', 'large', longKey]);
       });
@@ -222,7 +222,7 @@ export function versionEngineConformance(
         for (let i = 0; i < count; i++) {
           writer.next();
           if (random.chance(0.3)) writer.delete(key());
-          else writer.put(key(), utf8(String(writer.revision)));
+          else writer.put(key(), encodeUtf8(String(writer.revision)));
         }
       };
       write(1000);
@@ -264,11 +264,11 @@ export function versionEngineConformance(
           const key = `${writer.revision}/${random.int(0, 9)}/${i}`;
           writer.put(
             random.chance(0.5) ? key : `k${(i * 7919) % 499}-${writer.revision}`,
-            utf8('x'.repeat(i % 90)),
+            encodeUtf8('x'.repeat(i % 90)),
           );
           writer.next();
           writer.delete(`k${(i * 7919) % 499}-${writer.revision - 1}`);
-          writer.put(`often ${i % 7}`, utf8(String(i)));
+          writer.put(`often ${i % 7}`, encodeUtf8(String(i)));
         }
       };
       write(1500);
@@ -343,7 +343,7 @@ export function versionEngineConformance(
         writer.next();
         const key = String(random.int(0, 100));
         if (random.chance(0.4)) writer.delete(key);
-        else writer.put(key, utf8(String(i)));
+        else writer.put(key, encodeUtf8(String(i)));
       }
       for (const revision of [700, 300, 701, 999, 1000, 1000]) {
         engine.compact(revision);

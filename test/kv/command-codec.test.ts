@@ -3,7 +3,7 @@ import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
 import { ANY_SESSION, decodeCommand, encodeCommand, tagCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
-import { concatBytes, equalBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
+import { concatBytes, equalBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { scaleIterations } from '../support/iterations.ts';
@@ -17,7 +17,7 @@ const LARGE_SESSION = {
 };
 
 function createCommands(key: string, bytes: Uint8Array): Command[] {
-  const value = latin1(bytes);
+  const value = toLatin1(bytes);
   const plain: Command[] = [
     createLogCommand(createPut(key, value)),
     createLogCommand(createDelete(key)),
@@ -35,7 +35,7 @@ const COMMANDS: readonly Command[] = [
   { kind: 'openSession', id: undefined },
   { kind: 'openSession', id: 2 ** 52 + 1 },
   ...HOSTILE_KEYS.flatMap((key, i) =>
-    createCommands(key, HOSTILE_BYTES.at(HOSTILE_BYTES.length - 1 - i) ?? utf8('')),
+    createCommands(key, HOSTILE_BYTES.at(HOSTILE_BYTES.length - 1 - i) ?? encodeUtf8('')),
   ),
   ...createCommands('k'.repeat(65_536), new Uint8Array(3_000).fill(0xa5)),
 ];
@@ -57,7 +57,7 @@ describe('encodeCommand(), decodeCommand()', () => {
 
   it('round-trip a command in the middle of a larger buffer', () => {
     for (const command of COMMANDS) {
-      const whole = concatBytes([utf8('before'), encodeCommand(command), utf8('after')]);
+      const whole = concatBytes([encodeUtf8('before'), encodeCommand(command), encodeUtf8('after')]);
       expect(decodeCommand(whole.subarray(6, whole.length - 5))).toEqual(command);
     }
   });
@@ -78,7 +78,7 @@ describe('encodeCommand(), decodeCommand()', () => {
       const { session = SESSION, operation } = command;
       const encoded = encodeCommand(createLogCommand(operation, ANY_SESSION));
       tagCommand(encoded, session);
-      const whole = concatBytes([utf8('before'), encoded, utf8('after')]);
+      const whole = concatBytes([encodeUtf8('before'), encoded, encodeUtf8('after')]);
       expect(decodeCommand(whole, 6, whole.length - 5)).toEqual(createLogCommand(operation, session));
     }
   });

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
 import { describeCommand } from '../../src/kv/describe.ts';
-import { latin1, textToLatin1, utf8 } from '../../src/lib/bytes.ts';
+import { toLatin1, textToLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { HOSTILE_BYTES, HOSTILE_KEYS } from './hostile.ts';
 
 function encodeAndDescribe(command: Command): string {
@@ -38,11 +38,11 @@ describe('describeCommand()', () => {
   it('stays within 24 characters for any bytes', () => {
     const long = [
       ...HOSTILE_BYTES,
-      utf8('🦀'.repeat(50)),
+      encodeUtf8('🦀'.repeat(50)),
       new Uint8Array(500).fill(0xf0),
-      utf8('a'.repeat(100_000)),
+      encodeUtf8('a'.repeat(100_000)),
     ];
-    for (const value of long.map(latin1)) {
+    for (const value of long.map(toLatin1)) {
       for (const key of [...HOSTILE_KEYS, value.slice(0, 65_536)]) {
         for (const command of [
           createLogCommand(createPut(key, value)),
@@ -56,6 +56,6 @@ describe('describeCommand()', () => {
   });
 
   it('returns `unreadable` for invalid bytes', () => {
-    expect(describeCommand(utf8('nonsense'))).toBe('unreadable');
+    expect(describeCommand(encodeUtf8('nonsense'))).toBe('unreadable');
   });
 });

@@ -22,7 +22,7 @@ import {
   isPlainPut,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { concatBytes, equalBytes, utf8 } from '../../src/lib/bytes.ts';
+import { concatBytes, equalBytes, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../src/lib/errors.ts';
 import { createSingleKeyRange, getSingleKey } from '../../src/lib/key-range.ts';
 import { type Codec, createCodec } from '../../src/lib/codec/schema.ts';
@@ -127,7 +127,14 @@ describe('the codecs of operations, queries and results', () => {
       success: [{ ...PUT, prevKv: true, ignoreLease: true }],
       failure: [{ kind: 'deleteRange', range, prevKv: true }],
     };
-    const row = { key: 'k', createRevision: 1, modRevision: 2, version: 3, lease: 4n, value: utf8('v') };
+    const row = {
+      key: 'k',
+      createRevision: 1,
+      modRevision: 2,
+      version: 3,
+      lease: 4n,
+      value: encodeUtf8('v'),
+    };
     const result: OperationResult = {
       kind: 'txn',
       revision: 9,

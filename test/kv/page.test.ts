@@ -1,7 +1,7 @@
 /** The pages of a range together contain the whole range at one revision, and no page exceeds the limits. */
 import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, test } from 'vitest';
-import { latin1, utf8 } from '../../src/lib/bytes.ts';
+import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { query as queryForm, queryResult } from '../../src/kv/operation-codec.ts';
 import { createCodec } from '../../src/lib/codec/schema.ts';
@@ -12,13 +12,13 @@ import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 const QUERY = createCodec('query', queryForm);
 const QUERY_RESULT = createCodec('result', queryResult);
 
-class Script {
+class TestStore {
   readonly machine = new StateMachine(new MemoryEngine());
 
   set(key: string, value: Uint8Array): void {
     this.machine.apply(
       this.machine.applied + 1,
-      encodeCommand(createLogCommand(createPut(key, latin1(value)))),
+      encodeCommand(createLogCommand(createPut(key, toLatin1(value)))),
     );
   }
 
@@ -44,40 +44,40 @@ class Script {
 
 describe('a page query', () => {
   test('ends with the key that reaches the limit of keys or bytes', () => {
-    const script = new Script();
+    const store = new TestStore();
     const names = Array.from({ length: PAGE_KEYS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
-    for (const name of names) script.set(name, utf8('v'));
-    const byRows = script.readKeysByPage('', undefined, 0);
-    expect(byRows.map((page) => page.length)).toEqual([PAGE_KEYS_MAX, 1]);
-    expect(byRows.flat()).toEqual(names);
-    for (const name of ['x1', 'x2', 'x3']) script.set(name, new Uint8Array(PAGE_BYTES_MAX / 2));
-    expect(script.readKeysByPage('x', 'y', 0)).toEqual([['x1', 'x2'], ['x3']]);
+    for (const name of names) store.set(name, encodeUtf8('v'));
+    const pagesByKeyCount = store.readKeysByPage('', undefined, 0);
+    expect(pagesByKeyCount.map((page) => page.length)).toEqual([PAGE_KEYS_MAX, 1]);
+    expect(pagesByKeyCount.flat()).toEqual(names);
+    for (const name of ['x1', 'x2', 'x3']) store.set(name, new Uint8Array(PAGE_BYTES_MAX / 2));
+    expect(store.readKeysByPage('x', 'y', 0)).toEqual([['x1', 'x2'], ['x3']]);
   });
 
   test('reads an earlier revision, with all fields of each key-value', () => {
-    const script = new Script();
-    script.set('a', utf8('1'));
-    script.set('b', utf8('2'));
-    const { revision } = script.machine.store;
-    script.set('a', utf8('3'));
-    script.set('c', utf8('4'));
-    const page = script.page('', undefined, revision);
+    const store = new TestStore();
+    store.set('a', encodeUtf8('1'));
+    store.set('b', encodeUtf8('2'));
+    const { revision } = store.machine.store;
+    store.set('a', encodeUtf8('3'));
+    store.set('c', encodeUtf8('4'));
+    const page = store.page('', undefined, revision);
     expect(page.rows).toEqual([
-      { key: 'a', createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: utf8('1') },
-      { key: 'b', createRevision: 3, modRevision: 3, version: 1, lease: 0n, value: utf8('2') },
+      { key: 'a', createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: encodeUtf8('1') },
+      { key: 'b', createRevision: 3, modRevision: 3, version: 1, lease: 0n, value: encodeUtf8('2') },
     ]);
-    expect(script.page('a', 'b', 0).rows).toMatchObject([{ createRevision: 2, modRevision: 4, version: 2 }]);
-    expect(script.page('b', 'a', 0)).toMatchObject({ rows: [], more: false });
+    expect(store.page('a', 'b', 0).rows).toMatchObject([{ createRevision: 2, modRevision: 4, version: 2 }]);
+    expect(store.page('b', 'a', 0)).toMatchObject({ rows: [], more: false });
   });
 
   test('is rejected if its revision is compacted or in the future', () => {
-    const { machine } = new Script();
-    const at = (revision: number): unknown =>
+    const { machine } = new TestStore();
+    const readPageAt = (revision: number): unknown =>
       machine.query({ kind: 'page', range: { start: '', end: undefined }, revision, limit: 10 });
-    expect(at(99)).toMatchObject({ kind: 'refused', reason: 'futureRevision' });
+    expect(readPageAt(99)).toMatchObject({ kind: 'refused', reason: 'futureRevision' });
     for (let i = 1; i <= 3; i++) machine.apply(i, encodeCommand(createLogCommand(createPut('a', String(i)))));
     const operation = { kind: 'compact', revision: 3 } as const;
     machine.apply(4, encodeCommand(createLogCommand(operation)));
-    expect(at(2)).toMatchObject({ kind: 'refused', reason: 'compacted' });
+    expect(readPageAt(2)).toMatchObject({ kind: 'refused', reason: 'compacted' });
   });
 });

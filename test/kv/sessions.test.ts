@@ -1,4 +1,4 @@
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { createLogCommand, createKeyValue } from '../support/requests.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { beforeEach, describe, expect, it } from 'vitest';
@@ -103,7 +103,10 @@ describe('a session', () => {
     const session = { id, seq: 2, ackedBelow: 0 };
     const cas = createLogCommand({ ...createCas('x', 'now', 'z'), prevKv: true }, session);
     const first = apply(cas);
-    expect(first).toMatchObject({ index: 3, result: { isUnmet: true, previous: { value: utf8('then') } } });
+    expect(first).toMatchObject({
+      index: 3,
+      result: { isUnmet: true, previous: { value: encodeUtf8('then') } },
+    });
     set(id, 3, 'now');
     expect(apply(cas)).toEqual(first);
     expect(readStoredValue()).toBe('now');

@@ -1,5 +1,5 @@
 /** Replicas are compared by this hash. It is stored on disk, so its values must never change. */
-import { latin1 } from '../../src/lib/bytes.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { SetHash } from '../../src/kv/set-hash.ts';
@@ -9,7 +9,7 @@ const KEY = 'key-000000000001';
 
 function generateText(bytes: number): string {
   const random = new Random(bytes);
-  return latin1(Uint8Array.from({ length: bytes }, () => random.int(0, 255)));
+  return toLatin1(Uint8Array.from({ length: bytes }, () => random.int(0, 255)));
 }
 
 function createVersion(key: string, value: string): Version {

@@ -6,11 +6,11 @@ import {
   decodeUtf8Lossy,
   equalBytes,
   fromLatin1,
-  latin1,
+  toLatin1,
   getPrefixEnd,
   readUint64,
   decodeUtf8,
-  utf8,
+  encodeUtf8,
   writeUint64,
 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -25,8 +25,8 @@ describe('text', () => {
   test.each(['', 'plain', 'é', '𝄞', '\u0000', '\ufeffmark', '\ufffd'])(
     '%j survives a round trip through UTF-8',
     (text) => {
-      expect(decodeUtf8(utf8(text))).toBe(text);
-      expect(decodeUtf8Lossy(utf8(text))).toBe(text);
+      expect(decodeUtf8(encodeUtf8(text))).toBe(text);
+      expect(decodeUtf8Lossy(encodeUtf8(text))).toBe(text);
     },
   );
 
@@ -48,12 +48,12 @@ describe('text', () => {
 describe('latin1', () => {
   test('stores every byte as one character, and restores it', () => {
     const bytes = Uint8Array.from({ length: 256 }, (_, i) => i);
-    const text = latin1(bytes);
+    const text = toLatin1(bytes);
     expect(text).toHaveLength(256);
     for (let i = 0; i < 256; i++) expect(text.charCodeAt(i)).toBe(i);
     expect(fromLatin1(text)).toEqual(bytes);
     // This view has a non-zero offset into its buffer.
-    expect(latin1(bytes.subarray(65, 68))).toBe('ABC');
+    expect(toLatin1(bytes.subarray(65, 68))).toBe('ABC');
   });
 
   test('keeps the order of bytes', () => {
@@ -61,7 +61,7 @@ describe('latin1', () => {
     for (let i = 0; i < 2000; i++) {
       const a = randomBytes(random);
       const b = randomBytes(random);
-      const order = latin1(a) < latin1(b) ? -1 : latin1(a) > latin1(b) ? 1 : 0;
+      const order = toLatin1(a) < toLatin1(b) ? -1 : toLatin1(a) > toLatin1(b) ? 1 : 0;
       expect(order).toBe(Buffer.compare(a, b));
       expect(equalBytes(a, b)).toBe(order === 0);
     }
@@ -86,8 +86,8 @@ describe('getPrefixEnd', () => {
   test('separates the keys that have the prefix from all other keys', () => {
     const random = new Random(2);
     for (let i = 0; i < 5000; i++) {
-      const prefix = latin1(randomBytes(random));
-      const key = latin1(randomBytes(random));
+      const prefix = toLatin1(randomBytes(random));
+      const key = toLatin1(randomBytes(random));
       const end = getPrefixEnd(prefix);
       const isInRange = key >= prefix && (end === undefined || key < end);
       expect(isInRange).toBe(key.startsWith(prefix));

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
-import { decodeUtf8, utf8 } from '../../src/lib/bytes.ts';
+import { decodeUtf8, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { FaultCounter, type TortureTarget } from './target.ts';
 import { type TortureResult, torture } from './torture-run.ts';
@@ -126,7 +126,10 @@ function clientOf(store: {
         await yieldToEventLoop();
         const found = [...rows()].filter(([key]) => key.startsWith(name(prefix)));
         const fields = { createRevision: 2, modRevision: 2, version: 1, lease: 0n };
-        yield { revision: 2, rows: found.map(([key, value]) => ({ key, value: utf8(value), ...fields })) };
+        yield {
+          revision: 2,
+          rows: found.map(([key, value]) => ({ key, value: encodeUtf8(value), ...fields })),
+        };
       }),
     async *watch() {},
     transaction: () => Promise.reject(new Error('Not part of this fake')),

@@ -7,7 +7,7 @@ import {
 } from '../support/requests.ts';
 import { MEMBERS_MAX, bootstrapConfig } from '../../src/raft/membership.ts';
 import { describe, expect, it } from 'vitest';
-import { equalBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
+import { equalBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { ErrorCode } from '../../src/lib/errors.ts';
 import { BinaryWriter } from '../../src/lib/codec/reader-writer.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
@@ -56,11 +56,11 @@ const REQUESTS: readonly Request[] = [
   },
   ...HOSTILE_BYTES.flatMap((key): Request[] => {
     return [
-      createGetRequest(latin1(key)),
+      createGetRequest(toLatin1(key)),
       { kind: 'write', command: key },
       {
         kind: 'query',
-        query: { kind: 'page', range: createPrefixRange(latin1(key)), revision: 0, limit: 1 },
+        query: { kind: 'page', range: createPrefixRange(toLatin1(key)), revision: 0, limit: 1 },
       },
     ];
   }),
@@ -151,7 +151,7 @@ const REPLIES: readonly Reply[] = [
   createPutReply(7, MAX),
   createDeleteReply(4_294_967_296, true),
   createUnmetReply(3),
-  createUnmetReply(3, utf8('now')),
+  createUnmetReply(3, encodeUtf8('now')),
   createGetReply(undefined),
   ...HOSTILE_BYTES.map((value) => createGetReply(value)),
   { kind: 'session', id: 12 },
@@ -176,7 +176,7 @@ const REPLIES: readonly Reply[] = [
     },
   },
   ...HOSTILE_BYTES.map((value): Reply => {
-    const row = { key: latin1(value), createRevision: 2, modRevision: 3, version: 2, lease: -1n, value };
+    const row = { key: toLatin1(value), createRevision: 2, modRevision: 3, version: 2, lease: -1n, value };
     return { kind: 'read', index: 5, result: { kind: 'page', revision: 9, rows: [row], more: true } };
   }),
   { kind: 'done', index: 5, result: { kind: 'leaseRevoke', revision: MAX, id: 7n } },
@@ -188,7 +188,7 @@ const REPLIES: readonly Reply[] = [
 const HEADER = { from: 1, to: 2, term: 5 };
 const ENTRIES = [
   makeEntry({ term: 4, index: 11, kind: 'noop', payload: NO_BYTES }),
-  makeEntry({ term: 5, index: 12, kind: 'command', payload: utf8('payload') }),
+  makeEntry({ term: 5, index: 12, kind: 'command', payload: encodeUtf8('payload') }),
   makeEntry({ term: 5, index: 13, kind: 'command', payload: NO_BYTES }),
 ];
 const MESSAGES: readonly Message[] = [
@@ -218,7 +218,7 @@ const PART: Extract<Envelope, { kind: 'snapshotPart' }> = {
   crc32: 0xffff_ffff,
   offset: 262_144,
   partCrc32: 7,
-  bytes: utf8('tail'),
+  bytes: encodeUtf8('tail'),
 };
 const HELLO: Extract<Envelope, { kind: 'hello' }> = {
   kind: 'hello',
@@ -342,7 +342,7 @@ describe('FROM_CLIENT', () => {
   it('round-trips the largest key and value', () => {
     const key = new Uint8Array(LIMITS.keyBytesMax).fill(1);
     const value = new Uint8Array(LIMITS.requestBytesMax - LIMITS.keyBytesMax).fill(2);
-    const request = createWriteRequest(createPut(latin1(key), latin1(value)));
+    const request = createWriteRequest(createPut(toLatin1(key), toLatin1(value)));
     const [item] = FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([{ kind: 'request', id: 1, request }])) ?? [];
     const arrived = item?.kind === 'request' ? item.request : undefined;
     expect(arrived?.kind === 'write' && equalBytes(arrived.command, request.command)).toBe(true);
@@ -453,7 +453,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
   });
 
   const [ENTRY] = ENTRIES;
-  const TAIL = utf8('tail');
+  const TAIL = encodeUtf8('tail');
   it.each<[string, readonly Raw[]]>([
     ['no fields', []],
     ['an unknown envelope', [99, 1, 2, 3]],
@@ -462,7 +462,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['a field too many', [1, 6, 0, 1, 2, 5, 9, 4, 0]],
     ['a flag that is a number', [1, 2, 1, 2, 5, 0, 2]],
     ['an unknown optional field', [1, 6, 2, 1, 2, 5, 9, 4]],
-    ['bytes that are no entries', [1, 3, 1, 2, 5, 10, 4, utf8('nothing'), 9, 3]],
+    ['bytes that are no entries', [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3]],
     ['entries that do not follow prev', [1, 3, 1, 2, 5, 9, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3]],
     ['a length beyond the bytes', [9, 1, 2, { count: 5 }, 1, 2, 3, 4]],
     ['an unknown error code', [10, 1, 9, 0, 99, '']],

@@ -3,7 +3,7 @@
  * frame.
  */
 import { createGetRequest } from '../support/requests.ts';
-import { latin1 } from '../../src/lib/bytes.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { FROM_CLIENT } from '../../src/net/codec.ts';
@@ -31,10 +31,10 @@ const CASES: readonly {
   readonly request: LeaderRequest;
   readonly says: string | undefined;
 }[] = [
-  { name: 'get, key at the limit', request: createGetRequest(latin1(bytes(keyBytesMax))), says: undefined },
+  { name: 'get, key at the limit', request: createGetRequest(toLatin1(bytes(keyBytesMax))), says: undefined },
   {
     name: 'get, key over it',
-    request: createGetRequest(latin1(bytes(keyBytesMax + 1))),
+    request: createGetRequest(toLatin1(bytes(keyBytesMax + 1))),
     says: 'Key has 65537 bytes, the limit is 65536',
   },
   {

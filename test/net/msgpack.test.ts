@@ -5,7 +5,7 @@
 import { Packr } from 'msgpackr/pack';
 import { describe, expect, test } from 'vitest';
 import { assert, defined } from '../../src/lib/assert.ts';
-import { latin1, utf8 } from '../../src/lib/bytes.ts';
+import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { ENVELOPES, envelope } from '../../src/net/codec.ts';
 import { packFrame, unpackFrame } from '../../src/net/msgpack.ts';
@@ -16,7 +16,9 @@ import { generateValue } from '../support/any-value.ts';
 const plain = new Packr({ useRecords: false });
 const pack = (value: unknown): Uint8Array => new Uint8Array(plain.pack(value));
 const parseHex = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex.replaceAll(' ', ''), 'hex'));
-const ENTRIES = [8, 9].map((index) => makeEntry({ index, term: 3, kind: 'command', payload: utf8('x') }));
+const ENTRIES = [8, 9].map((index) =>
+  makeEntry({ index, term: 3, kind: 'command', payload: encodeUtf8('x') }),
+);
 const ACK: Envelope = { kind: 'snapshotAck', term: 1, transfer: 2, offset: 3 };
 
 function nameKind(sent: Envelope): string {
@@ -46,7 +48,7 @@ describe('a frame', () => {
     expect(BY_KIND.size).toBe(32);
     for (const sent of SAMPLES) {
       const arrived = defined(unpackFrame(packFrame([sent])), nameKind(sent));
-      expect(latin1(ENVELOPES.encode(arrived))).toBe(latin1(ENVELOPES.encode([sent])));
+      expect(toLatin1(ENVELOPES.encode(arrived))).toBe(toLatin1(ENVELOPES.encode([sent])));
     }
     for (const sent of BY_KIND.values())
       if (nameKind(sent) !== 'raft append') expect(unpackFrame(packFrame([sent]))).toStrictEqual([sent]);
@@ -66,7 +68,7 @@ describe('a frame', () => {
     const again = SAMPLES.slice(0, 200)
       .toReversed()
       .map((sent) => packFrame([sent]));
-    expect(again.toReversed().map(latin1)).toEqual(frames.map(latin1));
+    expect(again.toReversed().map(toLatin1)).toEqual(frames.map(toLatin1));
   });
 
   test.each([10, 100_000, 1_100_000])('of %i bytes has its own memory, and is not overwritten', (size) => {
@@ -96,7 +98,7 @@ describe.each([...BY_KIND])('a hostile frame of the kind %s', (_, sent) => {
       const arrived = unpackFrame(hostile);
       if (arrived === undefined) continue;
       const checked = ENVELOPES.decode(ENVELOPES.encode(arrived));
-      expect(latin1(packFrame(checked))).toBe(latin1(hostile));
+      expect(toLatin1(packFrame(checked))).toBe(toLatin1(hostile));
     }
   });
 

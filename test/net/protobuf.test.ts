@@ -2,7 +2,7 @@
 import protobuf from 'protobufjs';
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
-import { latin1 } from '../../src/lib/bytes.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { createProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import { generateProtoFile } from '../../src/lib/codec/protobuf-text.ts';
@@ -38,7 +38,7 @@ describe('the .proto file of the messages between nodes', () => {
       // Converting to a plain object drops any field that the .proto file does not declare.
       const read = theirs.toObject(theirs.decode(ours.encode(value)));
       const written = theirs.encode(theirs.fromObject(read)).finish();
-      expect(latin1(ENVELOPES.encode([ours.decode(written)]))).toBe(latin1(ENVELOPES.encode([value])));
+      expect(toLatin1(ENVELOPES.encode([ours.decode(written)]))).toBe(toLatin1(ENVELOPES.encode([value])));
     }
     expect(kinds.size).toBe(defined(theirs.oneofs['kind'], 'union').fieldsArray.length);
   });

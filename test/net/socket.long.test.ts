@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type Socket, connect, createServer } from 'node:net';
 import { afterEach, describe, expect, test } from 'vitest';
-import { concatBytes, utf8 } from '../../src/lib/bytes.ts';
+import { concatBytes, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { Flag, Frame } from '../../src/net/http2/frames.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -113,7 +113,7 @@ describe('SocketTransport with untrusted connections', () => {
   unsummed[7] = (unsummed[7] ?? 0) ^ 1;
 
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
-    ['another protocol', [utf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
+    ['another protocol', [encodeUtf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
     ['another call', [encodeCall('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), GOOD], []],
     ['no call', [PREFACE, settings(), GOOD], []],
     ['a second call', [HANDSHAKE, GOOD, encodeHandshake(3).subarray(PREFACE.length), GOOD], [7]],
@@ -139,7 +139,7 @@ describe('SocketTransport with untrusted connections', () => {
       [
         HANDSHAKE,
         GOOD,
-        frame(Frame.data, 0, 1, concatBytes([encodeLengthPrefix(8).subarray(9, 14), utf8('no frame')])),
+        frame(Frame.data, 0, 1, concatBytes([encodeLengthPrefix(8).subarray(9, 14), encodeUtf8('no frame')])),
         GOOD,
       ],
       [7],
@@ -447,7 +447,7 @@ describe('SocketTransport', () => {
     ['a server of gRPC', encodeHead({ ':status': '200', 'grpc-status': '12' }), /^no node answers there/],
     [
       'a port for clients',
-      utf8('{"status":"error","code":"bad_request","message":"Cannot read request"}\n'),
+      encodeUtf8('{"status":"error","code":"bad_request","message":"Cannot read request"}\n'),
       /^no node answers there: is it a client port\?$/,
     ],
   ])('reports that it finds %s at the address of a peer', async (_name, answer, why) => {

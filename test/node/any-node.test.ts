@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import type { CommandSession } from '../../src/kv/command.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { at, defined } from '../../src/lib/assert.ts';
-import { latin1 } from '../../src/lib/bytes.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ErrorReply, LeaderHint, Reply, WriteRequest } from '../../src/net/protocol.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../src/net/request-kinds.ts';
@@ -233,7 +233,7 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
           { forward: true },
           (event) => {
             if (event.kind !== 'changes') return;
-            changes.push(...event.changes.map(({ key, value }) => `${key}=${latin1(value)}`));
+            changes.push(...event.changes.map(({ key, value }) => `${key}=${toLatin1(value)}`));
             todo.push(() => watch.more());
           },
         );

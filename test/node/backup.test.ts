@@ -1,7 +1,7 @@
 /** Checks that a backup in etcd's format either contains exactly the state at its start or fails, whatever happens meanwhile. */
 import { describe, expect, test } from 'vitest';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
-import { concatBytes, latin1, utf8 } from '../../src/lib/bytes.ts';
+import { concatBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { crc32c } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
 import { decodeLeaseRow, decodeVersionRow } from '../../src/kv/etcd-rows.ts';
@@ -68,7 +68,7 @@ function computeHash(file: BoltReader, compacted: number): number {
   const newest = new Map(
     Array.from(file.readBucket('key'), decodeVersionRow).map(({ key, revision }) => [key, revision]),
   );
-  let hash = crc32c(utf8('key'));
+  let hash = crc32c(encodeUtf8('key'));
   for (const row of file.readBucket('key')) {
     const { key, revision } = decodeVersionRow(row);
     if (revision <= compacted && newest.get(key) !== revision) continue;
@@ -117,7 +117,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     // etcd forgets leases with negative ids, so the lease of a single key gets another id.
     expect(leases[1]).toMatchObject({ ttlSeconds: 61, remainingSeconds: 51 });
     const meta = new Map(
-      Array.from(file.readBucket('meta'), ({ key, value }) => [latin1(key), latin1(value)]),
+      Array.from(file.readBucket('meta'), ({ key, value }) => [toLatin1(key), toLatin1(value)]),
     );
     const compacted = '\0\0\0\0\0\0\0x_\0\0\0\0\0\0\0\0';
     expect(Object.fromEntries(meta)).toMatchObject({

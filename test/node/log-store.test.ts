@@ -1,6 +1,6 @@
 /** Checks that a replica recovers everything that it wrote and synced, after a crash, a power cut or a disk fault. */
 import { describe, expect, test } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -118,7 +118,7 @@ function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
 /** Creates the entries `from` to `to`, each with a payload that names its term and index. */
 function entries(term: number, from: number, to: number): readonly Entry[] {
   return Array.from({ length: to - from + 1 }, (_, i) =>
-    makeEntry({ term, index: from + i, kind: 'command', payload: utf8(`${from + i}@${term}`) }),
+    makeEntry({ term, index: from + i, kind: 'command', payload: encodeUtf8(`${from + i}@${term}`) }),
   );
 }
 

@@ -1,6 +1,6 @@
 /** Tests operations and queries on whole nodes, and the commands that a leader proposes by itself. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import {
   RANGE_QUERY_DEFAULTS,
@@ -81,16 +81,18 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     for (const node of [leader, follower]) {
       expect(read(network, node, 'color')).toMatchObject({
         revision: 3,
-        rows: [{ value: utf8('blue'), version: 2 }],
+        rows: [{ value: encodeUtf8('blue'), version: 2 }],
       });
-      expect(read(network, node, 'color', 2)).toMatchObject({ rows: [{ value: utf8('green'), version: 1 }] });
+      expect(read(network, node, 'color', 2)).toMatchObject({
+        rows: [{ value: encodeUtf8('green'), version: 1 }],
+      });
     }
   });
 
   test('are rejected with a definite error if they cannot be decoded', () => {
     const { network, leader, follower } = startCluster({ storage });
     for (const node of [leader, follower]) {
-      expect(network.ask(node, { kind: 'write', command: utf8('?') })).toMatchObject({
+      expect(network.ask(node, { kind: 'write', command: encodeUtf8('?') })).toMatchObject({
         code: 'bad_request',
       });
     }
@@ -188,7 +190,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
 
 describe('a serializable read needs no leader, and may be stale', () => {
   const range = { ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('k') };
-  const rows = [{ value: utf8('old') }];
+  const rows = [{ value: encodeUtf8('old') }];
   test.each<{ readonly query: Query; readonly result: object }>([
     { query: range, result: { rows } },
     { query: { kind: 'page', range: createSingleKeyRange('k'), revision: 0, limit: 1 }, result: { rows } },

@@ -3,7 +3,7 @@ import type { Result } from '../../src/kv/command.ts';
 import { createLogCommand, createGetRequest, createGetReply } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { ErrorCode } from '../../src/lib/errors.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -87,7 +87,7 @@ describe('Requests on a leader', () => {
     desk.serveReads(createMachine(2), () => 0);
     expect(desk.outcome).toBeUndefined();
     desk.serveReads(createMachine(3), () => 0);
-    expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v3') } } }]);
+    expect(desk.only).toMatchObject([{ result: { row: { value: encodeUtf8('v3') } } }]);
   });
 
   test.each<{ readonly what: string; readonly request: ReadRequest }>([
@@ -188,7 +188,7 @@ describe('a lease read', () => {
     expect(desk.dispatch(226, SELF, true)).toEqual({ ...NOTHING, rereads: [id] });
     desk.settle({ id, ok: true, kind: 'readable', index: 2 }, 227);
     desk.serveReads(createMachine(2), () => 10_000);
-    expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v2') } } }]);
+    expect(desk.only).toMatchObject([{ result: { row: { value: encodeUtf8('v2') } } }]);
   });
 
   test('is served while the lease is valid', () => {
@@ -197,7 +197,7 @@ describe('a lease read', () => {
     desk.dispatch(0, SELF, true);
     desk.settle({ id, ok: true, kind: 'readable', index: 1, validUntilMs: 225 }, 1);
     desk.serveReads(createMachine(1), () => 224);
-    expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v1') } } }]);
+    expect(desk.only).toMatchObject([{ result: { row: { value: encodeUtf8('v1') } } }]);
   });
 });
 
@@ -250,14 +250,14 @@ describe('Requests on a follower', () => {
     desk.serveReads(createMachine(2), () => 2);
     expect(desk.only).toEqual([]);
     desk.serveReads(createMachine(3), () => 3);
-    expect(desk.only).toMatchObject([{ result: { row: { value: utf8('v3') } } }]);
+    expect(desk.only).toMatchObject([{ result: { row: { value: encodeUtf8('v3') } } }]);
   });
 
   test('forwards a read like a write if it cannot read locally', () => {
     const desk = new RequestFixture(500, false);
     const id = desk.ask(GET);
     expect(desk.dispatch(0, N2, false)).toEqual({ ...NOTHING, forwards: [{ to: 2, id, request: GET }] });
-    desk.requests.onForwardedReply(2, id, createGetReply(utf8('theirs')), 5);
+    desk.requests.onForwardedReply(2, id, createGetReply(encodeUtf8('theirs')), 5);
     desk.ask(GET, false);
     expect(desk.dispatch(6, N2, false)).toEqual(NOTHING);
     expect(desk.replies).toMatchObject([

@@ -5,7 +5,7 @@
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import type { Call } from '../../src/sim/engine/disk.ts';
@@ -69,7 +69,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
         network.run(network.nowMs + 1000);
         for (const { id, running } of network.hosts) {
           expect(timeRequest(network, id, GET)).toMatchObject({
-            reply: { kind: 'read', result: { row: { value: utf8('v'.repeat(300)) } } },
+            reply: { kind: 'read', result: { row: { value: encodeUtf8('v'.repeat(300)) } } },
           });
           const { reply, ms } = timeRequest(network, id, set(`refused by n${id}`));
           expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });

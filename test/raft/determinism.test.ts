@@ -1,6 +1,6 @@
 /** The outputs of the core depend only on its inputs, and no message from a peer can make it throw. */
 import { describe, expect, it } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
@@ -31,7 +31,7 @@ describe('step() never throws on input from a peer', () => {
           host.step({ kind: 'message', message });
           if (random.chance(0.1)) host.step({ kind: 'tick' });
           if (random.chance(0.1))
-            host.step({ kind: 'propose', proposals: [{ id: i, payload: utf8(`${i}`) }] });
+            host.step({ kind: 'propose', proposals: [{ id: i, payload: encodeUtf8(`${i}`) }] });
           if (random.chance(0.02)) host.step({ kind: 'compact', index: host.raft.status.applied });
         } catch (error) {
           throw new Error(`life ${life}, message ${i}: ${JSON.stringify(message)}`, { cause: error });
@@ -185,7 +185,7 @@ function createFollower(entries: readonly Entry[], commit: number): Raft {
 }
 
 function entry(index: number, term: number): Entry {
-  return makeEntry({ index, term, kind: 'command', payload: utf8(`${index}@${term}`) });
+  return makeEntry({ index, term, kind: 'command', payload: encodeUtf8(`${index}@${term}`) });
 }
 
 function drainAll(raft: Raft): readonly Output[] {

@@ -1,6 +1,6 @@
 /** Tests of a core whose disk fails or hangs, for cases that need finer control than a script offers. */
 import { describe, expect, it } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { type MessageBody, withHeader } from '../../src/raft/core.ts';
@@ -26,7 +26,7 @@ function createFollower(options: Partial<RaftOptions> = {}): Raft {
 describe('a disk that fails', () => {
   it('keeps the core from applying entries that were never written (sim --profile core --seed 2694)', () => {
     const raft = createFollower();
-    const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: utf8('x') })];
+    const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: encodeUtf8('x') })];
     const header = { from: 2, to: 1, term: 1 };
     const prev = { index: 0, term: 0 };
     raft.step(1, {
@@ -39,7 +39,7 @@ describe('a disk that fails', () => {
 });
 
 function entry(term: number, index: number): Entry {
-  return makeEntry({ term, index, kind: 'command', payload: utf8(`${index}`) });
+  return makeEntry({ term, index, kind: 'command', payload: encodeUtf8(`${index}`) });
 }
 
 describe('a write with a snapshot', () => {
@@ -130,7 +130,7 @@ function collectRepliesAfterHang(
     raft.step(nowMs, { kind: 'message', message: withHeader(body, 2, 1, 1) });
     for (let output = raft.drain(); output !== undefined; output = raft.drain()) sent.push(...output.send);
   };
-  const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: utf8('x') })];
+  const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: encodeUtf8('x') })];
   receive(1, { kind: 'append', prev: { index: 0, term: 0 }, entries, commit: 0, round: 1 });
   for (let round = 2; round <= count; round++) receive(round, again(round));
   expect(sent).toEqual([]);
@@ -200,7 +200,7 @@ describe('a disk that hangs', () => {
 
   it('delays changes of the durable hard state until the write has finished', () => {
     const raft = createFollower({ hard: { term: 1, vote: 3, commit: 0 } });
-    const entries = [makeEntry({ term: 2, index: 1, kind: 'command', payload: utf8('x') })];
+    const entries = [makeEntry({ term: 2, index: 1, kind: 'command', payload: encodeUtf8('x') })];
     const message: MessageBody = {
       kind: 'append',
       prev: { index: 0, term: 0 },

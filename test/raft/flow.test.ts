@@ -8,7 +8,7 @@ import type { Packet } from '../support/raft-trace.ts';
 /** The state of a leader that has not compacted its log and is in its first heartbeat round. */
 const LEADER = { base: 0, round: 1 };
 
-const WIDE = { inflightMessagesMax: 100, inflightBytesMax: 1_000_000 };
+const LARGE_WINDOW = { inflightMessagesMax: 100, inflightBytesMax: 1_000_000 };
 
 function createStreamingProgress(window: {
   readonly inflightMessagesMax: number;
@@ -63,14 +63,14 @@ describe('Progress', () => {
   });
 
   it('reports whether an acknowledgement advances the match index, and replicates from there', () => {
-    const progress = new Progress(2, 8, 0, WIDE);
+    const progress = new Progress(2, 8, 0, LARGE_WINDOW);
     expect(progress.recordAck(3, LEADER, 0)).toBe(true);
     expect(progress.view).toEqual({ id: 2, mode: 'replicate', match: 3, next: 4 });
     expect(progress.recordAck(3, LEADER, 0)).toBe(false);
   });
 
   it('never probes acknowledged entries, and drops the messages in flight when it probes', () => {
-    const progress = createStreamingProgress(WIDE);
+    const progress = createStreamingProgress(LARGE_WINDOW);
     progress.recordAck(5, LEADER, 0);
     progress.recordSent(9, 10, 0);
     progress.probeFrom(2, 0);
@@ -79,7 +79,7 @@ describe('Progress', () => {
   });
 
   it("stays in snapshot mode until the follower reaches the base of the leader's log", () => {
-    const progress = createStreamingProgress(WIDE);
+    const progress = createStreamingProgress(LARGE_WINDOW);
     progress.recordAck(2, LEADER, 0);
     progress.awaitSnapshot(0);
     expect(progress.recordAck(4, { base: 5, round: 1 }, 0)).toBe(true);
@@ -89,7 +89,7 @@ describe('Progress', () => {
   });
 
   it('counts messages in flight only in replicate mode', () => {
-    expect(() => new Progress(2, 1, 0, WIDE).recordSent(1, 1, 0)).toThrow(AssertionError);
+    expect(() => new Progress(2, 1, 0, LARGE_WINDOW).recordSent(1, 1, 0)).toThrow(AssertionError);
   });
 });
 
@@ -133,10 +133,10 @@ describe('replication', () => {
     network.step(1, { kind: 'unreachable', peer: 3 });
     sent = [];
     network.advance(500, () => network.settle());
-    const knocks = filterAppends(sent, 3);
-    expect(knocks).toHaveLength(10);
+    const probes = filterAppends(sent, 3);
+    expect(probes).toHaveLength(10);
     expect(
-      knocks.every(
+      probes.every(
         (packet) =>
           packet.kind === 'message' &&
           packet.message.kind === 'append' &&
@@ -146,16 +146,16 @@ describe('replication', () => {
   });
 
   it('reconciles two logs of 40,000 entries in a few messages if they differ in few terms', () => {
-    const ours = [1, ...repeatTerm(2), ...repeatTerm(6)];
-    const theirs = [1, ...repeatTerm(3), ...repeatTerm(5)];
+    const leaderTerms = [1, ...repeatTerm(2), ...repeatTerm(6)];
+    const followerTerms = [1, ...repeatTerm(3), ...repeatTerm(5)];
     let rejections = 0;
     let sent = 0;
     const network = new RaftNetwork({
       nodes: 2,
       seed: 1,
       disks: new Map([
-        [1, { terms: ours }],
-        [2, { terms: theirs }],
+        [1, { terms: leaderTerms }],
+        [2, { terms: followerTerms }],
       ]),
       tell: (_, { event, packet }) => {
         if (event?.kind === 'reject') rejections += 1;

@@ -2,7 +2,7 @@
  * Tests of statements in the Raft paper, modelled on etcd's raft_paper_test.go. Sections refer to the extended version of 2014.
  */
 import { describe, expect, it } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { RAFT_CONFIG } from '../../src/raft/config.ts';
 import type { MessageBody } from '../../src/raft/core.ts';
@@ -88,7 +88,7 @@ class SingleCore {
 const OTHERS = [2, 3, 4, 5, 6, 7];
 
 function entry(index: number, term: Term): Entry {
-  return makeEntry({ index, term, kind: 'command', payload: utf8(`${index}@${term}`) });
+  return makeEntry({ index, term, kind: 'command', payload: encodeUtf8(`${index}@${term}`) });
 }
 
 /** Returns the deadlines of twenty elections that get no replies. */
@@ -266,7 +266,7 @@ describe('§5.3 log replication', () => {
     expect(core.raft.status.last).toEqual({ index: 3, term: 2 });
     core.receive(2, 2, { kind: 'appendReply', match: 3, round: 1 });
     core.sent = [];
-    core.step({ kind: 'propose', proposals: [{ id: 1, payload: utf8('x') }] });
+    core.step({ kind: 'propose', proposals: [{ id: 1, payload: encodeUtf8('x') }] });
     expect(core.sent).toMatchObject([{ kind: 'append', to: 2, prev: { index: 3, term: 2 }, commit: 3 }]);
   });
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type Socket, connect } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Flag, Frame } from '../../src/net/http2/frames.ts';
 import { encodeCallHeaders, encodeClientItems } from '../../src/net/client-stream.ts';
 import { encodeRequestHeaders } from '../../src/net/grpc-frames.ts';
@@ -164,7 +164,10 @@ test('error messages do not echo long input', async () => {
   ])
     expect((await ask(port, `${line}\n`))[0]).toMatch(/^(?=.*"error").{1,600}$/);
   for (const body of [`{"limit":"${long}"}`, `{"sort_order":"${long}"}`, `{"key":"!${long}"}`]) {
-    const answer = await fetch(`http://${HOST}:${port}/v3/kv/range`, { method: 'POST', body: utf8(body) });
+    const answer = await fetch(`http://${HOST}:${port}/v3/kv/range`, {
+      method: 'POST',
+      body: encodeUtf8(body),
+    });
     expect(await answer.text()).toMatch(/^\{"error".{1,600}$/);
   }
 });

@@ -1,6 +1,6 @@
 /** Tests that bbolt files can be read back, and that their structure meets the rules of bbolt's own consistency check. */
 import { describe, expect, test } from 'vitest';
-import { concatBytes, fromLatin1, latin1 } from '../../src/lib/bytes.ts';
+import { concatBytes, fromLatin1, toLatin1 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import {
   type BoltBucket,
@@ -33,7 +33,7 @@ function createReader(file: Uint8Array): BoltReader {
 }
 
 function formatKeyValues(rows: Iterable<BoltKeyValue>): readonly string[] {
-  return Array.from(rows, ({ key, value }) => `${latin1(key)}=${latin1(value)}`);
+  return Array.from(rows, ({ key, value }) => `${toLatin1(key)}=${toLatin1(value)}`);
 }
 
 function generateKeyValues(

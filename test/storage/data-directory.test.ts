@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 
 import { describe, expect, test } from 'vitest';
 
-import { latin1, utf8 } from '../../src/lib/bytes.ts';
+import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
@@ -32,7 +32,7 @@ function open(fs: FileSystem, changes: Partial<DataDirectoryOptions> = {}): Data
 function formatSealedJson(fields: Readonly<Record<string, unknown>>): string {
   const fs = new CrashFileSystem();
   writeSealedJson(fs, '.', 'file', fields);
-  return latin1(fs.peek('file'));
+  return toLatin1(fs.peek('file'));
 }
 
 function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
@@ -158,13 +158,13 @@ describe('DataDirectory', () => {
     for (const name of ['photo.jpg', 'wal', '.bashrc', 'LOCK']) {
       const fs = new CrashFileSystem();
       fs.makeDirectory(PATH);
-      fs.poke(`${PATH}/${name}`, utf8('x'));
+      fs.poke(`${PATH}/${name}`, encodeUtf8('x'));
       fs.intercept = (call) => (call.kind === 'create' ? expect.fail(`created ${call.path}`) : undefined);
       expect(() => open(fs), name).toThrow(`it contains "${name}" but no "node.json"`);
       expect(fs.list(PATH)).toEqual([name]);
     }
     const fs = new CrashFileSystem();
-    fs.poke('file', utf8('x'));
+    fs.poke('file', encodeUtf8('x'));
     expect(() => open(fs, { path: 'file' })).toThrow(StorageError);
   });
 

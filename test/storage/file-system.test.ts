@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 
 import { describe, expect, test } from 'vitest';
 
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { getParentPath, readTextFile, replaceFile } from '../../src/storage/files.ts';
@@ -104,7 +104,7 @@ function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
 function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: File } {
   const fs = new CrashFileSystem();
   const file = fs.open('f', 'create');
-  file.write(utf8('old'), 0);
+  file.write(encodeUtf8('old'), 0);
   file.sync();
   fs.syncDirectory('.');
   expect(fs.hasPending).toBe(false);
@@ -122,11 +122,11 @@ describe('CrashFileSystem', () => {
   test('unsynced data, sizes and names are lost in the worst case and kept in the best', () => {
     for (const mode of ['worst', 'best'] as const) {
       const { fs, file } = createDiskWithFile();
-      file.write(utf8('newer'), 0);
+      file.write(encodeUtf8('newer'), 0);
       fs.open('g', 'create').close();
       expect(fs.hasPending).toBe(true);
       const after = fs.crash(new Random(0), mode);
-      expect(after.peek('f')).toEqual(utf8(mode === 'worst' ? 'old' : 'newer'));
+      expect(after.peek('f')).toEqual(encodeUtf8(mode === 'worst' ? 'old' : 'newer'));
       expect(after.list('.')).toEqual(mode === 'worst' ? ['f'] : ['f', 'g']);
       expect(after.hasPending).toBe(false);
     }
@@ -135,7 +135,7 @@ describe('CrashFileSystem', () => {
   test('a file is lost if its data was synced but its directory was not', () => {
     const fs = new CrashFileSystem();
     const file = fs.open('f', 'create');
-    file.write(utf8('x'), 0);
+    file.write(encodeUtf8('x'), 0);
     file.sync();
     expect(crashWorstCase(fs).list('.')).toEqual([]);
   });
@@ -156,8 +156,8 @@ describe('CrashFileSystem', () => {
       const fs = new CrashFileSystem({ sectorBytes: 2 });
       const file = fs.open('f', 'create');
       fs.syncDirectory('.');
-      file.write(utf8('AB'), 0);
-      file.write(utf8('CD'), 2);
+      file.write(encodeUtf8('AB'), 0);
+      file.write(encodeUtf8('CD'), 2);
       seen.add(
         Buffer.from(fs.crash(new Random(seed)).peek('f'))
           .toString()
@@ -172,7 +172,7 @@ describe('CrashFileSystem', () => {
   test('synced data survives every power cut', () => {
     for (let seed = 0; seed < 50; seed++) {
       const { fs, file } = createDiskWithFile();
-      file.write(utf8('++'), 3);
+      file.write(encodeUtf8('++'), 3);
       const after = fs.crash(new Random(seed)).peek('f');
       expect(Buffer.from(after.subarray(0, 3)).toString()).toBe('old');
     }
@@ -186,28 +186,28 @@ describe('CrashFileSystem', () => {
   test('a power cut at a call leaves its change pending and kills the disk', () => {
     const { fs, file } = createDiskWithFile();
     fs.intercept = nthCall(2, { kind: 'powerCut' }, 'write');
-    expect(() => file.write(utf8('NEW'), 0)).toThrow(PowerCut);
+    expect(() => file.write(encodeUtf8('NEW'), 0)).toThrow(PowerCut);
     expect(() => fs.list('.')).toThrow(PowerCut);
-    expect(fs.crash(new Random(0), 'best').peek('f')).toEqual(utf8('NEW'));
+    expect(fs.crash(new Random(0), 'best').peek('f')).toEqual(encodeUtf8('NEW'));
     expect(() => fs.exists('f')).toThrow(PowerCut);
   });
 
   test('a power cut at a sync makes nothing durable', () => {
     const { fs, file } = createDiskWithFile();
     fs.intercept = nthCall(2, { kind: 'powerCut' }, 'sync');
-    file.write(utf8('NEW'), 0);
+    file.write(encodeUtf8('NEW'), 0);
     expect(() => file.sync()).toThrow(PowerCut);
-    expect(crashWorstCase(fs).peek('f')).toEqual(utf8('old'));
+    expect(crashWorstCase(fs).peek('f')).toEqual(encodeUtf8('old'));
   });
 
   test('after a failed sync, reads show the new bytes and the next sync succeeds, but the disk keeps the old bytes', () => {
     const { fs, file } = createDiskWithFile();
     fs.intercept = nthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
-    file.write(utf8('NEW'), 0);
+    file.write(encodeUtf8('NEW'), 0);
     expect(() => file.sync()).toThrow('Cannot sync "f": EIO: i/o error');
     file.sync();
-    expect(fs.peek('f')).toEqual(utf8('NEW'));
-    expect(fs.crash(new Random(0), 'best').peek('f')).toEqual(utf8('old'));
+    expect(fs.peek('f')).toEqual(encodeUtf8('NEW'));
+    expect(fs.crash(new Random(0), 'best').peek('f')).toEqual(encodeUtf8('old'));
   });
 
   test('a file that is extended in advance takes space only for the bytes written to it', () => {
@@ -222,11 +222,11 @@ describe('CrashFileSystem', () => {
     const { fs, file } = createDiskWithFile();
     file.truncate(1000);
     fs.capacityBytes = 5;
-    expect(() => file.write(utf8('12345'), 3)).toThrow(/ENOSPC/);
+    expect(() => file.write(encodeUtf8('12345'), 3)).toThrow(/ENOSPC/);
     expect([file.size(), fs.usedBytes]).toEqual([1000, 5]);
-    expect([...file.read(0, 7)]).toEqual([...utf8('old12'), 0, 0]);
+    expect([...file.read(0, 7)]).toEqual([...encodeUtf8('old12'), 0, 0]);
     file.truncate(3);
-    file.write(utf8('++'), 3);
+    file.write(encodeUtf8('++'), 3);
     expect(fs.usedBytes).toBe(5);
   });
 
@@ -237,8 +237,8 @@ describe('CrashFileSystem', () => {
       const file = fs.open('f', 'create');
       fs.syncDirectory('.');
       file.truncate(6);
-      file.write(utf8('AB'), 0);
-      file.write(utf8('CD'), 2);
+      file.write(encodeUtf8('AB'), 0);
+      file.write(encodeUtf8('CD'), 2);
       const after = fs.crash(new Random(seed));
       seen.add(Buffer.from(after.peek('f')).toString().replaceAll('\0', '.'));
     }
@@ -255,21 +255,21 @@ describe('CrashFileSystem', () => {
       for (const size of sizes) file.truncate(size);
       file.sync();
       expect(file.size()).toBe(1);
-      expect(crashWorstCase(fs).peek('f')).toEqual(utf8(sizes.length === 1 ? 'old' : 'o'));
+      expect(crashWorstCase(fs).peek('f')).toEqual(encodeUtf8(sizes.length === 1 ? 'old' : 'o'));
     }
   });
 
   test('a full disk accepts part of a write, and truncation frees space', () => {
     const { fs, file } = createDiskWithFile();
     fs.capacityBytes = 5;
-    expect(() => file.write(utf8('12345'), 3)).toThrow(/ENOSPC/);
+    expect(() => file.write(encodeUtf8('12345'), 3)).toThrow(/ENOSPC/);
     expect(file.size()).toBe(5);
     file.truncate(0);
-    file.write(utf8('12345'), 0);
-    expect(fs.peek('f')).toEqual(utf8('12345'));
+    file.write(encodeUtf8('12345'), 0);
+    expect(fs.peek('f')).toEqual(encodeUtf8('12345'));
     fs.intercept = nthCall(4, { kind: 'shortWrite', errno: 'ENOSPC', bytes: 2 }, 'write');
-    expect(() => file.write(utf8('abc'), 0)).toThrow(/ENOSPC/);
-    expect(fs.peek('f')).toEqual(utf8('ab345'));
+    expect(() => file.write(encodeUtf8('abc'), 0)).toThrow(/ENOSPC/);
+    expect(fs.peek('f')).toEqual(encodeUtf8('ab345'));
   });
 });
 
@@ -280,12 +280,12 @@ describe('files', () => {
       let fs = new CrashFileSystem();
       fs.makeDirectory('d');
       fs.syncDirectory('.');
-      replaceFile(fs, 'd', 'f', [utf8('old')]);
+      replaceFile(fs, 'd', 'f', [encodeUtf8('old')]);
       const start = fs.calls;
       fs.intercept = nthCall(start + n, { kind: 'powerCut' });
       let done = false;
       try {
-        replaceFile(fs, 'd', 'f', [utf8('brand '), utf8('new')]);
+        replaceFile(fs, 'd', 'f', [encodeUtf8('brand '), encodeUtf8('new')]);
         done = true;
       } catch (error) {
         expect(error).toBeInstanceOf(PowerCut);
@@ -294,7 +294,7 @@ describe('files', () => {
       fs = fs.crash(new Random(n));
       expect(done ? ['brand new'] : ['old', 'brand new']).toContain(readTextFile(fs, 'd/f'));
       // A leftover temporary file does not block the next replacement.
-      replaceFile(fs, 'd', 'f', [utf8('third')]);
+      replaceFile(fs, 'd', 'f', [encodeUtf8('third')]);
       expect(readTextFile(crashWorstCase(fs), 'd/f')).toBe('third');
       if (done) break;
     }
@@ -303,9 +303,9 @@ describe('files', () => {
 
   test('replaceFile() on a full disk keeps the old file and gives the space back', () => {
     const fs = new CrashFileSystem();
-    replaceFile(fs, '.', 'f', [utf8('old')]);
+    replaceFile(fs, '.', 'f', [encodeUtf8('old')]);
     fs.capacityBytes = 6;
-    expect(() => replaceFile(fs, '.', 'f', [utf8('brand new')])).toThrow(/ENOSPC/);
+    expect(() => replaceFile(fs, '.', 'f', [encodeUtf8('brand new')])).toThrow(/ENOSPC/);
     expect(fs.list('.')).toEqual(['f']);
     expect(readTextFile(fs, 'f')).toBe('old');
     expect(fs.openFiles).toBe(0);

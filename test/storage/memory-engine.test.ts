@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
 
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
@@ -75,7 +75,7 @@ function createFilledEngine(seed: string, count: number): { engine: MemoryEngine
     writer.next();
     const key = String(random.int(0, 99));
     if (random.chance(0.3)) writer.delete(key);
-    else writer.put(key, utf8(String(i)));
+    else writer.put(key, encodeUtf8(String(i)));
   }
   return { engine, model };
 }
@@ -140,7 +140,7 @@ describe('MemoryEngine', () => {
     const writer = new VersionWriter([engine]);
     for (let i = 0; i < 20_000; i++) {
       writer.next();
-      writer.put(i % 3 === 0 ? 'hot' : String(i % 1000), utf8('x'));
+      writer.put(i % 3 === 0 ? 'hot' : String(i % 1000), encodeUtf8('x'));
     }
     engine.compact(NOW);
     expect(engine.stats).toMatchObject({ versions: 20_000 });
@@ -176,7 +176,7 @@ describe('MemoryEngine', () => {
     expect(engine.stats).toEqual({ kind: 'memory', versions: 0, bytes: 0 });
     expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
     writer.next();
-    writer.put('5', utf8('new'));
+    writer.put('5', encodeUtf8('new'));
     expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([
       describeVersion(model.get('5', NOW)),
     ]);
@@ -192,7 +192,7 @@ describe('MemoryEngine', () => {
       for (const versions of engine.freeze()) {
         found.push(...versions.map(describeVersion));
         writer.next();
-        writer.put(String(writer.revision % 150), utf8('later'));
+        writer.put(String(writer.revision % 150), encodeUtf8('later'));
         engine.compact(writer.revision);
         engine.work();
       }
@@ -204,10 +204,10 @@ describe('MemoryEngine', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     writer.next();
-    writer.put('b', utf8('1'));
+    writer.put('b', encodeUtf8('1'));
     const frozen = engine.freeze();
-    writer.put('a', utf8('2'));
-    writer.put('c', utf8('3'));
+    writer.put('a', encodeUtf8('2'));
+    writer.put('c', encodeUtf8('3'));
     expect([...frozen].flat().map(describeVersion)).toEqual([describeVersion(engine.get('b', 1))]);
   });
 
@@ -217,7 +217,7 @@ describe('MemoryEngine', () => {
     const frozen = engine.freeze();
     for (let i = 0; i < 5000; i++) {
       writer.next();
-      writer.put(String(i), utf8(''));
+      writer.put(String(i), encodeUtf8(''));
     }
     expect([...frozen]).toEqual([[], [], [], [], []]);
   });

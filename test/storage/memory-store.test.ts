@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -36,10 +36,10 @@ describe('MemoryStore', () => {
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
     writer.next();
-    writer.put('color', utf8('blue'), -17n);
+    writer.put('color', encodeUtf8('blue'), -17n);
     writer.put('\xff', Uint8Array.of(0xfe));
     writer.next();
-    writer.put('color', utf8('green "é"'));
+    writer.put('color', encodeUtf8('green "é"'));
     writer.delete('size');
     save(store, { index: 3, term: 1, config: [1] }, ['{"sessions":0}']);
     expect(
@@ -90,7 +90,7 @@ describe('MemoryStore', () => {
     const steps = store.begin({ index: 1, term: 1 }, []);
     for (let i = 0; i < 20_000; i++) {
       writer.next();
-      writer.put(String(i), utf8(''));
+      writer.put(String(i), encodeUtf8(''));
     }
     let count = 1;
     while (!steps.advance()) count += 1;

@@ -1,6 +1,6 @@
 /** Tests that the overlay behaves like any other file system, and never changes its base. */
 import { describe, expect, test } from 'vitest';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readTextFile, replaceFile } from '../../src/storage/files.ts';
 import { OverlayFileSystem } from '../../src/storage/overlay.ts';
@@ -22,13 +22,13 @@ describe('OverlayFileSystem', () => {
   test('shows the files of the base until they are changed, and never writes to the base', () => {
     const base = new CrashFileSystem();
     base.makeDirectory('d');
-    for (const name of ['a', 'b', 'c']) base.poke(`d/${name}`, utf8(`old ${name}`));
+    for (const name of ['a', 'b', 'c']) base.poke(`d/${name}`, encodeUtf8(`old ${name}`));
     const fs = new OverlayFileSystem(base);
-    replaceFile(fs, 'd', 'a', [utf8('new a')]);
+    replaceFile(fs, 'd', 'a', [encodeUtf8('new a')]);
     fs.remove('d/b');
     fs.rename('d/c', 'd/e');
     const file = fs.open('d/e', 'readWrite');
-    file.write(utf8('O'), 0);
+    file.write(encodeUtf8('O'), 0);
     file.truncate(3);
     file.close();
     expect(fs.list('d')).toEqual(['a', 'e']);

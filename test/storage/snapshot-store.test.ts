@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { CheckpointSteps } from '../../src/storage/checkpoint-steps.ts';
@@ -209,7 +209,7 @@ describe('SnapshotStore', () => {
         /^Cannot open snapshot "snapshots\/snapshot-0+9.jsonl": /,
       );
     }
-    fs.poke(getSnapshotPath(9), Buffer.concat([whole, utf8('\n')]));
+    fs.poke(getSnapshotPath(9), Buffer.concat([whole, encodeUtf8('\n')]));
     expect(() => readNewest(store)).toThrow(CorruptionError);
   });
 
@@ -220,13 +220,13 @@ describe('SnapshotStore', () => {
     fs.poke(getSnapshotPath(6), fs.peek(getSnapshotPath(5)));
     expect(() => readNewest(store)).toThrow(/snapshot-0+6.jsonl": its header names snapshot 5$/);
     fs.remove(getSnapshotPath(6));
-    fs.poke(`${DIRECTORY}/notes.txt`, utf8('x'));
+    fs.poke(`${DIRECTORY}/notes.txt`, encodeUtf8('x'));
     expect(() => readNewest(store)).toThrow(/"notes.txt" does not belong there/);
   });
 
   test('a new store removes unfinished files', () => {
     const fs = newDisk();
-    fs.poke(`${getSnapshotPath(7)}.tmp`, utf8('{"index":7'));
+    fs.poke(`${getSnapshotPath(7)}.tmp`, encodeUtf8('{"index":7'));
     expect(readNewest(openStore(fs))).toBeUndefined();
     expect(fs.list(DIRECTORY)).toEqual([]);
   });
@@ -320,7 +320,7 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const names = [3, 7].map((index) => formatIncomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));
-    for (const name of names) fs.poke(`${DIRECTORY}/${name}`, utf8('x'));
+    for (const name of names) fs.poke(`${DIRECTORY}/${name}`, encodeUtf8('x'));
     expect(store.indexes()).toEqual([]);
     save(store, { index: 5, term: 1 }, []);
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.part'))).toEqual(names.slice(1));

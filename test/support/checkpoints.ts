@@ -1,7 +1,7 @@
 /** Helps tests to write, transfer and compare the checkpoints of any store. */
 import { expect } from 'vitest';
 
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type {
@@ -86,7 +86,7 @@ export function writeRandomVersions(writer: VersionWriter, random: Random, count
     writer.next();
     const key = `k${random.int(0, 60)}\0\xff`;
     if (random.chance(0.3)) writer.delete(key);
-    else writer.put(key, utf8('é'.repeat(random.int(0, 30))), random.chance(0.2) ? -5n : 0n);
+    else writer.put(key, encodeUtf8('é'.repeat(random.int(0, 30))), random.chance(0.2) ? -5n : 0n);
   }
 }
 

@@ -16,7 +16,7 @@ import type {
 } from '../../src/kv/operation.ts';
 import { decodeKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
-import { latin1, fromLatin1 } from '../../src/lib/bytes.ts';
+import { toLatin1, fromLatin1 } from '../../src/lib/bytes.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
 
 type KeyValueMap = ReadonlyMap<string, KeyValue>;
@@ -224,7 +224,7 @@ export class KvModel {
       if (compare.kind === 'value' && row.value === undefined) return false;
       const [left, right] =
         compare.kind === 'value'
-          ? [latin1(row.value ?? new Uint8Array(0)), compare.operand]
+          ? [toLatin1(row.value ?? new Uint8Array(0)), compare.operand]
           : [row[compare.kind], compare.operand];
       if (compare.result === 'equal') return left === right;
       if (compare.result === 'notEqual') return left !== right;
@@ -333,11 +333,11 @@ function isWanted(row: KeyValue, query: RangeQuery): boolean {
 
 function compareBy({ sortTarget }: RangeQuery, a: KeyValue, b: KeyValue): number {
   const [left, right] =
-    sortTarget === 'value' ? [latin1(a.value), latin1(b.value)] : [a[sortTarget], b[sortTarget]];
+    sortTarget === 'value' ? [toLatin1(a.value), toLatin1(b.value)] : [a[sortTarget], b[sortTarget]];
   return left === right ? 0 : left < right ? -1 : 1;
 }
 
 /** Whether the condition of a put holds. An unconditional put always passes. */
 function isMet({ onlyIf }: Put, row: KeyValue | undefined): boolean {
-  return onlyIf === undefined || onlyIf.value === (row && latin1(row.value));
+  return onlyIf === undefined || onlyIf.value === (row && toLatin1(row.value));
 }

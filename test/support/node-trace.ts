@@ -1,7 +1,7 @@
 /** Formats the responses, status, data and files that node scripts print, and compares them with expectations. */
 import { extractValue } from './requests.ts';
 import { unreachable } from '../../src/lib/assert.ts';
-import { fromLatin1, latin1, decodeUtf8 } from '../../src/lib/bytes.ts';
+import { fromLatin1, toLatin1, decodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { TestNode } from './node-network.ts';
@@ -94,7 +94,7 @@ export function findFile(
   const names = fs.list(path);
   for (const name of text === '' ? names.toReversed() : names) {
     const bytes = fs.peek(`${path}/${name}`);
-    const offset = latin1(bytes).indexOf(latin1(fromLatin1(text)));
+    const offset = toLatin1(bytes).indexOf(toLatin1(fromLatin1(text)));
     if (offset >= 0) return { path: `${path}/${name}`, bytes, offset };
   }
   throw new Error(`No file in ${path} holds "${text}"`);

@@ -4,7 +4,7 @@
  * invariants.
  */
 import { assert, at, defined, unreachable } from '../../src/lib/assert.ts';
-import { utf8 } from '../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
 import { type Entry, type LogIndex, type NodeId, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
@@ -189,7 +189,7 @@ export class RaftNetwork {
   propose(id: NodeId, ...names: readonly string[]): void {
     const proposals = names.map((name) => {
       const proposal = this.#request(id, 'propose', name);
-      return { id: proposal, payload: encodeCommand(proposal, utf8(name)) };
+      return { id: proposal, payload: encodeCommand(proposal, encodeUtf8(name)) };
     });
     this.step(id, { kind: 'propose', proposals });
   }
@@ -342,7 +342,7 @@ function prepare({ id, clock, disk }: Replica, { disks, rates }: NetworkOptions)
   clock.setRate(rates?.get(id) ?? 1, 0);
   const { term = 0, terms = [] } = disks?.get(id) ?? {};
   for (const [i, each] of terms.entries()) {
-    const payload = encodeCommand(0, utf8(`${i + 1}@${each}`));
+    const payload = encodeCommand(0, encodeUtf8(`${i + 1}@${each}`));
     disk.log.push(makeEntry({ term: each, index: i + 1, kind: 'command', payload }));
   }
   disk.hard = { term: Math.max(term, terms.at(-1) ?? 0), vote: 0, commit: 0 };

@@ -1,7 +1,7 @@
 /** Provides shorthands for node requests, log commands, and the responses to them. */
 import type { Command, CommandSession } from '../../src/kv/command.ts';
 import type { KeyValue, Operation } from '../../src/kv/operation.ts';
-import { latin1 } from '../../src/lib/bytes.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
 import type { ReadRequest, Reply } from '../../src/net/protocol.ts';
 
 export function createGetRequest(key: string): ReadRequest {
@@ -16,7 +16,7 @@ export function createLogCommand(operation: Operation, session?: CommandSession)
 export function extractValue(reply: Reply | undefined): string {
   if (reply === undefined) return 'no answer';
   if (reply.kind === 'read' && reply.result.kind === 'row')
-    return reply.result.row === undefined ? 'absent' : latin1(reply.result.row.value);
+    return reply.result.row === undefined ? 'absent' : toLatin1(reply.result.row.value);
   return reply.kind === 'error' ? reply.code : reply.kind;
 }
 

@@ -2,7 +2,7 @@
  * An obviously correct versioned engine, and random scenarios that run against two engines at once. Both engines must give the
  * same result for every query.
  */
-import { fromLatin1, latin1 } from '../../src/lib/bytes.ts';
+import { fromLatin1, toLatin1 } from '../../src/lib/bytes.ts';
 import { expect } from 'vitest';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
@@ -132,7 +132,7 @@ export class VersionWriter {
   put(key: string, value: Uint8Array, lease = 0n): Version {
     const { created, version } = this.#alive.get(key) ?? { created: this.revision, version: 0 };
     this.#alive.set(key, { created, version: version + 1 });
-    return this.#add({ key, created, version: version + 1, lease, value: latin1(value) });
+    return this.#add({ key, created, version: version + 1, lease, value: toLatin1(value) });
   }
 
   delete(key: string): Version {

@@ -1,7 +1,7 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
 import { type Holder, findLockHolder } from '../../cluster/directory-lock.ts';
-import { fromLatin1, latin1 } from '../../lib/bytes.ts';
+import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
 import type { NodeReport } from '../offline/report.ts';
 import { openKeyValues } from '../offline/key-values.ts';
@@ -70,7 +70,7 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
   const { identity } = read(path, args, undefined);
   if (identity === undefined)
     throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
-  const prefix = latin1(readKey(args.text('keys') ?? '', args));
+  const prefix = toLatin1(readKey(args.text('keys') ?? '', args));
   const stored = openKeyValues({ path, engine: identity.engine, prefix });
   try {
     for (const row of stored.rows) {

@@ -2,7 +2,7 @@
 import { mergeSorted } from '../../client/merge.ts';
 import type { StoreScan } from '../../client/scan.ts';
 import { type KeyMetadata, toKeyMetadata } from '../../kv/operation.ts';
-import { fromLatin1, latin1 } from '../../lib/bytes.ts';
+import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
 import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
 import { createJsonField, readKey, formatForOutput } from '../data.ts';
@@ -55,8 +55,8 @@ export const command: CliCommand = {
     if (isWatch && after !== undefined)
       throw new UsageError('Options --after and --watch cannot be combined');
     const range = createPrefixRange(
-      latin1(prefix),
-      after === undefined ? after : latin1(readKey(after, args)),
+      toLatin1(prefix),
+      after === undefined ? after : toLatin1(readKey(after, args)),
     );
     const print = ({ key, value, ttlMs, revision, created, version, lease }: ScanItem): void => {
       const isKeysOnly = args.has('keys-only');
@@ -83,7 +83,7 @@ export const command: CliCommand = {
       let count = 0;
       // Asking for one more key shows whether the limit has truncated the result.
       const found = async (): Promise<AsyncIterable<ScanItem>> =>
-        mergeSorted((await client.scans(range, limit + 1)).map(readKeyValues), ({ key }) => latin1(key));
+        mergeSorted((await client.scans(range, limit + 1)).map(readKeyValues), ({ key }) => toLatin1(key));
       const rows = isWatch ? client.watch(prefix, { after: 0 }) : await found();
       for await (const row of rows) {
         if (out.isClosed) return;

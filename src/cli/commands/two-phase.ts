@@ -8,7 +8,7 @@ import type { Attempt, TransactionHost } from '../../client/transaction.ts';
 import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { at } from '../../lib/assert.ts';
-import { latin1 } from '../../lib/bytes.ts';
+import { toLatin1 } from '../../lib/bytes.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, awaitStart } from '../failure.ts';
 
@@ -157,8 +157,8 @@ function pay(sum: number): (tx: Attempt) => Promise<void> {
 }
 
 function formatKeyValue({ key, value }: KeyValue): string {
-  const [, kind, name = latin1(key)] = /^\0(\w+)\0(.*)$/.exec(latin1(key)) ?? [];
-  if (kind !== 'lock') return `${kind === undefined ? '' : 'record of '}${name} = ${latin1(value)}`;
-  const lock = parseLock(0, latin1(key), latin1(value), 0);
+  const [, kind, name = toLatin1(key)] = /^\0(\w+)\0(.*)$/.exec(toLatin1(key)) ?? [];
+  if (kind !== 'lock') return `${kind === undefined ? '' : 'record of '}${name} = ${toLatin1(value)}`;
+  const lock = parseLock(0, toLatin1(key), toLatin1(value), 0);
   return `lock on ${name} = ${lock.value}, by ${lock.coordinator} ${lock.number}`;
 }

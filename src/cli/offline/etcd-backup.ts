@@ -12,7 +12,7 @@ import {
   decodeVersionRow,
 } from '../../kv/etcd-rows.ts';
 import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
-import { equalBytes, latin1 } from '../../lib/bytes.ts';
+import { equalBytes, toLatin1 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError, throwBadRequest } from '../../lib/errors.ts';
 import { BoltReader, type LocatedKeyValue, isBoltFile } from '../../storage/bolt-reader.ts';
 import type { File } from '../../storage/fs.ts';
@@ -72,7 +72,7 @@ export interface VerifiedBackup {
 
 /** Says what to do with a file that is not a bbolt database. */
 function describeOtherFile(file: Readable): string {
-  const head = latin1(file.read(0, SECTOR_BYTES));
+  const head = toLatin1(file.read(0, SECTOR_BYTES));
   const [name] = ARCHIVES.find(([, offset, magic]) => head.startsWith(magic, offset)) ?? [];
   if (name === undefined)
     return 'it is not a file of `snapshot save`; for a file from `export`, use `oxide-kv import`';
@@ -109,11 +109,11 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
       throw createRestoreError(path, `the row at ${offset}: its lease is missing`);
   // A compaction may have removed the newest changes, if they were deletions.
   for (const row of reader.readBucket('meta')) {
-    if (latin1(row.key) === 'finishedCompactRev')
+    if (toLatin1(row.key) === 'finishedCompactRev')
       revision = Math.max(revision, readRow(parseCompacted, row, path));
   }
   const hadUsers = Array.from(reader.readBucket('auth')).some(
-    ({ key, value }) => latin1(key) === 'authEnabled' && value[0] === 1,
+    ({ key, value }) => toLatin1(key) === 'authEnabled' && value[0] === 1,
   );
   return {
     revision,

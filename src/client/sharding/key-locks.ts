@@ -6,7 +6,7 @@
  * which `bob` takes over when the write is applied. If the lease has expired by then, `bob` is deleted.
  */
 import { unreachable } from '../../lib/assert.ts';
-import { latin1, getPrefixEnd } from '../../lib/bytes.ts';
+import { toLatin1, getPrefixEnd } from '../../lib/bytes.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
 import {
@@ -102,7 +102,7 @@ export function parseLock(shard: number, key: string, value: string, lockedAt: n
 /** Parses the locks among these key-values, and ignores all other keys. */
 export function parseLocks(shard: number, rows: readonly KeyValue[]): readonly Lock[] {
   const locks = rows.filter(({ key }) => key.startsWith(LOCK));
-  return locks.map(({ key, value, modRevision }) => parseLock(shard, key, latin1(value), modRevision));
+  return locks.map(({ key, value, modRevision }) => parseLock(shard, key, toLatin1(value), modRevision));
 }
 
 /**

@@ -8,7 +8,7 @@
  * afterwards, so while some clusters are down, the others know which shards are missing.
  */
 import { at } from '../../lib/assert.ts';
-import { latin1 } from '../../lib/bytes.ts';
+import { toLatin1 } from '../../lib/bytes.ts';
 import { OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
 import { type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import {
@@ -132,7 +132,7 @@ async function assignShardNumber(cluster: ShardHost, i: number): Promise<number>
 function parseMark(result: QueryResult | OperationResult): ShardMark | undefined {
   if (result.kind !== 'txn') throw createRejectionError(result);
   const [row] = collectKeyValues(result);
-  return row && { number: parseShardNumber({ start: row.key }), all: latin1(row.value) };
+  return row && { number: parseShardNumber({ start: row.key }), all: toLatin1(row.value) };
 }
 
 function parseShardNumber({ start }: Pick<KeyRange, 'start'>): number {

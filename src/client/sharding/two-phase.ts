@@ -19,7 +19,7 @@
  * old value, a read after it the new one, because a reader that finds a lock checks the record. None of this depends on clocks.
  */
 import { at } from '../../lib/assert.ts';
-import { latin1 } from '../../lib/bytes.ts';
+import { toLatin1 } from '../../lib/bytes.ts';
 import { OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
 import { createSingleKeyRange, type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import {
@@ -352,7 +352,7 @@ export class TwoPhaseCommit {
       const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD + id.coordinator)])).rows;
       if (record === undefined) return 'forgotten';
       const [, last, outcome] =
-        /^(\d+)(?: (committed|aborted))?$/.exec(latin1(record.value)) ?? throwUnreadableKey(record);
+        /^(\d+)(?: (committed|aborted))?$/.exec(toLatin1(record.value)) ?? throwUnreadableKey(record);
       if (Number(last) > id.number) return 'forgotten';
       if (Number(last) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
       if (!shouldAbort) return 'undecided';

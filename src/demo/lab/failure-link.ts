@@ -2,7 +2,7 @@
  * Encodes a failure of the lab in a URL fragment of the page, which consists of `lab=` and compressed JSON. The fragment is
  * untrusted input.
  */
-import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
+import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
 import * as is from '../../lib/validate.ts';
@@ -116,7 +116,7 @@ const FAILURE: is.Validator<LinkedFailure> = pick({
 export async function createFailureAddress(failure: Failure): Promise<string> {
   for (let count = STEPS_MAX; count > 0; count = Math.floor(count / 2)) {
     const shortened = { ...failure, steps: failure.steps.slice(0, count), stepCount: failure.steps.length };
-    const bytes = utf8(JSON.stringify(FAILURE(JSON.parse(JSON.stringify(shortened)), 'the run')));
+    const bytes = encodeUtf8(JSON.stringify(FAILURE(JSON.parse(JSON.stringify(shortened)), 'the run')));
     if (bytes.length <= BYTES_MAX) return PREFIX + (await packBytes(bytes));
   }
   return throwBadRequest('The state of the nodes is too large for the page');

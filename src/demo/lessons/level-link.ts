@@ -1,6 +1,6 @@
 /** Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. */
 import { type Level, CHARACTERS_MAX, parseLevel } from './level.ts';
-import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
+import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
 
@@ -12,7 +12,7 @@ const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
 /** Returns the URL fragment, without the `#`, that contains the text of a valid level. */
 export async function createLevelAddress(source: string): Promise<string> {
-  return PREFIX + (await packBytes(utf8(source)));
+  return PREFIX + (await packBytes(encodeUtf8(source)));
 }
 
 /** Whether a URL fragment contains a level, rather than the name of a built-in lesson. */

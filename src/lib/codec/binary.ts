@@ -19,7 +19,7 @@ export function compileBinaryEncoding(schema: Declaration): AnyBinaryEncoding {
 
 const flag: AnyBinaryEncoding = {
   bytesMin: 1,
-  write: (to, it) => to.byte(it === true ? 1 : 0),
+  write: (to, value) => to.byte(value === true ? 1 : 0),
   read: (from) => from.flags(1) !== 0,
 };
 
@@ -36,61 +36,70 @@ const withBytesMin = (
 const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
   natural: ({ min, max }) => ({
     bytesMin: 1,
-    write: (to, it: number) => to.natural(it),
+    write: (to, value: number) => to.natural(value),
     read: (from) => from.natural(min, max),
   }),
-  integer: () => ({ bytesMin: 8, write: (to, it: number) => to.integer(it), read: (from) => from.integer() }),
+  integer: () => ({
+    bytesMin: 8,
+    write: (to, value: number) => to.integer(value),
+    read: (from) => from.integer(),
+  }),
   bigInteger: ({ isSigned }) => ({
     bytesMin: 8,
-    write: (to, it: bigint) => to.bigInteger(isSigned ? it : BigInt.asIntN(64, it)),
+    write: (to, value: bigint) => to.bigInteger(isSigned ? value : BigInt.asIntN(64, value)),
     read: (from) => (isSigned ? from.bigInteger() : BigInt.asUintN(64, from.bigInteger())),
   }),
   float: ({ min }) => ({
     bytesMin: 8,
-    write: (to, it: number) => to.float(it),
+    write: (to, value: number) => to.float(value),
     read: (from) => from.float(min),
   }),
   bytes: ({ max }) => ({
     bytesMin: 4,
-    write: (to, it: Uint8Array) => to.bytes(it),
+    write: (to, value: Uint8Array) => to.bytes(value),
     read: (from) => from.bytes(max),
   }),
   text: ({ charsMax }) => ({
     bytesMin: 4,
-    write: (to, it: string) => to.text(it),
+    write: (to, value: string) => to.text(value),
     read: (from) => from.text(charsMax),
   }),
-  latin1: () => ({ bytesMin: 4, write: (to, it: string) => to.latin1(it), read: (from) => from.latin1() }),
+  latin1: () => ({
+    bytesMin: 4,
+    write: (to, value: string) => to.latin1(value),
+    read: (from) => from.latin1(),
+  }),
   flag: () => flag,
   bit: () => flag,
   mark: () => ({ bytesMin: 0, write: () => undefined, read: () => true }),
   oneOf: ({ names }) => ({
     bytesMin: 1,
-    write: (to, it: string) => to.byte(names.indexOf(it)),
+    write: (to, value: string) => to.byte(names.indexOf(value)),
     read: (from) => from.enumName(names),
   }),
   possible({ value }) {
-    const form = compile(value);
+    const encoding = compile(value);
     return {
       bytesMin: 1,
       write(writer, of) {
         writer.byte(of === undefined ? 0 : 1);
-        if (of !== undefined) form.write(writer, of);
+        if (of !== undefined) encoding.write(writer, of);
       },
-      read: (reader) => (reader.flags(1) === 0 ? undefined : form.read(reader)),
+      read: (reader) => (reader.flags(1) === 0 ? undefined : encoding.read(reader)),
     };
   },
   listOf({ item, max }) {
-    const form = compile(item);
+    const encoding = compile(item);
     return {
       bytesMin: 4,
       write(writer, values: readonly unknown[]) {
         writer.count(values.length);
-        for (const value of values) form.write(writer, value);
+        for (const value of values) encoding.write(writer, value);
       },
       read(reader) {
         const values: unknown[] = [];
-        for (let left = reader.count(max, form.bytesMin); left > 0; left--) values.push(form.read(reader));
+        for (let left = reader.count(max, encoding.bytesMin); left > 0; left--)
+          values.push(encoding.read(reader));
         return values;
       },
     };
@@ -103,16 +112,16 @@ const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
     withBytesMin(compile(schema.of).bytesMin, createConvertingEncoding(schema, compile(schema.of))),
   nested: (schema) => withBytesMin(schema.bytesMin, createNestedEncoding(schema, compile)),
   prefixed({ of, constant }) {
-    const form = compile(of);
+    const encoding = compile(of);
     return {
-      bytesMin: 1 + form.bytesMin,
+      bytesMin: 1 + encoding.bytesMin,
       write(writer, value) {
         writer.natural(constant);
-        form.write(writer, value);
+        encoding.write(writer, value);
       },
       read(reader) {
         reader.natural(constant, constant);
-        return form.read(reader);
+        return encoding.read(reader);
       },
     };
   },
@@ -120,57 +129,58 @@ const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
 });
 
 function createRecordEncoding({ fields, make, variant }: DeclarationOfKind<'objectOf'>): AnyBinaryEncoding {
-  const bits: string[] = [];
-  const others: { name: string; form: AnyBinaryEncoding; mask: number; isKept: boolean }[] = [];
+  const bitFieldNames: string[] = [];
+  const valueFields: { name: string; form: AnyBinaryEncoding; mask: number; isKept: boolean }[] = [];
   const readers: Record<string, AnyBinaryEncoding & { readonly value: AnyBinaryEncoding }> = {};
-  let present = 1;
+  let nextPresenceBit = 1;
   for (const [name, field] of Object.entries(fields)) {
     const isOptional = field.kind === 'optional';
     const value = compile(isOptional ? field.value : field);
     readers[name] = { ...value, value };
-    if (field.kind === 'bit') bits.push(name);
+    if (field.kind === 'bit') bitFieldNames.push(name);
     else
-      others.push({
+      valueFields.push({
         name,
         form: value,
-        mask: isOptional ? present : 0,
+        mask: isOptional ? nextPresenceBit : 0,
         isKept: !isOptional || field.missing === 'undefined',
       });
-    if (isOptional) present *= 2;
+    if (isOptional) nextPresenceBit *= 2;
   }
-  const optionals = others.filter(({ mask }) => mask > 0);
-  const knownPresent = present - 1;
-  const knownBits = 2 ** bits.length - 1;
-  const ownBytes = Math.min(1, knownPresent) + Math.min(1, knownBits);
+  const optionals = valueFields.filter(({ mask }) => mask > 0);
+  const presenceMask = nextPresenceBit - 1;
+  const bitFieldMask = 2 ** bitFieldNames.length - 1;
+  const maskBytes = Math.min(1, presenceMask) + Math.min(1, bitFieldMask);
   return {
-    bytesMin: others.reduce(
+    bytesMin: valueFields.reduce(
       (sum, { form: { bytesMin }, mask }) => sum + (mask === 0 ? bytesMin : 0),
-      ownBytes,
+      maskBytes,
     ),
     write(writer, value: Readonly<Record<string, unknown>>) {
       let presentBits = 0;
-      if (knownPresent > 0) {
+      if (presenceMask > 0) {
         for (const { name, mask } of optionals) if (value[name] !== undefined) presentBits |= mask;
         writer.byte(presentBits);
       }
-      for (const { name, form, mask } of others)
+      for (const { name, form, mask } of valueFields)
         if ((presentBits & mask) === mask) form.write(writer, value[name]);
-      if (knownBits === 0) return;
-      let set = 0;
-      for (let i = 0; i < bits.length; i++) if (value[at(bits, i)] === true) set |= 1 << i;
-      writer.byte(set);
+      if (bitFieldMask === 0) return;
+      let setBits = 0;
+      for (let i = 0; i < bitFieldNames.length; i++)
+        if (value[at(bitFieldNames, i)] === true) setBits |= 1 << i;
+      writer.byte(setBits);
     },
     read(reader) {
-      const presentBits = knownPresent === 0 ? 0 : reader.flags(knownPresent);
+      const presentBits = presenceMask === 0 ? 0 : reader.flags(presenceMask);
       if (make !== undefined) return make(readers, reader, presentBits);
       const value: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
-      for (const { name, form, mask, isKept } of others) {
+      for (const { name, form, mask, isKept } of valueFields) {
         if ((presentBits & mask) === mask) value[name] = form.read(reader);
         else if (isKept) value[name] = undefined;
       }
-      if (knownBits === 0) return value;
-      const set = reader.flags(knownBits);
-      for (let i = 0; i < bits.length; i++) value[at(bits, i)] = (set & (1 << i)) !== 0;
+      if (bitFieldMask === 0) return value;
+      const setBits = reader.flags(bitFieldMask);
+      for (let i = 0; i < bitFieldNames.length; i++) value[at(bitFieldNames, i)] = (setBits & (1 << i)) !== 0;
       return value;
     },
   };

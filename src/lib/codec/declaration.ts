@@ -33,7 +33,7 @@ interface Kinds {
   readonly via: {
     readonly of: Declaration;
     to(this: void, value: unknown): unknown;
-    back(this: void, form: unknown): unknown;
+    back(this: void, encoding: unknown): unknown;
   };
   readonly nested: { readonly of: () => Declaration; readonly bytesMin: number; readonly depthMax: number };
   readonly prefixed: { readonly of: Declaration; readonly constant: number };
@@ -56,7 +56,7 @@ export interface Optional<L = Declaration, Missing = 'absent' | 'undefined'> {
 export type Field = (Declaration | Optional) & { readonly number?: number };
 export type Fields = Readonly<Record<string, Field>>;
 
-/** The schema of a `T`. The type checker requires it to declare exactly the variants and fields of `T`. */
+/** The schema of a `TOMBSTONE_MARKER`. The type checker requires it to declare exactly the variants and fields of `TOMBSTONE_MARKER`. */
 export type Schema<T, Whole = Required<T>> = Declaration & {
   /** This exists only at compile time. `whole` requires the optional fields too, whose values would otherwise be lost. */
   readonly type?: { readonly takes: (value: T) => void; readonly gives: T; readonly whole: Whole };
@@ -83,7 +83,7 @@ type Readers<F extends Fields> = {
   readonly [K in keyof F]: [F[K]] extends [Optional<infer L>] ? { readonly value: Reader<L> } : Reader<F[K]>;
 };
 
-/** Encodes a `T`, and decodes it with every check that untrusted bytes need. */
+/** Encodes a `TOMBSTONE_MARKER`, and decodes it with every check that untrusted bytes need. */
 export interface BinaryEncoding<T> {
   /** The length of the shortest possible encoding. */
   readonly bytesMin: number;
@@ -105,11 +105,11 @@ export function createCompiler<F>(make: {
   const cache = new WeakMap<Declaration, F>();
   const compileOne = <K extends keyof Kinds>(schema: DeclarationOfKind<K>): F => make[schema.kind](schema);
   return (schema) => {
-    const known = cache.get(schema);
-    if (known !== undefined) return known;
-    const form = compileOne(schema);
-    cache.set(schema, form);
-    return form;
+    const cachedEncoding = cache.get(schema);
+    if (cachedEncoding !== undefined) return cachedEncoding;
+    const encoding = compileOne(schema);
+    cache.set(schema, encoding);
+    return encoding;
   };
 }
 
@@ -126,14 +126,14 @@ export function createCheckedEncoding(
 ): Encoding {
   return {
     write(writer, value) {
-      const found = problem(value);
-      assert(found === undefined, found ?? '');
+      const problemText = problem(value);
+      assert(problemText === undefined, problemText ?? '');
       write(writer, value);
     },
     read(reader, length) {
       const value = read(reader, length);
-      const found = problem(value);
-      if (found !== undefined) throw reader.createError(found);
+      const problemText = problem(value);
+      if (problemText !== undefined) throw reader.createError(problemText);
       return value;
     },
   };

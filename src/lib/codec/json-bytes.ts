@@ -1,7 +1,7 @@
 /**
  * Encodes byte strings in JSON: as text if they are UTF-8, otherwise as `{"base64":"…"}`. Each has exactly one valid encoding.
  */
-import { fromLatin1, isAscii, latin1, decodeUtf8, toBase64, utf8 } from '../bytes.ts';
+import { fromLatin1, isAscii, toLatin1, decodeUtf8, toBase64, encodeUtf8 } from '../bytes.ts';
 
 const SURROGATE = /\p{Surrogate}/u;
 
@@ -16,13 +16,13 @@ export function encodeJsonBytes(text: string): string | { readonly base64: strin
 export function decodeJsonBytes(json: unknown): string | undefined {
   if (typeof json === 'string') {
     if (isAscii(json)) return json;
-    return SURROGATE.test(json) ? undefined : latin1(utf8(json));
+    return SURROGATE.test(json) ? undefined : toLatin1(encodeUtf8(json));
   }
   if (typeof json !== 'object' || json === null || !('base64' in json)) return undefined;
   const { base64, ...others } = json;
   if (typeof base64 !== 'string' || Object.keys(others).length > 0) return undefined;
   const text = Buffer.from(base64, 'base64').toString('latin1');
   // Only the canonical encoding survives a round trip unchanged.
-  const again = encodeJsonBytes(text);
-  return typeof again === 'object' && again.base64 === base64 ? text : undefined;
+  const reencoded = encodeJsonBytes(text);
+  return typeof reencoded === 'object' && reencoded.base64 === base64 ? text : undefined;
 }

@@ -2,7 +2,7 @@
  * Compiles the declarations of schema.ts to the JSON mapping of Protobuf, as etcd's gateway uses it. 64-bit integers are strings,
  * bytes are base64, and default values are omitted. The decoder also accepts field names in camel case.
  */
-import { fromLatin1, latin1 as latin1Of, toBase64 } from '../bytes.ts';
+import { fromLatin1, toLatin1 as latin1Of, toBase64 } from '../bytes.ts';
 import { type Declaration, type DeclarationOfKind, createCompiler } from './declaration.ts';
 import { CorruptionError, OxideError } from '../errors.ts';
 import type { Schema, Sparse } from './schema.ts';
@@ -71,26 +71,26 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
   }),
   possible: ({ value }) => compile(value),
   listOf({ item, max }) {
-    const form = compile(item);
+    const encoding = compile(item);
     return {
-      to: (values: readonly unknown[]) => values.map((value) => form.to(value)),
-      from: expectList(form.from, max),
+      to: (values: readonly unknown[]) => values.map((value) => encoding.to(value)),
+      from: expectList(encoding.from, max),
     };
   },
   objectOf: createRecordEncoding,
   variants: (schema) => compile(wrapInObject(schema)),
   checked(schema) {
-    const form = compile(schema.of);
+    const encoding = compile(schema.of);
     return {
-      ...form,
-      from: mapValidator(form.from, (value) => (schema.problem(value) === undefined ? value : undefined)),
+      ...encoding,
+      from: mapValidator(encoding.from, (value) => (schema.problem(value) === undefined ? value : undefined)),
     };
   },
   via(schema) {
-    const form = compile(schema.of);
+    const encoding = compile(schema.of);
     return {
-      to: (value) => form.to(schema.to(value)),
-      from: mapValidator(form.from, (json) => schema.back(json)),
+      to: (value) => encoding.to(schema.to(value)),
+      from: mapValidator(encoding.from, (json) => schema.back(json)),
     };
   },
   nested: createNestedEncoding,
@@ -114,8 +114,8 @@ function parseBase64(json: unknown, name: string): Uint8Array {
     .replace(/={1,2}$/, '');
   const bytes = Buffer.from(sextets, 'base64');
   // Buffer silently skips invalid characters, so only the length of the result reveals them.
-  const isWhole = sextets.length % 4 !== 1 && bytes.length === Math.floor((sextets.length * 3) / 4);
-  return isWhole ? bytes : throwValidationError(json, name, 'base64');
+  const isValid = sextets.length % 4 !== 1 && bytes.length === Math.floor((sextets.length * 3) / 4);
+  return isValid ? bytes : throwValidationError(json, name, 'base64');
 }
 
 function createNestedEncoding({ of, depthMax }: DeclarationOfKind<'nested'>): Encoding {
@@ -136,7 +136,7 @@ function createNestedEncoding({ of, depthMax }: DeclarationOfKind<'nested'>): En
 
 function createRecordEncoding(schema: DeclarationOfKind<'objectOf'>): Encoding {
   const { properties, empty } = listProperties(schema);
-  const known = properties.map((property) => ({
+  const compiledFields = properties.map((property) => ({
     ...property,
     camel: property.name.replaceAll(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()),
     form: compile(property.value),
@@ -144,18 +144,18 @@ function createRecordEncoding(schema: DeclarationOfKind<'objectOf'>): Encoding {
   return {
     to(value: Readonly<Record<string, unknown>>) {
       const json: Record<string, unknown> = {};
-      for (const property of known) {
-        const of = value[property.name];
-        if (!isOmitted(property, of)) json[property.name] = property.form.to(of);
+      for (const property of compiledFields) {
+        const fieldValue = value[property.name];
+        if (!isOmitted(property, fieldValue)) json[property.name] = property.form.to(fieldValue);
       }
       return json;
     },
     from(json, what) {
-      const given = expectObject(json, what);
+      const jsonObject = expectObject(json, what);
       const value: Record<string, unknown> = { ...empty };
-      for (const { name, camel, isRequired, form } of known) {
-        const of = given[name] ?? given[camel] ?? undefined;
-        if (of !== undefined || isRequired) value[name] = form.from(of, name);
+      for (const { name, camel, isRequired, form } of compiledFields) {
+        const fieldValue = jsonObject[name] ?? jsonObject[camel] ?? undefined;
+        if (fieldValue !== undefined || isRequired) value[name] = form.from(fieldValue, name);
       }
       return value;
     },
@@ -171,12 +171,12 @@ export interface JsonCodec<T> {
 /** The codec works on parsed JSON values, not on JSON text. */
 export function createJsonCodec<T>(schema: Schema<T>): JsonCodec<T>;
 export function createJsonCodec(schema: Declaration): JsonCodec<unknown> {
-  const form = compile(schema);
+  const encoding = compile(schema);
   return {
-    toJson: (value) => form.to(value),
+    toJson: (value) => encoding.to(value),
     fromJson(json) {
       try {
-        return form.from(json, 'the message');
+        return encoding.from(json, 'the message');
       } catch (error) {
         if (error instanceof CorruptionError) throw new OxideError('bad_request', error.message);
         throw error;

@@ -10,30 +10,30 @@ interface Scope {
 }
 
 /** Adds the declarations that a type needs to the scope, and returns the type's name. `name` is the field that has this type. */
-type TypeName = (name: string, scope: Scope) => string;
+type TypeDeclarer = (name: string, scope: Scope) => string;
 
 const toPascalCase = (name: string): string => name.replace(/^./, (first) => first.toUpperCase());
 const toSnakeCase = (name: string): string =>
   name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 const formatBlock = (head: string, lines: readonly string[]): string =>
   lines.length === 0 ? `${head} {}` : `${head} {\n${lines.join('\n').replaceAll(/^(?=.)/gm, '  ')}\n}`;
-const plain = (type: string) => (): TypeName => () => type;
+const declareScalar = (type: string) => (): TypeDeclarer => () => type;
 
-const compileType: (schema: Declaration) => TypeName = createCompiler({
+const compileType: (schema: Declaration) => TypeDeclarer = createCompiler({
   natural({ max }) {
     return () => (max <= 0xffff_ffff ? 'uint32' : 'uint64');
   },
-  integer: plain('int64'),
+  integer: declareScalar('int64'),
   bigInteger({ isSigned }) {
     return () => (isSigned ? 'int64' : 'uint64');
   },
-  float: plain('double'),
-  bytes: plain('bytes'),
-  text: plain('string'),
-  latin1: plain('bytes'),
-  flag: plain('bool'),
-  bit: plain('bool'),
-  mark: plain('bool'),
+  float: declareScalar('double'),
+  bytes: declareScalar('bytes'),
+  text: declareScalar('string'),
+  latin1: declareScalar('bytes'),
+  flag: declareScalar('bool'),
+  bit: declareScalar('bool'),
+  mark: declareScalar('bool'),
   oneOf({ names }) {
     return (name, { texts }) => {
       const values = names.map((value, number) => `${name}_${value ?? `unused${number}`}`);
@@ -72,7 +72,7 @@ function formatFields(schema: DeclarationOfKind<'objectOf'>, scope: Scope): read
 function declareMessage(
   schema: DeclarationOfKind<'objectOf' | 'variants'>,
   formatLines: (scope: Scope) => readonly string[],
-): TypeName {
+): TypeDeclarer {
   return (field, { texts, file }) => {
     const name = schema.name ?? toPascalCase(field);
     if (schema.name !== undefined && file.has(name)) return name;

@@ -25,7 +25,7 @@ export class ProtobufWriter {
   natural(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, 'Not a natural number');
     if (value < 0x80) {
-      const offset = this.#grow(1);
+      const offset = this.#reserve(1);
       this.#bytes[offset] = value;
       return;
     }
@@ -45,33 +45,33 @@ export class ProtobufWriter {
   }
 
   float(value: number): void {
-    const offset = this.#grow(8);
+    const offset = this.#reserve(8);
     new DataView(this.#bytes.buffer).setFloat64(offset, value, true);
   }
 
   bytes(value: Uint8Array): void {
-    const offset = this.#grow(value.length);
+    const offset = this.#reserve(value.length);
     this.#bytes.set(value, offset);
   }
 
   latin1(value: string): void {
-    const offset = this.#grow(value.length);
+    const offset = this.#reserve(value.length);
     writeLatin1(value, this.#bytes, offset);
   }
 
   /** Returns a view of the message, preceded by `headroom` free bytes, and resets the writer. Short messages share their memory. */
   cut(headroom: number): Uint8Array {
-    const start = this.#grow(headroom);
-    const whole = this.#bytes.subarray(start, this.#end);
+    const start = this.#reserve(headroom);
+    const message = this.#bytes.subarray(start, this.#end);
     this.#end = start;
     // A few short messages must not keep a large buffer alive.
-    if (this.#bytes.length > 2 * CAPACITY_BYTES) this.#move(0);
-    return whole;
+    if (this.#bytes.length > 2 * CAPACITY_BYTES) this.#reallocate(0);
+    return message;
   }
 
   /** Writes the lowest `count` groups of seven bits. @param last is 0x80 if more groups follow */
   #writeGroups(value: number, count: number, last: 0 | 0x80): void {
-    let offset = this.#grow(count);
+    let offset = this.#reserve(count);
     const bytes = this.#bytes;
     let rest = value;
     for (let left = count; left > 1; left--) {
@@ -82,19 +82,19 @@ export class ProtobufWriter {
   }
 
   /** Reserves space before the message, and returns the offset of that space. */
-  #grow(bytes: number): number {
-    if (bytes > this.#start) this.#move(bytes);
+  #reserve(bytes: number): number {
+    if (bytes > this.#start) this.#reallocate(bytes);
     this.#start -= bytes;
     return this.#start;
   }
 
   /** Moves the message to a new buffer that has space for `bytes` more bytes. */
-  #move(bytes: number): void {
+  #reallocate(bytes: number): void {
     const { length } = this;
-    const larger = new Uint8Array(length + bytes + Math.max(length, CAPACITY_BYTES));
-    larger.set(this.#bytes.subarray(this.#start, this.#end), larger.length - length);
-    this.#bytes = larger;
-    this.#start = larger.length - length;
-    this.#end = larger.length;
+    const newBuffer = new Uint8Array(length + bytes + Math.max(length, CAPACITY_BYTES));
+    newBuffer.set(this.#bytes.subarray(this.#start, this.#end), newBuffer.length - length);
+    this.#bytes = newBuffer;
+    this.#start = newBuffer.length - length;
+    this.#end = newBuffer.length;
   }
 }

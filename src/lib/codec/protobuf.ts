@@ -4,7 +4,7 @@
  */
 import { defined } from '../assert.ts';
 import { BinaryReader } from './reader-writer.ts';
-import { utf8 } from '../bytes.ts';
+import { encodeUtf8 } from '../bytes.ts';
 import {
   type Declaration,
   type DeclarationOfKind,
@@ -73,7 +73,7 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
   }),
   text: ({ charsMax }) => ({
     wire: DELIMITED,
-    write: (to, it: string) => to.bytes(utf8(it)),
+    write: (to, it: string) => to.bytes(encodeUtf8(it)),
     read: (from, length) => from.text(charsMax, length),
   }),
   latin1: () => latin1,
@@ -101,29 +101,35 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
   custom: ({ of }) => compile(of),
 });
 
-function reject(reader: BinaryReader, state: string): never {
-  throw reader.createError(state);
+function reject(reader: BinaryReader, problem: string): never {
+  throw reader.createError(problem);
 }
 
-function writeField(writer: ProtobufWriter, number: number, form: Encoding, value: unknown): void {
-  const { wire } = form;
+function writeField(writer: ProtobufWriter, number: number, encoding: Encoding, value: unknown): void {
+  const { wire } = encoding;
   const before = writer.length;
-  form.write(writer, value);
+  encoding.write(writer, value);
   if (wire === DELIMITED) writer.natural(writer.length - before);
   writer.natural(number * 8 + wire);
 }
 
-function readField(reader: BinaryReader, tag: number, form: Encoding): unknown {
-  if ((tag & 7) !== form.wire) throw reader.createError(`field ${tag >>> 3} has wire type ${tag & 7}`);
-  return form.read(reader, form.wire === DELIMITED ? readUint32(reader) : 0);
+function readField(reader: BinaryReader, tag: number, encoding: Encoding): unknown {
+  if ((tag & 7) !== encoding.wire) throw reader.createError(`field ${tag >>> 3} has wire type ${tag & 7}`);
+  return encoding.read(reader, encoding.wire === DELIMITED ? readUint32(reader) : 0);
 }
 
 /** Reads one item of a repeated field, or all items of a packed one. */
-function readItems(reader: BinaryReader, tag: number, form: Encoding, max: number, items: unknown[]): void {
-  const isPacked = (tag & 7) === DELIMITED && form.wire !== DELIMITED;
+function readItems(
+  reader: BinaryReader,
+  tag: number,
+  encoding: Encoding,
+  max: number,
+  items: unknown[],
+): void {
+  const isPacked = (tag & 7) === DELIMITED && encoding.wire !== DELIMITED;
   const end = isPacked ? readUint32(reader) + reader.offset : 0;
-  if (!isPacked) items.push(readField(reader, tag, form));
-  while (reader.offset < end && items.length <= max) items.push(form.read(reader, 0));
+  if (!isPacked) items.push(readField(reader, tag, encoding));
+  while (reader.offset < end && items.length <= max) items.push(encoding.read(reader, 0));
   if (items.length > max) throw reader.createError(`more than ${max} items`);
   if (isPacked && reader.offset !== end) throw reader.createError('a number is longer than its field');
 }
@@ -147,23 +153,24 @@ function readUint32(reader: BinaryReader): number {
 
 function createRecordEncoding(schema: DeclarationOfKind<'objectOf'>): Encoding {
   const { properties, empty } = listProperties(schema);
-  const known = properties.map((property) => ({
+  const compiledFields = properties.map((property) => ({
     ...property,
     form: compile(property.list?.item ?? property.value),
   }));
-  const backwards = known.toReversed();
-  const required = known.filter(({ isRequired }) => isRequired);
-  const byNumber: (typeof known)[number][] = [];
-  for (const property of known) byNumber[property.number] = property;
+  const reversedFields = compiledFields.toReversed();
+  const required = compiledFields.filter(({ isRequired }) => isRequired);
+  const byNumber: (typeof compiledFields)[number][] = [];
+  for (const property of compiledFields) byNumber[property.number] = property;
   return {
     wire: DELIMITED,
     write(writer, value: Readonly<Record<string, unknown>>) {
-      for (const property of backwards) {
-        const of = value[property.name];
-        if (isOmitted(property, of)) continue;
+      for (const property of reversedFields) {
+        const fieldValue = value[property.name];
+        if (isOmitted(property, fieldValue)) continue;
         const { number, form } = property;
-        if (!Array.isArray(of) || property.list === undefined) writeField(writer, number, form, of);
-        else for (let i = of.length - 1; i >= 0; i--) writeField(writer, number, form, of[i]);
+        if (!Array.isArray(fieldValue) || property.list === undefined)
+          writeField(writer, number, form, fieldValue);
+        else for (let i = fieldValue.length - 1; i >= 0; i--) writeField(writer, number, form, fieldValue[i]);
       }
     },
     read(reader, length) {
@@ -236,16 +243,16 @@ let idleWriter: ProtobufWriter | undefined;
 /** The schema must describe an object or a union. */
 export function createProtobufCodec<T>(schema: Schema<T>): ProtobufCodec<T>;
 export function createProtobufCodec(schema: Declaration): ProtobufCodec<unknown> {
-  const form = compile(schema);
+  const encoding = compile(schema);
   return {
     encode(value, headroom = 0) {
       const writer = idleWriter ?? new ProtobufWriter();
       idleWriter = undefined; // The encoder may throw, or encode another value before it returns.
-      form.write(writer, value);
+      encoding.write(writer, value);
       idleWriter = writer;
       return writer.cut(headroom);
     },
-    decode: (from) => form.read(new BinaryReader(from, 0, from.length, 'message'), from.length),
+    decode: (from) => encoding.read(new BinaryReader(from, 0, from.length, 'message'), from.length),
   };
 }
 
@@ -263,7 +270,7 @@ export interface ProtobufListCodec<T> {
 
 /** @param itemsMax the maximum number of items in one message */
 export function createProtobufListCodec<T>(item: Schema<T>, itemsMax: number): ProtobufListCodec<T> {
-  const form = compile(item);
+  const encoding = compile(item);
   const list = createProtobufCodec(struct({ items: array(item, itemsMax) }));
   return {
     encode(items, bytesMax, headroom = 0) {
@@ -273,7 +280,7 @@ export function createProtobufListCodec<T>(item: Schema<T>, itemsMax: number): P
       let count = 0;
       // The writer works backwards, so the last item is written first.
       for (let i = items.length - 1; i >= 0; i--) {
-        writeField(writer, 1, form, items[i]);
+        writeField(writer, 1, encoding, items[i]);
         count += 1;
         if (i > 0 && count < itemsMax && writer.length < bytesMax) continue;
         messages.push(writer.cut(headroom));

@@ -6,12 +6,12 @@ import {
   readLatin1,
   decodeUtf8,
   readUint32At,
-  utf8,
+  encodeUtf8,
   writeLatin1,
 } from '../bytes.ts';
 import { OxideError } from '../errors.ts';
 
-const HIGH = 0x1_0000_0000;
+const TWO_POW_32 = 0x1_0000_0000;
 const CAPACITY_BYTES = 8_192;
 /** A byte string longer than this bypasses the writer's buffer, and is copied only once, directly into the result. */
 const SHORT_BYTES_MAX = 4_096;
@@ -26,25 +26,25 @@ export class BinaryWriter {
   #start = 0;
   #length = 0;
   /** The long byte strings, each with the number of buffered bytes that precede it. */
-  #long: { readonly after: number; readonly bytes: Uint8Array }[] = [];
+  #longStrings: { readonly after: number; readonly bytes: Uint8Array }[] = [];
   #longBytes = 0;
 
   byte(value: number): void {
     assert(value >= 0 && value <= 0xff, 'Not a byte');
-    const offset = this.#grow(1);
+    const offset = this.#reserve(1);
     this.#bytes[offset] = value;
   }
 
   /** Writes a length or a count in four bytes. */
   count(value: number): void {
-    const offset = this.#grow(4);
+    const offset = this.#reserve(4);
     this.#view.setUint32(offset, value, true);
   }
 
   /** Writes a non-negative safe integer as a varint: seven bits per byte, lowest bits first. */
   natural(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, 'Not a natural number');
-    let offset = this.#grow(8);
+    let offset = this.#reserve(8);
     const bytes = this.#bytes;
     let rest = value;
     for (; rest > 0x7fff_ffff; rest = Math.floor(rest / 0x80)) bytes[offset++] = (rest % 0x80) | 0x80;
@@ -56,28 +56,28 @@ export class BinaryWriter {
   /** Writes a safe integer in eight bytes, as two's complement. */
   integer(value: number): void {
     assert(Number.isSafeInteger(value), 'Integer out of the safe range');
-    const offset = this.#grow(8);
-    const high = Math.floor(value / HIGH);
-    this.#view.setUint32(offset, value - high * HIGH, true);
+    const offset = this.#reserve(8);
+    const high = Math.floor(value / TWO_POW_32);
+    this.#view.setUint32(offset, value - high * TWO_POW_32, true);
     this.#view.setInt32(offset + 4, high, true);
   }
 
   float(value: number): void {
-    const offset = this.#grow(8);
+    const offset = this.#reserve(8);
     this.#view.setFloat64(offset, value, true);
   }
 
   bigInteger(value: bigint): void {
     assert(BigInt.asIntN(64, value) === value, 'Integer out of 64 bits');
-    const offset = this.#grow(8);
+    const offset = this.#reserve(8);
     this.#view.setBigInt64(offset, value, true);
   }
 
   /** Writes a byte string, prefixed with its length. The bytes must not change before {@link finish} is called. */
   bytes(value: Uint8Array): void {
     this.count(value.length);
-    if (value.length > SHORT_BYTES_MAX) return this.#insert(value);
-    const offset = this.#grow(value.length);
+    if (value.length > SHORT_BYTES_MAX) return this.#addLongString(value);
+    const offset = this.#reserve(value.length);
     this.#bytes.set(value, offset);
   }
 
@@ -89,14 +89,14 @@ export class BinaryWriter {
 
   /** Writes a latin-1 string without its length, which the reader must know. */
   characters(value: string): void {
-    if (value.length > SHORT_BYTES_MAX) return this.#insert(fromLatin1(value));
-    const offset = this.#grow(value.length);
+    if (value.length > SHORT_BYTES_MAX) return this.#addLongString(fromLatin1(value));
+    const offset = this.#reserve(value.length);
     writeLatin1(value, this.#bytes, offset);
   }
 
   /** Writes text as UTF-8, prefixed with its length. */
   text(value: string): void {
-    this.bytes(utf8(value));
+    this.bytes(encodeUtf8(value));
   }
 
   /** Returns the written bytes in an ArrayBuffer of their own, and resets the writer. */
@@ -108,7 +108,7 @@ export class BinaryWriter {
     const whole = new Uint8Array(end - start + this.#longBytes);
     let copied = start;
     let offset = 0;
-    for (const { after, bytes } of this.#long) {
+    for (const { after, bytes } of this.#longStrings) {
       whole.set(this.#bytes.subarray(copied, start + after), offset);
       offset += start + after - copied;
       whole.set(bytes, offset);
@@ -116,7 +116,7 @@ export class BinaryWriter {
       copied = start + after;
     }
     whole.set(this.#bytes.subarray(copied, end), offset);
-    this.#long = [];
+    this.#longStrings = [];
     this.#longBytes = 0;
     return whole;
   }
@@ -131,27 +131,27 @@ export class BinaryWriter {
     return whole;
   }
 
-  #insert(long: Uint8Array): void {
-    this.#long.push({ after: this.#length - this.#start, bytes: long });
+  #addLongString(long: Uint8Array): void {
+    this.#longStrings.push({ after: this.#length - this.#start, bytes: long });
     this.#longBytes += long.length;
   }
 
   /** Reserves space for more bytes, and returns the offset of that space. */
-  #grow(bytes: number): number {
+  #reserve(bytes: number): number {
     const offset = this.#length;
     this.#length = offset + bytes;
-    return this.#length <= this.#bytes.length ? offset : this.#move(offset - this.#start, bytes);
+    return this.#length <= this.#bytes.length ? offset : this.#reallocate(offset - this.#start, bytes);
   }
 
   /** Copies the `written` bytes of the current value to a new buffer, and returns the offset after them. */
-  #move(written: number, bytes: number): number {
+  #reallocate(written: number, bytes: number): number {
     const isFull = this.#start === 0;
-    const larger = new Uint8Array(
+    const newBuffer = new Uint8Array(
       Math.max(written + bytes, isFull ? 2 * this.#bytes.length : CAPACITY_BYTES),
     );
-    larger.set(this.#bytes.subarray(this.#start, this.#start + written));
-    this.#bytes = larger;
-    this.#view = new DataView(larger.buffer);
+    newBuffer.set(this.#bytes.subarray(this.#start, this.#start + written));
+    this.#bytes = newBuffer;
+    this.#view = new DataView(newBuffer.buffer);
     this.#start = 0;
     this.#length = written + bytes;
     return written;
@@ -166,7 +166,7 @@ export class BinaryReader {
   depth = 0;
   readonly #bytes: Uint8Array;
   readonly #end: number;
-  readonly #what: string;
+  readonly #messageName: string;
   #offset: number;
   #dataView: DataView | undefined;
 
@@ -175,7 +175,7 @@ export class BinaryReader {
     this.#bytes = bytes;
     this.#offset = start;
     this.#end = end;
-    this.#what = what;
+    this.#messageName = what;
   }
 
   get offset(): number {
@@ -249,7 +249,8 @@ export class BinaryReader {
 
   integer(): number {
     const offset = this.#take(8);
-    const value = readUint32At(this.#bytes, offset) + (readUint32At(this.#bytes, offset + 4) | 0) * HIGH;
+    const value =
+      readUint32At(this.#bytes, offset) + (readUint32At(this.#bytes, offset + 4) | 0) * TWO_POW_32;
     if (!Number.isSafeInteger(value)) throw this.createError('integer out of the safe range');
     return value;
   }
@@ -273,7 +274,7 @@ export class BinaryReader {
   }
 
   latin1(): string {
-    return this.characters(this.count(HIGH, 1));
+    return this.characters(this.count(TWO_POW_32, 1));
   }
 
   /** Reads a latin-1 string without a length prefix. By default it takes all remaining bytes. */
@@ -293,8 +294,8 @@ export class BinaryReader {
     if (this.#offset < this.#end) throw this.createError('bytes after its end');
   }
 
-  createError(state: string): OxideError {
-    return new OxideError('bad_request', `Cannot decode ${this.#what}: ${state}`);
+  createError(problem: string): OxideError {
+    return new OxideError('bad_request', `Cannot decode ${this.#messageName}: ${problem}`);
   }
 
   get #view(): DataView {

@@ -24,7 +24,7 @@ import { OxideError } from '../errors.ts';
 
 export type { Schema, TypeOf } from './declaration.ts';
 
-/** A `T` in which any property may be missing, at any depth. A missing property has its default value, or is absent. */
+/** A `TOMBSTONE_MARKER` in which any property may be missing, at any depth. A missing property has its default value, or is absent. */
 export type Sparse<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
   ? T
   : T extends readonly (infer Item)[]
@@ -197,11 +197,11 @@ export function prefixed<T>(constant: number, of: Schema<T>): Schema<T> {
 }
 
 /** Replaces the binary encoding with a hand-written one, for cases where it must be shorter or faster. */
-export function custom<T>(of: Schema<T>, form: BinaryEncoding<T>): Schema<T> {
-  return { kind: 'custom', of, form };
+export function custom<T>(of: Schema<T>, encoding: BinaryEncoding<T>): Schema<T> {
+  return { kind: 'custom', of, form: encoding };
 }
 
-/** Encodes and decodes a `T` in the binary encoding of the log. */
+/** Encodes and decodes a `TOMBSTONE_MARKER` in the binary encoding of the log. */
 export interface Codec<T> {
   /** The result has an ArrayBuffer of its own. */
   readonly encode: (value: T) => OwnedBytes;
@@ -228,10 +228,10 @@ export function createCodec<T>(what: string, schema: Schema<T>): Codec<T> {
 }
 
 /** Like {@link createCodec}, but takes a hand-written encoding. */
-export function createCustomCodec<T>(what: string, form: BinaryEncoding<T>): Codec<T> {
+export function createCustomCodec<T>(what: string, encoding: BinaryEncoding<T>): Codec<T> {
   const decode: Codec<T>['decode'] = (from, start = 0, end = from.length) => {
     const reader = new BinaryReader(from, start, end, what);
-    const value = form.read(reader);
+    const value = encoding.read(reader);
     reader.end();
     return value;
   };
@@ -239,7 +239,7 @@ export function createCustomCodec<T>(what: string, form: BinaryEncoding<T>): Cod
     encode(value) {
       const writer = idleWriter ?? new BinaryWriter();
       idleWriter = undefined; // The encoder may throw, or encode another value before it returns.
-      form.write(writer, value);
+      encoding.write(writer, value);
       const encoded = writer.finish();
       if (encoded.length <= IDLE_BYTES_MAX) idleWriter = writer;
       return encoded;
@@ -247,7 +247,7 @@ export function createCustomCodec<T>(what: string, form: BinaryEncoding<T>): Cod
     encodeShared(value) {
       const writer = idleSharedWriter ?? new BinaryWriter();
       idleSharedWriter = undefined;
-      form.write(writer, value);
+      encoding.write(writer, value);
       idleSharedWriter = writer;
       return writer.cut();
     },

@@ -5,11 +5,11 @@
  * becomes its number. Text becomes bytes, because MessagePack decoders repair malformed UTF-8 where we must reject it.
  */
 import { assert, defined } from '../assert.ts';
-import { fromLatin1, isBytes, latin1, decodeUtf8, utf8 } from '../bytes.ts';
+import { fromLatin1, isBytes, toLatin1, decodeUtf8, encodeUtf8 } from '../bytes.ts';
 import { OxideError } from '../errors.ts';
 import { type Declaration, type DeclarationOfKind, type Schema, createCompiler } from './declaration.ts';
 
-/** Converts a `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive schemas. */
+/** Converts a `TOMBSTONE_MARKER` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive schemas. */
 export interface TupleEncoding<T = unknown> {
   write(this: void, value: T): unknown;
   /** @throws OxideError `bad_request` for anything that the declaration does not allow */
@@ -52,7 +52,7 @@ const FLAG: TupleEncoding = {
   write: (value) => value === true,
   read: (tuple) => (typeof tuple === 'boolean' ? tuple : reject('a boolean')),
 };
-const LATIN1: TupleEncoding = { write: fromLatin1, read: (tuple) => latin1(readBytes(tuple, Infinity)) };
+const LATIN1: TupleEncoding = { write: fromLatin1, read: (tuple) => toLatin1(readBytes(tuple, Infinity)) };
 
 const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEncoding>({
   // As in the binary encoding, only the receiver checks limits. A value beyond its limit loses a frame, and does not stop the
@@ -76,7 +76,7 @@ const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEnco
   }),
   bytes: ({ max }) => ({ write: (value) => value, read: (tuple) => readBytes(tuple, max) }),
   text: ({ charsMax }) => ({
-    write: utf8,
+    write: encodeUtf8,
     read(tuple) {
       const text = decodeUtf8(readBytes(tuple, 3 * charsMax));
       return text !== undefined && text.length <= charsMax ? text : reject('UTF-8 within its limit');
@@ -107,14 +107,14 @@ const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEnco
     const { write, read } = compile(of);
     return {
       write(value) {
-        const found = problem(value);
-        assert(found === undefined, found ?? '');
+        const problemText = problem(value);
+        assert(problemText === undefined, problemText ?? '');
         return write(value);
       },
       read(tuple, depth) {
         const value = read(tuple, depth);
-        const found = problem(value);
-        return found === undefined ? value : reject(`a valid value (${found})`);
+        const problemText = problem(value);
+        return problemText === undefined ? value : reject(`a valid value (${problemText})`);
       },
     };
   },
@@ -179,9 +179,9 @@ function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): TupleEncodi
   const byKind = new Map<string, TupleEncoding>();
   for (const [kind, { number, value }] of Object.entries(of)) {
     assert(value.kind === 'objectOf', 'A variant must be a record');
-    const form = createRecordEncoding(value, number - 1);
-    byCode.set(number - 1, form);
-    byKind.set(kind, form);
+    const encoding = createRecordEncoding(value, number - 1);
+    byCode.set(number - 1, encoding);
+    byKind.set(kind, encoding);
   }
   return {
     write: (value: { readonly kind: string }) => defined(byKind.get(value.kind), 'variant').write(value),

@@ -22,11 +22,11 @@ import type { EngineKind, VersionEngine } from '../../storage/version-engine.ts'
 /** While the store is small, checkpoints write at most this many versions per applied entry. */
 const VERSIONS_PER_ENTRY = 4;
 /** A store with more versions than this writes one version per applied entry. Otherwise a node would mostly write checkpoints. */
-const SMALL_VERSIONS_MAX = 30_000;
+const SMALL_STORE_VERSIONS_MAX = 30_000;
 
 /** The memory engine writes checkpoints as text, with an overhead for each version, and keys and values in base64. */
 const LINE_BYTES = 96;
-const TEXT_FACTOR = 4 / 3;
+const BASE64_FACTOR = 4 / 3;
 
 export class Checkpoints {
   readonly engine: VersionEngine;
@@ -62,14 +62,14 @@ export class Checkpoints {
   get costEntries(): number {
     const { stats } = this.engine;
     if (stats.kind !== 'memory') return 0;
-    return Math.ceil(stats.versions / (stats.versions > SMALL_VERSIONS_MAX ? 1 : VERSIONS_PER_ENTRY));
+    return Math.ceil(stats.versions / (stats.versions > SMALL_STORE_VERSIONS_MAX ? 1 : VERSIONS_PER_ENTRY));
   }
 
   /** Estimates the number of bytes that a checkpoint of this store has to write. */
   estimateCheckpointBytes({ bytes, historyBytes, count }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'lsm') return stats.memtableBytes + stats.flushingBytes;
-    return (bytes + historyBytes) * TEXT_FACTOR + count * LINE_BYTES;
+    return (bytes + historyBytes) * BASE64_FACTOR + count * LINE_BYTES;
   }
 
   /** Returns the most that the engine's next compaction can write: its two upper levels, but never more than all data. */

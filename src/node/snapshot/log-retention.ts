@@ -8,7 +8,7 @@ import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import type { PeerProgress } from '../../raft/messages.ts';
 
 /** Compaction does not wait for a follower that has made no progress for this long. */
-const CATCHING_UP_MS = 60_000;
+const CATCH_UP_TIMEOUT_MS = 60_000;
 /** The log reaches back at most this many snapshots. Several may be saved while one is being sent. */
 const SNAPSHOTS_MAX = 4;
 /** A log that is kept for followers is also in memory, so its size is limited, both in bytes and as a multiple of the data. */
@@ -17,7 +17,7 @@ const KEPT_RATIO_MAX = 4;
 /** The size limit of that log is never lower than this, however small the store is. */
 const KEPT_BYTES_MIN = 2 ** 28;
 
-interface CatchingUp {
+interface CatchUpProgress {
   match: LogIndex;
   progressMs: number;
 }
@@ -45,8 +45,8 @@ export interface RetentionView extends SavedSnapshot {
 
 export class LogRetention {
   /** The last indexes of the newest snapshots since the node started. */
-  readonly #saved: LogIndex[] = [];
-  readonly #catchingUp: Map<NodeId, CatchingUp> = new Map();
+  readonly #snapshotIndexes: LogIndex[] = [];
+  readonly #catchingUp: Map<NodeId, CatchUpProgress> = new Map();
 
   /** Records that a follower has installed a snapshot that ends at `index`. */
   recordDelivery(peer: NodeId, index: LogIndex, nowMs: number): void {
@@ -56,16 +56,16 @@ export class LogRetention {
   /** Returns the index up to which the log may be compacted after a snapshot was saved. */
   computeFloor(view: RetentionView): LogIndex {
     const { snapshotIndex, trailingEntries, snapshotEntries, sending, dataBytes, spareBytes } = view;
-    const usual = Math.max(0, snapshotIndex - trailingEntries);
+    const usualFloor = Math.max(0, snapshotIndex - trailingEntries);
     this.#updateCatchingUp(view);
-    const needed = [...sending.values(), ...[...this.#catchingUp.values()].map(({ match }) => match)];
-    const earliest = Math.min(
+    const neededIndexes = [...sending.values(), ...[...this.#catchingUp.values()].map(({ match }) => match)];
+    const earliestIndex = Math.min(
       this.#recordSnapshot(snapshotIndex),
       snapshotIndex - SNAPSHOTS_MAX * Math.max(trailingEntries, snapshotEntries),
     );
     const usualBytesMax = Math.min(KEPT_BYTES_MAX, Math.max(KEPT_BYTES_MIN, dataBytes * KEPT_RATIO_MAX));
     const isBounded = view.walBytes <= Math.min(usualBytesMax, spareBytes);
-    return Math.min(usual, ...needed.filter((index) => isBounded && index >= earliest));
+    return Math.min(usualFloor, ...neededIndexes.filter((index) => isBounded && index >= earliestIndex));
   }
 
   /**
@@ -73,20 +73,20 @@ export class LogRetention {
    * stores save their snapshots farther apart.
    */
   #recordSnapshot(snapshotIndex: LogIndex): LogIndex {
-    this.#saved.push(snapshotIndex);
-    if (this.#saved.length <= SNAPSHOTS_MAX) return 0;
-    if (this.#saved.length > SNAPSHOTS_MAX + 1) this.#saved.shift();
-    return at(this.#saved, 0);
+    this.#snapshotIndexes.push(snapshotIndex);
+    if (this.#snapshotIndexes.length <= SNAPSHOTS_MAX) return 0;
+    if (this.#snapshotIndexes.length > SNAPSHOTS_MAX + 1) this.#snapshotIndexes.shift();
+    return at(this.#snapshotIndexes, 0);
   }
 
   /** Drops followers that were removed, have caught up, or make no progress. */
   #updateCatchingUp(view: RetentionView): void {
-    const usual = Math.max(0, view.snapshotIndex - view.trailingEntries);
+    const usualFloor = Math.max(0, view.snapshotIndex - view.trailingEntries);
     for (const [id, state] of this.#catchingUp) {
       const match = view.peers.find((peer) => peer.id === id)?.match;
       if (match !== undefined && match > state.match) Object.assign(state, { match, progressMs: view.nowMs });
-      const isStuck = view.nowMs - state.progressMs > CATCHING_UP_MS;
-      if (match === undefined || state.match >= usual || isStuck) this.#catchingUp.delete(id);
+      const isStuck = view.nowMs - state.progressMs > CATCH_UP_TIMEOUT_MS;
+      if (match === undefined || state.match >= usualFloor || isStuck) this.#catchingUp.delete(id);
     }
   }
 }

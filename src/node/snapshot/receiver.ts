@@ -12,7 +12,7 @@ import type { Checkpoints } from './checkpoints.ts';
 
 type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
-type End = EnvelopeOf<'snapshotEnd'>;
+type SnapshotEnd = EnvelopeOf<'snapshotEnd'>;
 
 /** A complete, verified snapshot. The receiver owns it until it is installed or {@link SnapshotReceiver.settle} is called. */
 export interface ArrivedSnapshot {
@@ -25,10 +25,10 @@ export interface ArrivedSnapshot {
 /** The end of a transfer, to be sent to the leader. */
 export interface TransferEnd {
   readonly to: NodeId;
-  readonly end: End;
+  readonly end: SnapshotEnd;
 }
 
-interface Incoming extends ArrivedSnapshot {
+interface IncomingSnapshot extends ArrivedSnapshot {
   /** The number that the leader gave to the latest transfer of which a part was received. */
   readonly transfer: number;
   /** Whether the snapshot is complete, verified, and passed to the core. */
@@ -46,7 +46,7 @@ export interface ReceiverView {
 export class SnapshotReceiver {
   readonly #storage: Pick<Checkpoints, 'receive'>;
   /** The snapshot that is arriving or has arrived, until {@link settle} is called. */
-  incoming: Incoming | undefined;
+  incoming: IncomingSnapshot | undefined;
 
   constructor(storage: Pick<Checkpoints, 'receive'>) {
     this.#storage = storage;
@@ -68,7 +68,7 @@ export class SnapshotReceiver {
    * @returns the response, or undefined if the part is late or repeated, or if the leader should retry later
    * @throws StorageError if the part cannot be written
    */
-  receive(from: NodeId, part: SnapshotPart, view: ReceiverView): Ack | End | undefined {
+  receive(from: NodeId, part: SnapshotPart, view: ReceiverView): Ack | SnapshotEnd | undefined {
     const { term, transfer, offset, bytes } = part;
     // The core reports the new term to a deposed leader.
     if (term < Math.max(view.term, this.incoming?.term ?? 0)) return undefined;
@@ -137,12 +137,20 @@ export class SnapshotReceiver {
   #selectFile(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
     const { term, transfer, position, totalBytes } = part;
     const identity = { ...position, totalBytes, crc32: part.crc32 };
-    const present = this.incoming;
-    if (present !== undefined && isSameIdentity(present.file.identity, identity)) {
-      this.incoming = { ...present, from, term, transfer: Math.max(transfer, present.transfer) };
-      return present.file;
+    const currentSnapshot = this.incoming;
+    if (currentSnapshot !== undefined && isSameIdentity(currentSnapshot.file.identity, identity)) {
+      this.incoming = {
+        ...currentSnapshot,
+        from,
+        term,
+        transfer: Math.max(transfer, currentSnapshot.transfer),
+      };
+      return currentSnapshot.file;
     }
-    if (present?.hasArrived === true || (present?.term === term && present.transfer > transfer))
+    if (
+      currentSnapshot?.hasArrived === true ||
+      (currentSnapshot?.term === term && currentSnapshot.transfer > transfer)
+    )
       return undefined;
     this.clear();
     const file = this.#storage.receive(identity);

@@ -17,7 +17,7 @@ import type { SnapshotSource } from '../../storage/checkpoint.ts';
 
 type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
-type End = EnvelopeOf<'snapshotEnd'>;
+type SnapshotEnd = EnvelopeOf<'snapshotEnd'>;
 
 /** The window of bytes in flight to one follower is limited, because heartbeats wait behind those bytes on a slow link. */
 const IN_FLIGHT_BYTES_MAX = 2 ** 20;
@@ -30,27 +30,27 @@ const IN_FLIGHT_BYTES_MIN = 2 ** 17;
 const PROBE_MS_MIN = 500;
 const PROBE_MS_MAX = 1000;
 /** The transfer is aborted if the follower sends nothing at all for this long. */
-const SILENT_MS = 10_000;
+const SILENCE_TIMEOUT_MS = 10_000;
 /** The transfer is aborted if the follower responds, but makes no progress for this long. */
-const STUCK_MS = 60_000;
+const PROGRESS_TIMEOUT_MS = 60_000;
 /** The time limit of the installation, during which the follower need not respond. It grows with the size of the snapshot. */
 const INSTALL_MS_MIN = 30_000;
 const INSTALL_MS_PER_MIB = 100;
 /** After a rejection, the sender waits this long before it ends the transfer. */
-const REJECTED_MS = 10_000;
+const REJECTION_DELAY_MS = 10_000;
 /** A snapshot that arrives damaged this many times counts as rejected. */
-const DAMAGED_MAX = 3;
+const DAMAGED_TRANSFERS_MAX = 3;
 
 /** An open snapshot, shared by its transfers. */
-interface Source {
+interface OpenSnapshot {
   readonly position: LogPosition;
   readonly bytes: SnapshotSource;
   isVerified: boolean;
 }
 
-interface Outgoing {
+interface OutgoingTransfer {
   readonly term: Term;
-  readonly source: Source;
+  readonly source: OpenSnapshot;
   /** The transfer number changes after each loss, so that late responses are recognized. */
   transfer: number;
   /** The number of bytes that the follower has acknowledged. */
@@ -84,8 +84,8 @@ export interface EndedTransfer {
 }
 
 export class SnapshotSender {
-  readonly #outgoing: Map<NodeId, Outgoing> = new Map();
-  readonly #sources: Map<LogIndex, Source> = new Map();
+  readonly #outgoing: Map<NodeId, OutgoingTransfer> = new Map();
+  readonly #sources: Map<LogIndex, OpenSnapshot> = new Map();
   #nextTransfer = 1;
 
   /**
@@ -107,8 +107,8 @@ export class SnapshotSender {
     nowMs: number,
   ): boolean {
     const { position, logBase } = snapshot;
-    const present = this.#outgoing.get(to);
-    if (present?.term === term && present.source.position.index >= logBase) return false;
+    const currentTransfer = this.#outgoing.get(to);
+    if (currentTransfer?.term === term && currentTransfer.source.position.index >= logBase) return false;
     const source = this.#sources.get(position.index) ?? {
       position,
       bytes: snapshot.open(),
@@ -167,16 +167,16 @@ export class SnapshotSender {
   }
 
   /** Handles the message with which the receiver ends a transfer. */
-  end(from: NodeId, end: End, nowMs: number): void {
+  end(from: NodeId, end: SnapshotEnd, nowMs: number): void {
     const outgoing = this.#findTransfer(from, end);
     if (outgoing === undefined || outgoing.rejection !== undefined) return;
     if (end.outcome === 'installed') {
       outgoing.isInstalled = true;
       return;
     }
-    if (end.outcome === 'damaged' && ++outgoing.damagedCount < DAMAGED_MAX)
+    if (end.outcome === 'damaged' && ++outgoing.damagedCount < DAMAGED_TRANSFERS_MAX)
       return this.#restart(outgoing, nowMs);
-    outgoing.rejection = { why: REJECTIONS[end.outcome], untilMs: nowMs + REJECTED_MS };
+    outgoing.rejection = { why: REJECTIONS[end.outcome], untilMs: nowMs + REJECTION_DELAY_MS };
   }
 
   /**
@@ -257,12 +257,12 @@ export class SnapshotSender {
   #findTransfer(
     from: NodeId,
     response: { readonly term: Term; readonly transfer: number },
-  ): Outgoing | undefined {
+  ): OutgoingTransfer | undefined {
     const outgoing = this.#outgoing.get(from);
     return outgoing?.term === response.term && outgoing.transfer === response.transfer ? outgoing : undefined;
   }
 
-  #restart(outgoing: Outgoing, nowMs: number): void {
+  #restart(outgoing: OutgoingTransfer, nowMs: number): void {
     outgoing.transfer = this.#nextTransfer++;
     outgoing.isProbing = true;
     outgoing.next = outgoing.received;
@@ -278,7 +278,7 @@ const REJECTIONS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>
 
 /** Returns the result of a transfer that has ended, or undefined if it is still in progress. */
 function findTransferResult(
-  outgoing: Outgoing,
+  outgoing: OutgoingTransfer,
   nowMs: number,
 ): { readonly ok: boolean; readonly why: string } | undefined {
   if (outgoing.isInstalled) return { ok: true, why: 'it is installed' };
@@ -292,21 +292,21 @@ function findTransferResult(
     if (stuckMs < installMs) return undefined;
     return { ok: false, why: `it is not installed after ${Math.round(stuckMs)} ms` };
   }
-  if (silentMs >= SILENT_MS) return { ok: false, why: `no message for ${Math.round(silentMs)} ms` };
-  if (stuckMs >= STUCK_MS) return { ok: false, why: `no progress for ${Math.round(stuckMs)} ms` };
+  if (silentMs >= SILENCE_TIMEOUT_MS) return { ok: false, why: `no message for ${Math.round(silentMs)} ms` };
+  if (stuckMs >= PROGRESS_TIMEOUT_MS) return { ok: false, why: `no progress for ${Math.round(stuckMs)} ms` };
   return undefined;
 }
 
-function* generateParts(outgoing: Outgoing, nowMs: number): IterableIterator<SnapshotPart> {
+function* generateParts(outgoing: OutgoingTransfer, nowMs: number): IterableIterator<SnapshotPart> {
   const { bytes } = outgoing.source;
   if (nowMs >= outgoing.probeAtMs) {
     outgoing.probeAtMs = nowMs + outgoing.probeMs;
     outgoing.probeMs = Math.min(outgoing.probeMs * 2, PROBE_MS_MAX);
     yield createPart(outgoing, outgoing.received, new Uint8Array(0));
   }
-  const arrived = outgoing.received - outgoing.noLossFrom;
-  const inFlight = Math.min(IN_FLIGHT_BYTES_MIN + arrived, IN_FLIGHT_BYTES_MAX);
-  const end = Math.min(outgoing.received + inFlight, bytes.totalBytes);
+  const bytesSinceLoss = outgoing.received - outgoing.noLossFrom;
+  const windowBytes = Math.min(IN_FLIGHT_BYTES_MIN + bytesSinceLoss, IN_FLIGHT_BYTES_MAX);
+  const end = Math.min(outgoing.received + windowBytes, bytes.totalBytes);
   while (!outgoing.isProbing && outgoing.next < end) {
     const part = bytes.read(outgoing.next);
     yield createPart(outgoing, outgoing.next, part);
@@ -314,7 +314,7 @@ function* generateParts(outgoing: Outgoing, nowMs: number): IterableIterator<Sna
   }
 }
 
-function createPart(outgoing: Outgoing, offset: number, bytes: Uint8Array): SnapshotPart {
+function createPart(outgoing: OutgoingTransfer, offset: number, bytes: Uint8Array): SnapshotPart {
   const { term, transfer, source } = outgoing;
   return {
     kind: 'snapshotPart',

@@ -28,14 +28,14 @@ const TRAILING_RATIO = 1 / 8;
  */
 const LOG_BYTES_MAX = 16 * 2 ** 20;
 /** On a small disk a snapshot is due earlier, but not before the log has reached this fraction of the snapshot's size. */
-const GAIN_RATIO_MIN = 1 / 8;
+const LOG_RATIO_MIN = 1 / 8;
 /** The minimum interval between two snapshots on a full disk. */
-const FULL_MS = 1000;
+const FULL_DISK_INTERVAL_MS = 1000;
 /** The maximum number of waiting `compact` requests. Further requests are rejected. */
 const WAITING_MAX = 64;
 
 /** After each slice of a snapshot that is not urgent, the thread serves clients for this multiple of the slice's duration. */
-const REST_FACTOR = 2;
+const PAUSE_FACTOR = 2;
 /** The time limit for the slices of one turn, when the log grows so fast that one slice is not enough. */
 const SLICES_MS_MAX = 25;
 
@@ -70,10 +70,10 @@ export interface SnapshotterContext extends EventSink {
 
 export class Snapshotter {
   readonly #node: SnapshotterContext;
-  #saving: SnapshotInProgress | undefined;
+  #currentSnapshot: SnapshotInProgress | undefined;
   #requests: ((reply: Reply) => void)[] = [];
   /** The time at which the next slice is due. If it is undefined, the slice is due at once. */
-  #restUntilMs: number | undefined;
+  #pauseUntilMs: number | undefined;
   /** The size of the entries that were applied since the last snapshot began. */
   #loggedBytes = 0;
   /** The time at which the last snapshot began. */
@@ -85,13 +85,13 @@ export class Snapshotter {
 
   /** Whether a snapshot is being written or was requested, or segments are left to remove. */
   get #isBusy(): boolean {
-    return this.#saving !== undefined || this.#requests.length > 0 || this.#node.store.isRemoving;
+    return this.#currentSnapshot !== undefined || this.#requests.length > 0 || this.#node.store.isRemoving;
   }
 
   /** A snapshot is urgent if a client waits for it, or if the engine, the log or the disk is full or soon will be. */
   get #isUrgent(): boolean {
     const { checkpoints, quota } = this.#node;
-    const waiting = this.#requests.length + (this.#saving?.waiting.length ?? 0);
+    const waiting = this.#requests.length + (this.#currentSnapshot?.waiting.length ?? 0);
     const isFull = checkpoints.isDue || this.#loggedBytes > Math.min(LOG_BYTES_MAX, quota.spareBytes);
     return waiting > 0 || isFull || this.#isBehind;
   }
@@ -100,16 +100,16 @@ export class Snapshotter {
    * Whether the snapshot is behind schedule. It should be complete when the log has half the size at which the next one is due.
    */
   get #isBehind(): boolean {
-    if (this.#saving === undefined) return false;
-    const { costBytes, writer } = this.#saving;
+    if (this.#currentSnapshot === undefined) return false;
+    const { costBytes, writer } = this.#currentSnapshot;
     const share = (2 * this.#loggedBytes) / Math.max(LOG_BYTES_MAX, costBytes);
     return writer.writtenBytes < costBytes * Math.min(1, share) - SNAPSHOT_SLICE_BYTES;
   }
 
   /** The disk space that the next snapshot will need, or that the one being written still needs. */
   get neededBytes(): number {
-    if (this.#saving === undefined) return this.#costBytes;
-    return Math.max(0, this.#saving.costBytes - this.#saving.writer.writtenBytes);
+    if (this.#currentSnapshot === undefined) return this.#costBytes;
+    return Math.max(0, this.#currentSnapshot.costBytes - this.#currentSnapshot.writer.writtenBytes);
   }
 
   get #costBytes(): number {
@@ -122,7 +122,7 @@ export class Snapshotter {
 
   /** The time at which {@link work} next has something to do. */
   get deadlineMs(): number {
-    return this.#restUntilMs ?? Infinity;
+    return this.#pauseUntilMs ?? Infinity;
   }
 
   /** Requests a snapshot of the current state, and compaction of the whole log before it. `done` is called once. */
@@ -136,16 +136,16 @@ export class Snapshotter {
   work(): void {
     const { quota, checkpoints, env, nowMs } = this.#node;
     const beganMs = env.nowMs();
-    const isResting = beganMs < (this.#restUntilMs ?? -Infinity) && !this.#isUrgent;
-    if (!isResting) this.#restUntilMs = undefined;
+    const isPausing = beganMs < (this.#pauseUntilMs ?? -Infinity) && !this.#isUrgent;
+    if (!isPausing) this.#pauseUntilMs = undefined;
     if (quota.failure !== undefined || quota.isPaused || quota.isInstalling) return;
     let hasMore = false;
     const isDone = quota.tryInBackground('a snapshot', () => {
-      if (!isResting) this.#advance(nowMs);
+      if (!isPausing) this.#advance(nowMs);
       if (!this.#isBusy) quota.markResumed();
-      else if (!isResting && !this.#isUrgent && env.nowMs() > beganMs)
-        this.#restUntilMs = env.nowMs() + REST_FACTOR * (env.nowMs() - beganMs);
-      hasMore = checkpoints.engine.work() || (this.#isBusy && this.#restUntilMs === undefined);
+      else if (!isPausing && !this.#isUrgent && env.nowMs() > beganMs)
+        this.#pauseUntilMs = env.nowMs() + PAUSE_FACTOR * (env.nowMs() - beganMs);
+      hasMore = checkpoints.engine.work() || (this.#isBusy && this.#pauseUntilMs === undefined);
     });
     if (!isDone) this.abort();
     if (hasMore) env.wake();
@@ -155,31 +155,31 @@ export class Snapshotter {
   #advance(nowMs: number): void {
     const { store } = this.#node;
     if (store.isRemoving) store.removeSlice();
-    if (this.#saving === undefined) return this.#begin(nowMs);
-    const { index, writer, waiting } = this.#saving;
+    if (this.#currentSnapshot === undefined) return this.#begin(nowMs);
+    const { index, writer, waiting } = this.#currentSnapshot;
     const { env } = this.#node;
     const untilMs = env.nowMs() + SLICES_MS_MAX;
     let isDone = writer.advance();
     // One turn may append megabytes to the log.
     while (!isDone && this.#isBehind && env.nowMs() < untilMs) isDone = writer.advance();
     if (!isDone) return;
-    this.#saving = undefined;
+    this.#currentSnapshot = undefined;
     this.#node.logEvent(2, 'snapshot', `saves a snapshot at ${index}`, { kind: 'snapshotSaved', index });
     this.#onSaved(index, waiting, nowMs);
   }
 
   /** Aborts the current snapshot, as when a newer one was received. Its requests wait for the next snapshot. */
   abort(): void {
-    this.#saving?.writer.abort();
-    this.#loggedBytes += this.#saving?.loggedBytes ?? 0;
-    this.#requests = [...(this.#saving?.waiting ?? []), ...this.#requests];
-    this.#saving = undefined;
+    this.#currentSnapshot?.writer.abort();
+    this.#loggedBytes += this.#currentSnapshot?.loggedBytes ?? 0;
+    this.#requests = [...(this.#currentSnapshot?.waiting ?? []), ...this.#requests];
+    this.#currentSnapshot = undefined;
   }
 
   /** Fails all requests, without touching the disk. */
   fail(rejection: ErrorReply): void {
-    const waiting = [...(this.#saving?.waiting ?? []), ...this.#requests];
-    this.#saving = undefined;
+    const waiting = [...(this.#currentSnapshot?.waiting ?? []), ...this.#requests];
+    this.#currentSnapshot = undefined;
     this.#requests = [];
     for (const done of waiting) done(rejection);
   }
@@ -187,15 +187,15 @@ export class Snapshotter {
   #begin(nowMs: number): void {
     const { checkpoints, machine, raft, safetyHooks, busyHeartbeat, env } = this.#node;
     const { applied } = machine;
-    const newest = checkpoints.position.index;
-    if (!this.#isDue(applied - newest, nowMs) && this.#requests.length === 0) return;
+    const newestIndex = checkpoints.position.index;
+    if (!this.#isDue(applied - newestIndex, nowMs) && this.#requests.length === 0) return;
     const term = raft.log.term(applied);
     const waiting = this.#requests;
-    if (applied <= newest || term === undefined) {
+    if (applied <= newestIndex || term === undefined) {
       // Nothing was applied since the newest snapshot, so that one satisfies the requests.
       this.#loggedBytes = 0;
       this.#requests = [];
-      if (waiting.length > 0) this.#onSaved(newest, waiting, nowMs);
+      if (waiting.length > 0) this.#onSaved(newestIndex, waiting, nowMs);
       return;
     }
     const begunMs = env.nowMs();
@@ -203,7 +203,7 @@ export class Snapshotter {
     busyHeartbeat.finishWork(begunMs);
     const costBytes = this.#costBytes;
     const writer = checkpoints.begin({ index: applied, term }, raft.log.configAt(applied), state);
-    this.#saving = { index: applied, writer, costBytes, loggedBytes: this.#loggedBytes, waiting };
+    this.#currentSnapshot = { index: applied, writer, costBytes, loggedBytes: this.#loggedBytes, waiting };
     this.#loggedBytes = 0;
     this.#beganMs = nowMs;
     this.#requests = [];
@@ -216,8 +216,8 @@ export class Snapshotter {
       return true;
     const costBytes = this.#costBytes;
     if (this.#loggedBytes >= Math.max(LOG_BYTES_MAX, costBytes)) return true;
-    if (quota.spareBytes <= 0 && nowMs < this.#beganMs + FULL_MS) return false;
-    return this.#loggedBytes >= Math.max(quota.spareBytes / 4, costBytes * GAIN_RATIO_MIN);
+    if (quota.spareBytes <= 0 && nowMs < this.#beganMs + FULL_DISK_INTERVAL_MS) return false;
+    return this.#loggedBytes >= Math.max(quota.spareBytes / 4, costBytes * LOG_RATIO_MIN);
   }
 
   /** Replies to the requests for a snapshot that has become durable, and compacts the log. */
@@ -226,8 +226,8 @@ export class Snapshotter {
     for (const done of waiting) done({ kind: 'ok', index: snapshotIndex });
     const { snapshotEntries } = options;
     const entriesMax = Math.min(options.trailingEntries ?? TRAILING_ENTRIES, snapshotEntries);
-    const usual = Math.max(TRAILING_BYTES, this.#costBytes * TRAILING_RATIO);
-    const bytesMax = Math.min(usual, quota.spareBytes / 8);
+    const usualBytesMax = Math.max(TRAILING_BYTES, this.#costBytes * TRAILING_RATIO);
+    const bytesMax = Math.min(usualBytesMax, quota.spareBytes / 8);
     const trailingEntries =
       waiting.length > 0 ? 0 : raft.log.countBefore(snapshotIndex, entriesMax, bytesMax);
     const index = snapshots.computeLogFloor({ nowMs, snapshotIndex, trailingEntries, snapshotEntries });

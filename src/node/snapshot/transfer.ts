@@ -68,7 +68,7 @@ export class SnapshotTransfer {
   /** Continues to verify a received snapshot, and passes it to the core once it is verified. */
   verifyIncoming(nowMs: number): void {
     this.#tryReceiving(() => {
-      const result = this.receiver.advance(this.#view);
+      const result = this.receiver.advance(this.#receiverView);
       if (result === undefined) {
         if (this.receiver.isVerifying) this.#node.env.wake();
       } else if ('arrived' in result) this.#passToCore(result.arrived, nowMs);
@@ -133,14 +133,15 @@ export class SnapshotTransfer {
     const { term, peers } = raft.status;
     // The core may probe a follower again during a long transfer, which continues meanwhile. Once the follower accepts entries of the
     // log, it needs no snapshot.
-    const behind = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
+    const laggingPeers = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
     // A follower's first acknowledgement of an entry may arrive before its acknowledgement of the snapshot.
     for (const [peer, index] of this.sender.positions)
-      if (!behind.has(peer)) this.#retention.recordDelivery(peer, index, nowMs);
-    const isNeeded = (peer: NodeId, of: number): boolean => of === term && behind.has(peer);
+      if (!laggingPeers.has(peer)) this.#retention.recordDelivery(peer, index, nowMs);
+    const isNeeded = (peer: NodeId, transferTerm: number): boolean =>
+      transferTerm === term && laggingPeers.has(peer);
     const { parts, ended } = this.sender.advance(nowMs, isNeeded);
     for (const { to, part } of parts) env.transport.send(to, [part]);
-    for (const transfer of ended) this.#end(transfer, nowMs);
+    for (const transfer of ended) this.#finishTransfer(transfer, nowMs);
     this.sender.closeUnused(checkpoints.position.index);
     if (ended.length > 0 || this.sender.deadlineMs <= nowMs) env.wake();
   }
@@ -178,7 +179,7 @@ export class SnapshotTransfer {
 
   #handlePart(from: NodeId, part: EnvelopeOf<'snapshotPart'>, nowMs: number): void {
     this.#node.raft.step(nowMs, { kind: 'snapshotPart', from, term: part.term });
-    const response = this.receiver.receive(from, part, this.#view);
+    const response = this.receiver.receive(from, part, this.#receiverView);
     if (response !== undefined) this.#node.outbox.add(from, response);
   }
 
@@ -202,7 +203,7 @@ export class SnapshotTransfer {
     if (ended !== undefined) this.#node.outbox.add(ended.to, ended.end);
   }
 
-  #end({ peer, ok, position, why }: EndedTransfer, nowMs: number): void {
+  #finishTransfer({ peer, ok, position, why }: EndedTransfer, nowMs: number): void {
     if (ok) this.#retention.recordDelivery(peer, position.index, nowMs);
     else
       this.#node.logEvent(
@@ -213,7 +214,7 @@ export class SnapshotTransfer {
     this.#node.raft.step(nowMs, { kind: 'snapshotSent', peer, ok });
   }
 
-  get #view(): ReceiverView {
+  get #receiverView(): ReceiverView {
     const { raft, options } = this.#node;
     const { rules = RULES } = options;
     const { term, commit } = raft.status;

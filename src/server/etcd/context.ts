@@ -1,6 +1,6 @@
 /** The context of every method of etcd's API: the node behind the server, and the input and output of a call. */
 import type { Socket } from 'node:net';
-import { utf8 } from '../../lib/bytes.ts';
+import { encodeUtf8 } from '../../lib/bytes.ts';
 import { fnv64 } from '../../lib/fnv64.ts';
 import type { JsonCodec } from '../../lib/codec/json.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
@@ -139,7 +139,7 @@ export class Context {
     const { localAddress = '127.0.0.1', localPort = 1 } = socket;
     this.#dialled = formatAddress({ host: localAddress.replace(/^::ffff:/, ''), port: localPort });
     this.#scheme = 'encrypted' in socket ? 'https' : 'http';
-    this.#clusterId = fnv64(utf8(service.facts.cluster));
+    this.#clusterId = fnv64(encodeUtf8(service.facts.cluster));
   }
 
   /** Builds a response header. The revision defaults to the newest that this node has. */

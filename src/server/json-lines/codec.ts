@@ -36,7 +36,7 @@
  * Scan reads this node's own state, which may be stale, even without a leader. A request about keys waits for those
  * that were sent before it, but not with `"concurrent":true`. Other requests never wait.
  */
-import { latin1, decodeUtf8, utf8 } from '../../lib/bytes.ts';
+import { toLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../lib/errors.ts';
 import { createSingleKeyRange } from '../../lib/key-range.ts';
 import {
@@ -98,7 +98,7 @@ const base64: Validator<Uint8Array> = (value, name) => {
   if (bytes.toString('base64') !== value) throwValidationError(value, name, 'canonical base64');
   return new Uint8Array(bytes); // Copy, because small buffers are views of Node's shared pool.
 };
-const plain: Validator<Uint8Array> = (value, name) => utf8(anyText(value, name));
+const plain: Validator<Uint8Array> = (value, name) => encodeUtf8(anyText(value, name));
 
 function limitSize<T>(
   validator: Validator<T>,
@@ -160,7 +160,7 @@ function toPut(body: {
   readonly ttl_ms?: number;
 }): Put {
   const lease = body.ttl_ms === undefined ? 0n : encodeKeyLeaseTtl(body.ttl_ms);
-  return createPut(latin1(body.key), latin1(body.value), lease);
+  return createPut(toLatin1(body.key), toLatin1(body.value), lease);
 }
 
 const txId = limitSize(anyText, ({ length }) => length, 'keyBytesMax');
@@ -185,7 +185,7 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
       createGetRequest(body, isBase64),
     ),
     Delete: mapValidator(expectFields({ key, session, ...commonOptions }), (body) =>
-      createParsedWrite(createDelete(latin1(body.key)), body.session, isBase64),
+      createParsedWrite(createDelete(toLatin1(body.key)), body.session, isBase64),
     ),
     Scan: mapValidator(
       expectFields({ prefix: key, after: allowMissing(key), limit, serializable, ...commonOptions }),
@@ -202,7 +202,7 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
       }),
       (body) => {
         const { key: name, value: wanted, lease } = toPut(body);
-        const expected = body.expected === null ? undefined : latin1(body.expected);
+        const expected = body.expected === null ? undefined : toLatin1(body.expected);
         // A failed comparison reports the current value.
         return createParsedWrite(
           { ...createCas(name, expected, wanted, lease), prevKv: true },
@@ -230,7 +230,7 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
 function createNamedTxnValidators(key: Validator<Uint8Array>, value: Validator<Uint8Array>): Operations {
   const writes: Readonly<Record<string, Validator<Put | DeleteRange>>> = {
     Put: mapValidator(expectFields({ key, value }), toPut),
-    Delete: mapValidator(expectFields({ key }), (it) => createDelete(latin1(it.key))),
+    Delete: mapValidator(expectFields({ key }), (it) => createDelete(toLatin1(it.key))),
   };
   return {
     BeginTx: mapValidator(
@@ -261,14 +261,14 @@ function createLockValidators(key: Validator<Uint8Array>): Operations {
       }),
       (body) =>
         createLockRequest(
-          createLockTxn(latin1(body.name), body.ttl_ms, body.token ?? 0),
+          createLockTxn(toLatin1(body.name), body.ttl_ms, body.token ?? 0),
           body.token,
           body.session,
         ),
     ),
     Unlock: mapValidator(
       expectFields({ name: key, token: expectNatural(1), session, ...commonOptions }),
-      (body) => createLockRequest(createUnlockTxn(latin1(body.name), body.token), body.token, body.session),
+      (body) => createLockRequest(createUnlockTxn(toLatin1(body.name), body.token), body.token, body.session),
     ),
   };
 }
@@ -295,18 +295,20 @@ function createTxnValidator(
   isBase64: boolean,
 ): Validator<ParsedRequest> {
   const valued = mapValidator(expectFields({ key, value: allowNull(value) }), (it) =>
-    compareValue(latin1(it.key), it.value === null ? undefined : latin1(it.value)),
+    compareValue(toLatin1(it.key), it.value === null ? undefined : toLatin1(it.value)),
   );
   const held = mapValidator(expectFields({ key, token: expectNatural(1) }), (it) =>
-    compareLockToken(latin1(it.key), it.token),
+    compareLockToken(toLatin1(it.key), it.token),
   );
   const compare: Validator<Compare> = (of, name) =>
     (isObject(of) && of['token'] !== undefined ? held : valued)(of, name);
   /** Each step has the same form as the request of the same name. */
   const steps: Readonly<Record<string, Validator<TxnStep>>> = {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), toPut),
-    Get: mapValidator(expectFields({ key }), (it) => createRangeQuery(createSingleKeyRange(latin1(it.key)))),
-    Delete: mapValidator(expectFields({ key }), (it) => createDelete(latin1(it.key))),
+    Get: mapValidator(expectFields({ key }), (it) =>
+      createRangeQuery(createSingleKeyRange(toLatin1(it.key))),
+    ),
+    Delete: mapValidator(expectFields({ key }), (it) => createDelete(toLatin1(it.key))),
   };
   const branch = expectList(createTaggedValidator(steps), TXN_OPERATIONS_MAX);
   const txn = expectFields({

@@ -3,7 +3,7 @@
  * `\0tx\0NAME`. So a retry with the same name gets the same response and changes nothing, and a transaction that was aborted
  * first can never commit.
  */
-import { latin1, textToLatin1 } from '../../lib/bytes.ts';
+import { toLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createSingleKeyRange } from '../../lib/key-range.ts';
 import {
   type DeleteRange,
@@ -44,7 +44,7 @@ function decide(
     const row = !succeeded && found?.kind === 'range' ? found.rows[0] : undefined;
     if (row === undefined) return JSON.stringify(buildResponse(outcome, revision));
     return JSON.stringify(
-      buildResponse(latin1(row.value) === 'aborted' ? 'aborted' : 'committed', row.modRevision),
+      buildResponse(toLatin1(row.value) === 'aborted' ? 'aborted' : 'committed', row.modRevision),
     );
   });
 }

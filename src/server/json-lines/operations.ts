@@ -1,6 +1,6 @@
 /** Builds the operations, queries and watches for JSON requests about keys, and encodes their results as lines. */
 import { unreachable } from '../../lib/assert.ts';
-import { fromLatin1, latin1, decodeUtf8, toBase64 } from '../../lib/bytes.ts';
+import { fromLatin1, toLatin1, decodeUtf8, toBase64 } from '../../lib/bytes.ts';
 import type { OxideError } from '../../lib/errors.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
 import type { CommandSession } from '../../kv/command.ts';
@@ -108,7 +108,7 @@ export function createGetRequest(
   body: ReadOptions & { readonly key: Uint8Array },
   isBase64: boolean,
 ): ParsedRequest {
-  return createReadRequest({ kind: 'row', key: latin1(body.key) }, body, (result) =>
+  return createReadRequest({ kind: 'row', key: toLatin1(body.key) }, body, (result) =>
     result.kind === 'row'
       ? encodeValue(result.row?.value, isBase64)
       : encodeError(createRejectionError(result)),
@@ -120,7 +120,7 @@ export function createScanRequest(
   body: ReadOptions & { readonly prefix: Uint8Array; readonly after?: Uint8Array; readonly limit: number },
   isBase64: boolean,
 ): ParsedRequest {
-  const range = createPrefixRange(latin1(body.prefix), body.after && latin1(body.after));
+  const range = createPrefixRange(toLatin1(body.prefix), body.after && toLatin1(body.after));
   return createReadRequest({ kind: 'page', range, revision: 0, limit: body.limit }, body, (result) =>
     result.kind === 'page' ? encodePage(result, isBase64) : encodeError(createRejectionError(result)),
   );
@@ -133,7 +133,7 @@ export function createWatchRequest(
 ): ParsedWatch {
   const { after, previous: prevKv = false } = body;
   return {
-    watch: { range: createPrefixRange(latin1(body.prefix)), after, prevKv },
+    watch: { range: createPrefixRange(toLatin1(body.prefix)), after, prevKv },
     encode(event) {
       switch (event.kind) {
         case 'begun':

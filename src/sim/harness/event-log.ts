@@ -2,7 +2,7 @@
 import { describeCommand } from '../../kv/describe.ts';
 import type { Operation, OperationResult, Query, QueryResult, TxnStep } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
-import { decodeUtf8Lossy, fromLatin1, isBytes, latin1 } from '../../lib/bytes.ts';
+import { decodeUtf8Lossy, fromLatin1, isBytes, toLatin1 } from '../../lib/bytes.ts';
 import { getSingleKey } from '../../lib/key-range.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
@@ -114,7 +114,7 @@ function serializeEvent(what: ProcessEvent): string {
   return JSON.stringify([sent, reply], function (this: object, key, value: unknown) {
     // `value` cannot be used here, because `toJSON` has already turned a Buffer into a list of numbers.
     const original: unknown = Reflect.get(this, key);
-    return isBytes(original) ? latin1(original) : typeof original === 'bigint' ? String(original) : value;
+    return isBytes(original) ? toLatin1(original) : typeof original === 'bigint' ? String(original) : value;
   });
 }
 

@@ -11,7 +11,7 @@ import { type Action, getEnd, HistoryClock, type Operation, type Outcome, type S
 import { checkHistory } from './check.ts';
 import type { Explanation } from './explanation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
-import { utf8 } from '../../lib/bytes.ts';
+import { encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { hadNoEffect } from '../../lib/errors.ts';
 import { RewindableCounter } from './rewindable-counter.ts';
@@ -280,5 +280,5 @@ export function shortenStep(step: Step): Step {
 
 function shortenText(text: string): string {
   if (text.length <= CHARACTERS_MAX) return text;
-  return `${text.slice(0, CHARACTERS_MAX)}… ${crc32(utf8(text)).toString(16)}`;
+  return `${text.slice(0, CHARACTERS_MAX)}… ${crc32(encodeUtf8(text)).toString(16)}`;
 }

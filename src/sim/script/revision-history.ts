@@ -7,7 +7,7 @@
  * Each reply is checked once, in bounded time and memory.
  */
 import { unreachable } from '../../lib/assert.ts';
-import { equalBytes, utf8 } from '../../lib/bytes.ts';
+import { equalBytes, encodeUtf8 } from '../../lib/bytes.ts';
 import { hadNoEffect } from '../../lib/errors.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { Explanation, ExplanationLine } from '../linearizability/explanation.ts';
@@ -223,7 +223,7 @@ function isValueKnown(before: StateAtSend, state: KeyState, ownCount: number): b
 
 /** Compares texts by their UTF-8 bytes, as the store holds them, because UTF-8 cannot represent lone surrogates. */
 function isSameText(a: string, b: string): boolean {
-  return equalBytes(utf8(a), utf8(b));
+  return equalBytes(encodeUtf8(a), encodeUtf8(b));
 }
 
 function dropOldest<K>(map: Map<K, unknown>, sizeMax: number): void {

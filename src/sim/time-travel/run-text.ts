@@ -4,7 +4,7 @@
  *
  * okv1.<the run (lib/codec/schema.ts), deflated, in base64url>.<CRC-32 of these characters>
  */
-import { utf8 } from '../../lib/bytes.ts';
+import { encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { OxideError } from '../../lib/errors.ts';
 import {
@@ -151,7 +151,7 @@ function createDecodeError(why: string): OxideError {
 }
 
 function computeChecksum(body: string): string {
-  return crc32(utf8(body)).toString(16).padStart(8, '0');
+  return crc32(encodeUtf8(body)).toString(16).padStart(8, '0');
 }
 
 /** Whether the positions are in order and within the limits. */

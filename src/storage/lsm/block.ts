@@ -2,7 +2,7 @@
  * Reads blocks of tables. `table-writer.ts` describes the format. A block in memory stays encoded, and versions are decoded on
  * demand.
  */
-import { latin1, readLatin1 } from '../../lib/bytes.ts';
+import { toLatin1, readLatin1 } from '../../lib/bytes.ts';
 import { CorruptionError, DiskDamageError } from '../../lib/errors.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
@@ -174,7 +174,7 @@ export class Block {
   /** Returns the first key of an interval. */
   readFirstKey(restart: number): string {
     const length = this.#seekFirstKey(restart);
-    return latin1(this.#bytes.subarray(this.#at, this.#at + length));
+    return toLatin1(this.#bytes.subarray(this.#at, this.#at + length));
   }
 
   /** Decodes the handles of an index block, in order. */

@@ -13,7 +13,7 @@
  */
 import { describeNewerFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
-import { concatBytes, equalBytes, fromLatin1, decodeUtf8, utf8 } from '../../lib/bytes.ts';
+import { concatBytes, equalBytes, fromLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32Combine } from '../../lib/crc32.ts';
 import { type Validator, tryValidate, expectNatural, parseJson, expectFields } from '../../lib/validate.ts';
 import { crc32 } from '../checksum.ts';
@@ -64,7 +64,7 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   const { index, term } = checkpoint;
   const state = { bytes: checkpoint.bytes, crc32: checkpoint.crc32 };
   const header = { index, term, state, tables: [...allTables(levels)] };
-  const json = utf8(JSON.stringify(header));
+  const json = encodeUtf8(JSON.stringify(header));
   if (json.length > STREAM_HEADER_BYTES_MAX)
     throw new StorageError(`Cannot send a checkpoint: its header has ${json.length} bytes, over the limit`);
   const prefix = new Uint8Array(PREFIX_BYTES);

@@ -10,7 +10,7 @@
  * means corruption. If a crash left a torn tail or an edit without its mark, the state is written to a new manifest.
  */
 import { assert, at } from '../../lib/assert.ts';
-import { decodeUtf8, utf8 } from '../../lib/bytes.ts';
+import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { describeNewerFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
@@ -154,8 +154,8 @@ export class Manifest {
     file.sync();
     this.#fs.syncDirectory(this.#directory);
     const text = `${formatManifestName(number)} ${baseBytes}`;
-    const line = `${text} ${hex32(crc32(utf8(text)))}\n`;
-    replaceFile(this.#fs, this.#directory, CURRENT, [utf8(line)]);
+    const line = `${text} ${hex32(crc32(encodeUtf8(text)))}\n`;
+    replaceFile(this.#fs, this.#directory, CURRENT, [encodeUtf8(line)]);
     this.#state = state;
     this.#end = baseBytes;
     this.#durable = baseBytes;
@@ -185,7 +185,7 @@ export class Manifest {
     { type, offset, synced }: { readonly type: number; readonly offset: number; readonly synced: number },
     edit?: TreeEdit,
   ): number {
-    const parts = edit === undefined ? [] : [utf8(formatEdit(edit))];
+    const parts = edit === undefined ? [] : [encodeUtf8(formatEdit(edit))];
     const record = this.#encoder.encode({ type, shard: 0, synced, segment: this.#number, offset }, parts);
     file.write(record, offset);
     return record.length;
@@ -250,7 +250,7 @@ function readCurrent(
   const line = decodeUtf8(readFile(fs, path)) ?? '';
   const parts = /^((MANIFEST-\d{6,}) (\d+)) ([0-9a-f]{8})\n$/.exec(line);
   const text = parts?.[1] ?? '';
-  const sum = hex32(crc32(utf8(text)));
+  const sum = hex32(crc32(encodeUtf8(text)));
   if (parts === null) throw createDamageError(path, 'it does not name a manifest');
   if (sum !== parts[4]) throw createDamageError(path, `checksum is ${sum}, expected ${at(parts, 4)}`);
   return { number: Number(at(parts, 2).slice('MANIFEST-'.length)), durable: Number(parts[3]) };

@@ -7,7 +7,7 @@ import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { readFileSync, readdirSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
-import { latin1, utf8 } from '../../../src/lib/bytes.ts';
+import { toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { READ_ALL, extractKeyValues } from '../../support/read-all.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { openDataDirectory } from '../../../src/storage/data-directory.ts';
@@ -33,7 +33,9 @@ function toFields(value: unknown): Fields {
 }
 
 function decodeBytes(text: unknown, base64: unknown): Uint8Array {
-  return typeof base64 === 'string' ? new Uint8Array(Buffer.from(base64, 'base64')) : utf8(String(text));
+  return typeof base64 === 'string'
+    ? new Uint8Array(Buffer.from(base64, 'base64'))
+    : encodeUtf8(String(text));
 }
 
 function loadFixture(name: string): Frozen {
@@ -49,7 +51,7 @@ function loadFixture(name: string): Frozen {
   return {
     rows: list.map((row) => {
       const { key, keyBase64, value, valueBase64 } = toFields(row);
-      return [latin1(decodeBytes(key, keyBase64)), latin1(decodeBytes(value, valueBase64))];
+      return [toLatin1(decodeBytes(key, keyBase64)), toLatin1(decodeBytes(value, valueBase64))];
     }),
     files: new Map(contents),
   };
@@ -129,7 +131,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       const replies = solo.ask(READ_ALL);
       solo.turn();
       const [reply] = replies;
-      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(frozen.rows);
       const written = solo.ask(createWriteRequest(createPut('color', 'red')));
       solo.turn();
       expect(written).toMatchObject([{ kind: 'done' }]);
@@ -158,7 +160,7 @@ test('entries without a budget are replayed without a limit, and the same reques
   solo.turn(10_000);
   const replies = solo.ask(READ_ALL);
   solo.turn();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(frozen.rows);
 
   const puts = nest((i) =>
     createTxn(
@@ -202,5 +204,5 @@ test('a node recovers its vote, log and peers from the frozen directory of a mem
   solo.turn();
   const replies = solo.ask({ ...READ_ALL, serializable: true });
   solo.turn();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, latin1(value)])).toEqual(frozen.rows);
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(frozen.rows);
 });

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
-import { concatBytes, latin1, utf8 } from '../../../src/lib/bytes.ts';
+import { concatBytes, toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
@@ -30,7 +30,7 @@ const EVERYTHING = { kind: 'page', range: { start: '', end: undefined }, revisio
 function row(key: string, value: string, modRevision: number, more: Partial<KeyValue> = {}): KeyValue {
   return {
     key,
-    value: utf8(value),
+    value: encodeUtf8(value),
     createRevision: modRevision,
     modRevision,
     version: 1,
@@ -61,12 +61,12 @@ function buildEtcdBackup(rows: readonly KeyValue[]): Uint8Array {
       created,
       version,
       lease,
-      value: latin1(value),
+      value: toLatin1(value),
     })),
   ];
   const lease = { id: -7n, ttlSeconds: 60, remainingSeconds: 42 };
   return encodeWithChecksum([
-    { name: 'auth', keyValues: () => [{ key: utf8('authEnabled'), value: Uint8Array.of(1) }] },
+    { name: 'auth', keyValues: () => [{ key: encodeUtf8('authEnabled'), value: Uint8Array.of(1) }] },
     { name: 'key', keyValues: () => versions.toSorted(compareRevisions).map(encodeVersionRow) },
     { name: 'lease', keyValues: () => [encodeLeaseRow(lease)] },
   ]);
@@ -275,7 +275,7 @@ describe('the database file of an etcd', () => {
 
   test.each([
     [/compressed with gzip; unpack it first/, gzipSync(database)],
-    [/for a file from `export`, use `oxide-kv import`/, utf8('{"key":"a","value":"1"}\n')],
+    [/for a file from `export`, use `oxide-kv import`/, encodeUtf8('{"key":"a","value":"1"}\n')],
     [/the file was truncated/, database.subarray(0, -4096)],
     [/a key created at 6/, withRow({ createRevision: 6 })],
     [/a key created at 0/, withRow({ createRevision: 0 })],

@@ -1,6 +1,6 @@
 /** Builds small data directories of both engines, for the tools that read them without a node. */
-import { utf8 } from '../../../src/lib/bytes.ts';
-import { RESTART, WRITE, encodeRestart, encodeWrite } from '../../../src/node/log-replay.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
+import { RESTART_RECORD, WRITE_RECORD, encodeRestart, encodeWrite } from '../../../src/node/log-replay.ts';
 import { PeerStore } from '../../../src/node/peer-store.ts';
 import { inspect } from '../../../src/cli/offline/inspect.ts';
 import type { NodeReport } from '../../../src/cli/offline/report.ts';
@@ -70,21 +70,21 @@ function writeLog(fs: FileSystem, path: string): void {
 export function append(wal: Wal, hard: HardState, after: number, indexes: readonly number[]): void {
   const entries = indexes.map((index) => {
     const kind: EntryKind = index === 2 ? 'config' : 'command';
-    const payload = kind === 'config' ? encodeConfig(CONFIG) : utf8(`command ${index}`);
+    const payload = kind === 'config' ? encodeConfig(CONFIG) : encodeUtf8(`command ${index}`);
     return makeEntry({ term: hard.term, index, kind, payload });
   });
-  wal.append(WRITE, 0, encodeWrite(hard, { after, entries }));
+  wal.append(WRITE_RECORD, 0, encodeWrite(hard, { after, entries }));
 }
 
 function appendRestart(wal: Wal, hard: HardState): void {
-  wal.append(RESTART, 0, [encodeRestart({ hard, base: { index: 0, term: 0 }, keep: true })]);
+  wal.append(RESTART_RECORD, 0, [encodeRestart({ hard, base: { index: 0, term: 0 }, keep: true })]);
 }
 
 function writeCheckpoint(store: CheckpointStore): void {
   const versions = new VersionWriter([store.engine]);
   for (const key of ['apple', 'pear', '\xff']) {
     versions.next();
-    versions.put(key, utf8(`value of ${key}`));
+    versions.put(key, encodeUtf8(`value of ${key}`));
   }
   const meta = { index: 4, term: 1, config: toPlainConfig(CONFIG) };
   const writer = store.begin(meta, ['{"state":1}']);

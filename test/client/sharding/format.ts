@@ -1,6 +1,6 @@
 /** Formats and hashes the events of the model. */
 import type { KeyValue, Txn, TxnResult } from '../../../src/kv/operation.ts';
-import { latin1 } from '../../../src/lib/bytes.ts';
+import { toLatin1 } from '../../../src/lib/bytes.ts';
 
 /** Formats a value as JSON, with dots for the zero bytes in keys. */
 export function formatJson(value: unknown): string {
@@ -26,7 +26,7 @@ const NAMES = new WeakMap<KeyValue, string>();
 
 /** Returns a string that identifies a key-value, also across runs. */
 export function identifyKeyValue(row: KeyValue): string {
-  const name = NAMES.get(row) ?? `${row.key}@${row.modRevision}=${latin1(row.value)}`;
+  const name = NAMES.get(row) ?? `${row.key}@${row.modRevision}=${toLatin1(row.value)}`;
   NAMES.set(row, name);
   return name;
 }

@@ -13,7 +13,7 @@ import type {
   TxnStepResult,
 } from '../../../src/kv/operation.ts';
 import { unreachable } from '../../../src/lib/assert.ts';
-import { fromLatin1, latin1 } from '../../../src/lib/bytes.ts';
+import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts';
 import { contains, type KeyRange, getSingleKey } from '../../../src/lib/key-range.ts';
 
 /** A transaction whose branches have been chosen. All its compares see the state from before the transaction. */
@@ -43,7 +43,7 @@ export class ModelShard {
 
   getText(key: string): string | undefined {
     const row = this.rows.get(key);
-    return row && latin1(row.value);
+    return row && toLatin1(row.value);
   }
 
   #decide({ compares, success, failure }: Txn): Path {

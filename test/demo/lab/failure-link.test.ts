@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { createFailureAddress, parseFailureAddress } from '../../../src/demo/lab/failure-link.ts';
 import { createTrace } from '../../../src/demo/lab/failure-trace.ts';
 import type { Failure, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { packBytes } from '../../../src/sim/time-travel/run-text.ts';
 
 const STATE: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
@@ -53,5 +53,5 @@ test.each([
   ['has an unknown input', write({ steps: [{ ...TICK, input: { kind: 'constructor' } }] }), 'input is'],
   ['has an object for a text', write({ text: {} }), 'text is an object'],
 ])('rejects a URL fragment that %s', async (_, json, reason) => {
-  await expect(parseFailureAddress(`lab=${await packBytes(utf8(json))}`)).rejects.toThrow(reason);
+  await expect(parseFailureAddress(`lab=${await packBytes(encodeUtf8(json))}`)).rejects.toThrow(reason);
 });

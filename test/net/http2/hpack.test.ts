@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { latin1 } from '../../../src/lib/bytes.ts';
+import { toLatin1 } from '../../../src/lib/bytes.ts';
 import { FieldReader, encodeFields } from '../../../src/net/http2/hpack.ts';
 import { type HeaderField, Http2Code, Http2Error } from '../../../src/net/http2/frames.ts';
 import { decodeHuffman } from '../../../src/net/http2/huffman.ts';
@@ -146,7 +146,7 @@ test('decodeHuffman() knows the codes of all bytes', () => {
     'base64',
   );
   const all = Uint8Array.from({ length: 256 }, (_, byte) => byte);
-  expect(decodeHuffman(encoded, 0, encoded.length)).toBe(latin1(all));
+  expect(decodeHuffman(encoded, 0, encoded.length)).toBe(toLatin1(all));
 });
 
 test('encodeFields() writes blocks that decode the same in any state of the reader', () => {

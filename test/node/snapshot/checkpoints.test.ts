@@ -1,6 +1,6 @@
 /** Checks that a node and its store agree on the newest checkpoint. */
 import { expect, test } from 'vitest';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Checkpoints } from '../../../src/node/snapshot/checkpoints.ts';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { newDisk, openStore } from '../../storage/lsm/lsm-support.ts';
@@ -12,7 +12,7 @@ test('a checkpoint that a put has forced to become durable is the newest checkpo
   const writer = new VersionWriter([store.engine]);
   const put = (): void => {
     writer.next();
-    writer.put(`key ${writer.revision}`, utf8('x'.repeat(100)));
+    writer.put(`key ${writer.revision}`, encodeUtf8('x'.repeat(100)));
   };
   put();
   const saving = checkpoints.begin({ index: 5, term: 1 }, bootstrapConfig([1, 2, 3]), []);

@@ -1,7 +1,7 @@
 /** Checks on whole nodes in virtual time that a follower far behind gets its snapshot once, whatever happens to either side. */
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { LONG } from '../../support/long.ts';
 import { buildSnapshotBytes } from '../../support/snapshots.ts';
@@ -168,7 +168,7 @@ describe('a leader', () => {
     const leader = network.runUntilElected();
     const path = `data/snapshots/${leader.fs.list('data/snapshots')[0] ?? ''}`;
     const file = leader.fs.open(path, 'readWrite');
-    file.write(utf8('y'), 2_000_000);
+    file.write(encodeUtf8('y'), 2_000_000);
     file.close();
     network.heal();
     expect(network.runUntil(() => leader.running.status().storage === 'failed', 20_000)).toBe(true);

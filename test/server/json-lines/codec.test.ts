@@ -1,6 +1,6 @@
 /** Tests which requests the server rejects and with which messages, and compares the parser with `JSON.parse`. */
 import { describe, expect, test } from 'vitest';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
@@ -11,7 +11,7 @@ import { scaleIterations } from '../../support/iterations.ts';
 /** Returns the error for `text` as "code: message", or undefined if the request is accepted. */
 function findRejection(text: string): string | undefined {
   try {
-    decodeRequest(utf8(text));
+    decodeRequest(encodeUtf8(text));
     return undefined;
   } catch (error) {
     if (error instanceof OxideError) return `${error.code}: ${error.message}`;
@@ -188,7 +188,7 @@ describe('decodeRequest() rejects', () => {
   });
 
   test('invalid UTF-8 at every position of a request', () => {
-    const line = utf8('{"Set":{"key":"é","value":"😀"}}');
+    const line = encodeUtf8('{"Set":{"key":"é","value":"😀"}}');
     const accepted: number[] = [];
     for (let i = 0; i < line.length; i++) {
       for (const bad of [0xff, 0xc0, 0x80, 0xed]) {
@@ -290,6 +290,6 @@ describe('decodeRequest() decodes membership changes', () => {
     ['"Compact"', { kind: 'compact' }],
     ['"Ready"', { kind: 'ready' }],
   ])('%s', (line, request) => {
-    expect(decodeRequest(utf8(line))).toMatchObject({ request });
+    expect(decodeRequest(encodeUtf8(line))).toMatchObject({ request });
   });
 });

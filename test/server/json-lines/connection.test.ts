@@ -1,7 +1,7 @@
 /** Tests the exact output of the JSON-lines server, over real sockets. */
 import { Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { fromLatin1, utf8 } from '../../../src/lib/bytes.ts';
+import { fromLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { ListenError } from '../../../src/net/address.ts';
 import { LIMITS, type Reply } from '../../../src/net/protocol.ts';
@@ -43,11 +43,11 @@ describe('json lines: requests and replies', () => {
     expect(await sendRequests({ Set: { key: 'hello', value: 'world' } })).toEqual([
       '{"status":"ok","index":1,"revision":2}',
     ]);
-    expect(service.data.get('hello')).toEqual(utf8('world'));
+    expect(service.data.get('hello')).toEqual(encodeUtf8('world'));
   });
 
   test('Get returns the value, or the status `not_found`', async () => {
-    service.data.set('hello', utf8('wörld'));
+    service.data.set('hello', encodeUtf8('wörld'));
     expect(await sendRequests({ Get: { key: 'hello' } }, { Get: { key: 'nobody' } })).toEqual([
       '{"status":"ok","data":"wörld"}',
       '{"status":"not_found"}',
@@ -55,12 +55,12 @@ describe('json lines: requests and replies', () => {
   });
 
   test('Get distinguishes an empty value from an absent one', async () => {
-    service.data.set('empty', utf8(''));
+    service.data.set('empty', encodeUtf8(''));
     expect(await sendRequests({ Get: { key: 'empty' } })).toEqual(['{"status":"ok","data":""}']);
   });
 
   test('Delete reports whether the key existed', async () => {
-    service.data.set('a', utf8('1'));
+    service.data.set('a', encodeUtf8('1'));
     expect(await sendRequests({ Delete: { key: 'a' } }, { Delete: { key: 'a' } })).toEqual([
       '{"status":"ok","index":1,"revision":2,"existed":true}',
       '{"status":"ok","index":2,"revision":3,"existed":false}',
@@ -68,7 +68,7 @@ describe('json lines: requests and replies', () => {
   });
 
   test('Scan returns key-values in order, and whether there are more', async () => {
-    for (const key of ['h2', 'h1', 'x', 'h3']) service.data.set(key, utf8(`v${key}`));
+    for (const key of ['h2', 'h1', 'x', 'h3']) service.data.set(key, encodeUtf8(`v${key}`));
     expect(
       await sendRequests(
         { Scan: { prefix: 'h', limit: 2 } },
@@ -94,11 +94,11 @@ describe('json lines: requests and replies', () => {
       '{"status":"ok","index":1,"revision":2}',
       '{"status":"ok","index":2,"revision":3}',
     ]);
-    expect(service.data.get('k')).toEqual(utf8('2'));
+    expect(service.data.get('k')).toEqual(encodeUtf8('2'));
   });
 
   test('Cas fails with `compare_failed` and returns the actual value if that differs from the expected one', async () => {
-    service.data.set('k', utf8('1'));
+    service.data.set('k', encodeUtf8('1'));
     const replies = await sendRequests(
       { Cas: { key: 'k', expected: '0', value: '2' } },
       { Cas: { key: 'absent', expected: '0', value: '2' } },
@@ -260,7 +260,7 @@ describe('json lines: bytes', () => {
   });
 
   test('a scan with one key-value that is not UTF-8 is returned entirely as base64', async () => {
-    service.data.set('a', utf8('1'));
+    service.data.set('a', encodeUtf8('1'));
     service.data.set('b', raw);
     expect(await sendRequests({ Scan: { prefix: '', limit: 9 } })).toEqual([
       `{"status":"ok","revision":2,"data":[{"key":"YQ==","value":"MQ==","revision":2,"created":2,"version":1},{"key":"Yg==","value":"${base64}","revision":2,"created":2,"version":1}],"more":false,"encoding":"base64"}`,
@@ -438,7 +438,7 @@ describe('json lines: lines', () => {
   test('replies keep the order of requests, whatever the order of completion', async () => {
     const sends: (() => void)[] = [];
     service.deliver = (send) => sends.push(send);
-    for (let i = 0; i < 50; i++) service.data.set(`k${i}`, utf8(String(i)));
+    for (let i = 0; i < 50; i++) service.data.set(`k${i}`, encodeUtf8(String(i)));
     const wire = await open(server.port);
     wire.socket.write(Array.from({ length: 50 }, (_, i) => line({ Get: { key: `k${i}` } })).join(''));
     while (sends.length < 50) await new Promise(setImmediate);

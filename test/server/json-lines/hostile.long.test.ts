@@ -7,7 +7,7 @@ import type { Socket } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
@@ -191,7 +191,7 @@ describe('hostile: lines', () => {
   });
 
   test('invalid UTF-8 is rejected at every position of a request', async () => {
-    const line = utf8('{"Set":{"key":"smuggled","value":"1"}}\n');
+    const line = encodeUtf8('{"Set":{"key":"smuggled","value":"1"}}\n');
     const answers = await Promise.all(
       Array.from({ length: line.length - 1 }, (_, i) => {
         const broken = line.slice();
@@ -408,7 +408,7 @@ describe('hostile: pipelining', () => {
         send?.();
       }
     };
-    for (let i = 0; i < 10_000; i++) service.data.set(`k${i}`, utf8(`v${i}`));
+    for (let i = 0; i < 10_000; i++) service.data.set(`k${i}`, encodeUtf8(`v${i}`));
     const wire = await open(server.port);
     const started = performance.now();
     wire.socket.write(Array.from({ length: 10_000 }, (_, i) => `{"Get":{"key":"k${i}"}}\n`).join(''));

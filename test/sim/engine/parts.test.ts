@@ -1,6 +1,6 @@
 /** Tests the parts of the scheduler in isolation: the queue, clocks, the network, disk damage and the run hash. */
 import { createGetRequest } from '../../support/requests.ts';
-import { latin1 } from '../../../src/lib/bytes.ts';
+import { toLatin1 } from '../../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { NodeClock } from '../../../src/lib/node-clock.ts';
@@ -29,7 +29,7 @@ const HEARTBEAT = ENVELOPES.encode([
   { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
 ]);
 const FORWARD = ENVELOPES.encode([
-  { kind: 'forward', id: 1, request: createGetRequest(latin1(new Uint8Array([1]))) },
+  { kind: 'forward', id: 1, request: createGetRequest(toLatin1(new Uint8Array([1]))) },
 ]);
 
 function createNetwork(quality: Partial<LinkQuality>): Network {
@@ -105,7 +105,7 @@ describe('Network', () => {
     const net = createNetwork({ duplicate: 1 });
     const mixed = ENVELOPES.encode([
       { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
-      { kind: 'forward', id: 1, request: createGetRequest(latin1(new Uint8Array([1]))) },
+      { kind: 'forward', id: 1, request: createGetRequest(toLatin1(new Uint8Array([1]))) },
     ]);
     const { arrivals } = net.send(1, 2, mixed, 0);
     expect(arrivals.map(({ bytes }) => bytes)).toEqual([mixed, HEARTBEAT]);

@@ -9,7 +9,7 @@ import {
 } from '../../support/requests.ts';
 import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { ResponseChecker } from '../../../src/sim/fuzz/responses.ts';
 import { expectViolation } from './fake-cluster.ts';
@@ -24,7 +24,7 @@ function set(session?: readonly [id: number, seq: number, ackedBelow?: number]):
 
 /** Creates the response to a compare-and-set at index 5 that found this value instead of the expected one. */
 function createFailedCas(text: string): Reply {
-  return createUnmetReply(5, utf8(text));
+  return createUnmetReply(5, encodeUtf8(text));
 }
 
 /** Creates a checker that has seen these requests and responses in order, with ids counted from 1. */

@@ -12,7 +12,7 @@ import {
 } from '../../support/requests.ts';
 import { describe, expect, test } from 'vitest';
 import { assert, unreachable } from '../../../src/lib/assert.ts';
-import { fromLatin1, latin1 } from '../../../src/lib/bytes.ts';
+import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
@@ -74,7 +74,7 @@ class Store {
     if (operation.kind !== 'put') throw new Error(`No client asks for ${operation.kind}`);
     const { key, value, onlyIf } = operation;
     const actual = this.rows.get(key);
-    if (onlyIf !== undefined && (actual && latin1(actual)) !== onlyIf.value)
+    if (onlyIf !== undefined && (actual && toLatin1(actual)) !== onlyIf.value)
       return createUnmetReply(index, actual);
     this.rows.set(key, fromLatin1(value));
     return createPutReply(index);

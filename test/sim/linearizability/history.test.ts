@@ -1,7 +1,7 @@
 /** Tests histories as JSON lines. A formatted history parses back unchanged, and invalid input throws only a HistoryError. */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
   formatOperation,
@@ -23,7 +23,7 @@ const SHAPE: HistoryParams = {
 };
 
 function read(text: string): ReturnType<typeof parseHistory> {
-  return parseHistory(utf8(text));
+  return parseHistory(encodeUtf8(text));
 }
 
 describe('formatOperation() and parseHistory()', () => {
@@ -64,7 +64,7 @@ describe('formatOperation() and parseHistory()', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const random = new Random(seed);
       const history = generateCorrectHistory(random, SHAPE);
-      const bytes = utf8(formatHistory(history));
+      const bytes = encodeUtf8(formatHistory(history));
       const told = parseHistory(bytes);
       expect(formatHistory(told)).toBe(formatHistory(history));
       const reader = new HistoryReader();
@@ -150,12 +150,12 @@ describe('parseHistory() rejects', () => {
     ['more bytes than it takes', 85, 200, 100, 'more than 200 bytes in all'],
   ])('%s', (_, lineBytesMax, bytesMax, operationsMax, reason) => {
     const reader = new HistoryReader({ ...HISTORY_LIMITS, lineBytesMax, bytesMax, operationsMax });
-    const short = utf8(`${good.replace('"key":"k"', '"key":""')}\n`);
+    const short = encodeUtf8(`${good.replace('"key":"k"', '"key":""')}\n`);
     expect([good.length, short.length]).toEqual([85, 85]);
     reader.push(short);
     reader.push(short);
     const error = thrownBy(() => {
-      reader.push(utf8(good));
+      reader.push(encodeUtf8(good));
       reader.finish();
     });
     expect(error).toMatchObject({ line: 3, message: `Cannot read history: line 3: ${reason}` });
@@ -163,7 +163,9 @@ describe('parseHistory() rejects', () => {
 
   test('more steps than the limit', () => {
     const list = Array.from({ length: 50 }, () => '{"op":"get","key":"k","value":null}').join();
-    const line = utf8(`{"process":1,"op":"txn","ops":[${list}],"start":"1","end":"2","outcome":"ok"}\n`);
+    const line = encodeUtf8(
+      `{"process":1,"op":"txn","ops":[${list}],"start":"1","end":"2","outcome":"ok"}\n`,
+    );
     const reader = new HistoryReader({ ...HISTORY_LIMITS, stepsMax: 100 });
     reader.push(line);
     reader.push(line);
@@ -181,7 +183,9 @@ function thrownBy(run: () => unknown): unknown {
 }
 
 test('parseHistory() throws only HistoryError for any input', () => {
-  const seeds = utf8(formatHistory(generateCorrectHistory(new Random('fuzz'), { ...SHAPE, operations: 6 })));
+  const seeds = encodeUtf8(
+    formatHistory(generateCorrectHistory(new Random('fuzz'), { ...SHAPE, operations: 6 })),
+  );
   const pieces = [
     '"',
     '{',
@@ -209,7 +213,7 @@ test('parseHistory() throws only HistoryError for any input', () => {
       if (random.chance(0.5)) bytes[place] = random.int(0, 255);
       else
         bytes.set(
-          utf8(at(pieces, random.int(0, pieces.length - 1))).subarray(0, bytes.length - place),
+          encodeUtf8(at(pieces, random.int(0, pieces.length - 1))).subarray(0, bytes.length - place),
           place,
         );
     }

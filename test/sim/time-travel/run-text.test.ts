@@ -12,7 +12,7 @@ import type { VirtualAction } from '../../../src/sim/time-travel/api.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import { decodeUtf8, utf8 } from '../../../src/lib/bytes.ts';
+import { decodeUtf8, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
@@ -73,7 +73,7 @@ async function readRejection(text: string): Promise<string> {
 
 /** Creates a text with a valid checksum for any body. */
 function forgeText(body: string): string {
-  return `okv1.${body}.${crc32(utf8(body)).toString(16).padStart(8, '0')}`;
+  return `okv1.${body}.${crc32(encodeUtf8(body)).toString(16).padStart(8, '0')}`;
 }
 
 const SCRIPT = [

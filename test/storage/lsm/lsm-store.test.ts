@@ -1,7 +1,7 @@
 /** Tests the tree as a whole: which files it keeps, when it deletes them, and which errors it reports. */
 import { describe, expect, test } from 'vitest';
 import { ALL_KEYS } from '../../../src/lib/key-range.ts';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
@@ -81,10 +81,10 @@ describe('LsmStore', () => {
       'incoming-x.part',
       '.DS_Store',
     ])
-      fs.poke(`${DIRECTORY}/${name}`, utf8('left over'));
+      fs.poke(`${DIRECTORY}/${name}`, encodeUtf8('left over'));
     openStore(fs).close();
     expect(captureImage(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
-    fs.poke(`${DIRECTORY}/notes.txt`, utf8('mine'));
+    fs.poke(`${DIRECTORY}/notes.txt`, encodeUtf8('mine'));
     expect(() => openStore(fs)).toThrow(
       new StorageError('Cannot open tree "data/lsm": "notes.txt" does not belong there; move it away'),
     );
@@ -209,7 +209,7 @@ describe('history', () => {
     // History in level 0 is dropped by the next compaction of that level.
     for (let i = 0; i < TINY.level0Tables; i++) {
       writer.next();
-      writer.put(`zz${i}`, utf8('x'));
+      writer.put(`zz${i}`, encodeUtf8('x'));
       save(store, { index: 100 + i, term: 1 });
     }
     finishWork(store.engine);
@@ -234,7 +234,7 @@ describe('history', () => {
     const writer = new VersionWriter([store.engine]);
     for (let i = 0; i < 500; i++) {
       writer.next();
-      writer.put('hot', utf8(String(i)));
+      writer.put('hot', encodeUtf8(String(i)));
     }
     store.engine.compact(490);
     save(store, { index: 1, term: 1 });
@@ -250,7 +250,7 @@ describe('back-pressure', () => {
     const fill = (bytes: number): void => {
       while (getLsmStats(store).memtableBytes < bytes) {
         writer.next();
-        writer.put(`k${writer.revision}`, utf8('v'));
+        writer.put(`k${writer.revision}`, encodeUtf8('v'));
       }
     };
     fill(TINY.memtableBytesMax - 400);
@@ -269,7 +269,7 @@ describe('back-pressure', () => {
       while (!checkpoint.advance());
       expect(store.isDue).toBe(false);
       writer.next();
-      writer.put('more', utf8('x'));
+      writer.put('more', encodeUtf8('x'));
     }
     expect(countTablesPerLevel(store)[0]).toBe(TINY.level0TablesMax);
     const [full, ...slower] = seen;

@@ -1,6 +1,6 @@
 /** Helpers for the tests of the tree, including unusual size options and checks of its directory. */
 import { expect } from 'vitest';
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { compactNow } from '../../../src/storage/lsm/compaction.ts';
@@ -121,7 +121,7 @@ export function writeRandomVersions(
     writer.next();
     const key = `key${String(random.int(0, keys - 1)).padStart(5, '0')}`;
     if (random.chance(0.2)) writer.delete(key);
-    else writer.put(key, utf8('v'.repeat(random.int(0, valueBytes))));
+    else writer.put(key, encodeUtf8('v'.repeat(random.int(0, valueBytes))));
   }
 }
 

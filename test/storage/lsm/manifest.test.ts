@@ -1,7 +1,7 @@
 /** Tests that the manifest returns exactly the edits that were appended, or reports what is wrong. */
 import { beforeAll, describe, expect, test } from 'vitest';
 
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -142,7 +142,7 @@ describe('Manifest', () => {
     const text = formatEdit(createFullEdit(EMPTY_STATE)).replace('"format":1', '"format":2');
     expect(text).toContain('"format":2');
     const record = new RecordEncoder().encode({ type: 1, shard: 0, synced: 0, segment: 1, offset: 0 }, [
-      utf8(text),
+      encodeUtf8(text),
     ]);
     files.set('MANIFEST-000001', record.slice());
     expect(() => readState(createDisk(files))).toThrow(
@@ -178,7 +178,7 @@ describe('Manifest', () => {
   test('reports corruption when CURRENT has a valid checksum but invalid content', () => {
     const files = new Map(readFiles(writeManifest(2)));
     const text = 'MANIFEST-1 5';
-    files.set(CURRENT, utf8(`${text} ${hex32(crc32(utf8(text)))}\n`));
+    files.set(CURRENT, encodeUtf8(`${text} ${hex32(crc32(encodeUtf8(text)))}\n`));
     expect(() => readState(createDisk(files))).toThrow('it does not name a manifest');
   });
 });

@@ -1,5 +1,5 @@
 /** Helpers for the tests of the log, which create disks and treat records as short texts. */
-import { utf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
@@ -20,7 +20,7 @@ export function openWal(fs: FileSystem, segmentBytesMax?: number): OpenWalResult
 
 /** Appends `text` as a record of type 1, shard 0. */
 export function put(wal: Wal, text: string): void {
-  wal.append(1, 0, [utf8(text)]);
+  wal.append(1, 0, [encodeUtf8(text)]);
 }
 
 export function texts(records: readonly WalRecord[]): readonly string[] {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 
-import { concatBytes, utf8 } from '../../../src/lib/bytes.ts';
+import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
@@ -58,7 +58,7 @@ describe('Wal', () => {
       if (call.kind === 'write') writes += 1;
       return undefined;
     };
-    wal.append(255, 65_535, [utf8('one'), new Uint8Array(0), utf8('two')]);
+    wal.append(255, 65_535, [encodeUtf8('one'), new Uint8Array(0), encodeUtf8('two')]);
     wal.append(1, 0, []);
     wal.append(2, 7, [new Uint8Array(3_000_000).fill(9)]);
     expect(writes).toBe(3);
@@ -355,7 +355,7 @@ describe('Wal.open() and damage', () => {
       expect(() => openWal(fs), name).toThrow(StorageError);
       expect(fs.list('wal')).toEqual([name]);
     }
-    expect(recoverTexts(createDiskWithSegments({ '.DS_Store': utf8('x') }))).toEqual([]);
+    expect(recoverTexts(createDiskWithSegments({ '.DS_Store': encodeUtf8('x') }))).toEqual([]);
   });
 
   test('garbage in place of the only segment is corruption, and is not touched', () => {
