@@ -12,7 +12,8 @@ export function describeCertExpiry({ cert }: Certificates, epochMs: number): str
   const { validFrom, validTo } = new X509Certificate(cert);
   const endMs = Date.parse(validTo);
   if (epochMs < endMs - Math.min(RENEWAL_MS, (endMs - Date.parse(validFrom)) / 5)) return undefined;
-  const when = new Date(endMs).toISOString();
-  const state = epochMs < endMs ? `expires at ${when}` : `has expired at ${when}, and clients refuse it`;
+  const expiryTime = new Date(endMs).toISOString();
+  const state =
+    epochMs < endMs ? `expires at ${expiryTime}` : `has expired at ${expiryTime}, and clients refuse it`;
   return `Its certificate for clients ${state}: renew it, and start the node again`;
 }

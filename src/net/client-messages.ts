@@ -28,7 +28,7 @@ export type NodeItem<R = Reply> =
   | { readonly kind: 'reply'; readonly id: number; readonly reply: R }
   | { readonly kind: 'event'; readonly id: number; readonly event: WatchEvent };
 
-const any = natural();
+const anyNatural = natural();
 const id = natural(1);
 const node = natural(1, LIMITS.nodeIdMax);
 /** The `host:port` of a member. */
@@ -56,10 +56,10 @@ export const request: Schema<Request> = variants(
 /** The schema of all replies except `status`, whose schema would import Raft. */
 export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status' }>> = variants(
   {
-    ok: [1, { index: any }],
+    ok: [1, { index: anyNatural }],
     session: [3, { id }],
-    done: [4, { index: any, result: operationResult }],
-    read: [9, { index: any, result: queryResult }],
+    done: [4, { index: anyNatural, result: operationResult }],
+    read: [9, { index: anyNatural, result: queryResult }],
     leader: [5, { leader: id }],
     error: [8, { code: errorCode, message: truncatedText, leader: optional(leader) }],
   },
@@ -79,19 +79,19 @@ export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status'
 
 export const clientItem: Schema<ClientItem> = variants(
   {
-    request: [1, { id: any, request }],
-    watch: [2, { id: any, watch }],
-    more: [3, { id: any }],
-    cancel: [4, { id: any }],
+    request: [1, { id: anyNatural, request }],
+    watch: [2, { id: anyNatural, watch }],
+    more: [3, { id: anyNatural }],
+    cancel: [4, { id: anyNatural }],
   },
   {
-    request: (of, reader) => ({
+    request: (fields, reader) => ({
       kind: 'request',
-      id: of.id.read(reader),
-      request: of.request.read(reader),
+      id: fields.id.read(reader),
+      request: fields.request.read(reader),
     }),
   },
 );
 export const eventItem: Schema<Extract<NodeItem, { readonly kind: 'event' }>> = variants({
-  event: [1, { id: any, event }],
+  event: [1, { id: anyNatural, event }],
 });

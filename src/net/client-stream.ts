@@ -33,11 +33,11 @@ const FAILED_PRECONDITION = 9;
 /** The maximum number of items in one message. */
 const ITEMS_MAX = 4_096;
 /** No further item is added to a message that has reached this size. */
-const FULL_BYTES = 1_048_576;
+const FULL_MESSAGE_BYTES = 1_048_576;
 /** The largest message from a client is an almost full one plus a request of the maximum size. */
-export const CLIENT_MESSAGE_BYTES_MAX: number = FULL_BYTES + 2 * LIMITS.requestBytesMax;
+export const CLIENT_MESSAGE_BYTES_MAX: number = FULL_MESSAGE_BYTES + 2 * LIMITS.requestBytesMax;
 /** The largest message from a node is an almost full one plus a result of the maximum size. */
-export const NODE_MESSAGE_BYTES_MAX: number = FULL_BYTES + 2 * LIMITS.resultBytesMax;
+export const NODE_MESSAGE_BYTES_MAX: number = FULL_MESSAGE_BYTES + 2 * LIMITS.resultBytesMax;
 const STATUS_CHARS_MAX = 1_048_576;
 
 /** The status of a node is sent as a JSON document, so that later versions can add fields. */
@@ -50,8 +50,8 @@ export interface DocumentReply {
 export type RemoteReply = Exclude<Reply, { readonly kind: 'status' }> | DocumentReply;
 
 const document: Schema<DocumentReply['document']> = via(text(STATUS_CHARS_MAX), JSON.stringify, (json) => {
-  const read = parseJson(json);
-  return isObject(read) ? read : undefined;
+  const parsed = parseJson(json);
+  return isObject(parsed) ? parsed : undefined;
 });
 const reply: Schema<RemoteReply> = extendVariants(replyWithoutStatus, { document: [10, { document }] });
 const CLIENT_ITEMS = createProtobufListCodec(clientItem, ITEMS_MAX);
@@ -81,7 +81,7 @@ export function decodeNodeItems(message: Uint8Array): readonly NodeItem<RemoteRe
 }
 
 function encodeMessages<T>(codec: ProtobufListCodec<T>, items: readonly T[]): readonly Uint8Array[] {
-  const messages = codec.encode(items, FULL_BYTES, PREFIX_BYTES);
+  const messages = codec.encode(items, FULL_MESSAGE_BYTES, PREFIX_BYTES);
   for (const message of messages) setPrefix(message, message.length - PREFIX_BYTES);
   return messages;
 }
@@ -96,8 +96,8 @@ export function encodeCallHeaders(cluster: string | undefined): Uint8Array {
 
 /** Returns whether a node of `cluster` accepts a client's call. `getHeader` looks up a header of the call. */
 export function acceptsCluster(cluster: string, getHeader: (name: string) => string | undefined): boolean {
-  const wanted = getHeader(CLUSTER_HEADER);
-  return wanted === undefined || wanted === encodeClusterName(cluster);
+  const requestedCluster = getHeader(CLUSTER_HEADER);
+  return requestedCluster === undefined || requestedCluster === encodeClusterName(cluster);
 }
 
 function encodeClusterName(cluster: string): string {

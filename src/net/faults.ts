@@ -8,7 +8,7 @@ import type { NodeId } from '../raft/entry.ts';
 
 /** The highest node id in a table. It exceeds the size of a cluster because the ids of removed nodes are not reused soon. */
 export const NODES_MAX = 64;
-const FIELDS = 3;
+const CELLS_PER_LINK = 3;
 const BLOCKED = 0;
 const LOSS_PER_MILLION = 1;
 const DELAY_MS = 2;
@@ -20,7 +20,7 @@ export class LinkTable {
   readonly #cells: Int32Array;
 
   /** @param buffer the buffer of another table, to share its state. By default the table is new and has no faults. */
-  constructor(buffer: SharedArrayBuffer = new SharedArrayBuffer(NODES_MAX * NODES_MAX * FIELDS * 4)) {
+  constructor(buffer: SharedArrayBuffer = new SharedArrayBuffer(NODES_MAX * NODES_MAX * CELLS_PER_LINK * 4)) {
     this.buffer = buffer;
     this.#cells = new Int32Array(buffer);
   }
@@ -53,5 +53,5 @@ export class LinkTable {
 
 function getCellIndex(from: NodeId, to: NodeId): number {
   assert(from >= 1 && from <= NODES_MAX && to >= 1 && to <= NODES_MAX, 'Node is outside the link table');
-  return ((from - 1) * NODES_MAX + (to - 1)) * FIELDS;
+  return ((from - 1) * NODES_MAX + (to - 1)) * CELLS_PER_LINK;
 }

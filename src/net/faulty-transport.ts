@@ -36,8 +36,8 @@ export class FaultyTransport implements Transport {
   get traffic(): ReadonlyMap<NodeId, TrafficCounters> {
     const traffic = new Map(this.#options.inner.traffic);
     for (const [id, { droppedCount }] of this.#peers) {
-      const exchanged = traffic.get(id) ?? NO_TRAFFIC;
-      traffic.set(id, { ...exchanged, failedCount: exchanged.failedCount + droppedCount });
+      const counters = traffic.get(id) ?? NO_TRAFFIC;
+      traffic.set(id, { ...counters, failedCount: counters.failedCount + droppedCount });
     }
     return traffic;
   }

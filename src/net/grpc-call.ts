@@ -34,7 +34,7 @@ export function encodeWithPrefix(encode: (reservedBytes: number) => Uint8Array):
  */
 export function call(
   http2: Http2Connection,
-  head: Uint8Array,
+  headers: Uint8Array,
   message: Uint8Array,
   bytesMax: number,
 ): Promise<CallOutcome> {
@@ -43,7 +43,7 @@ export function call(
     let failure: Failure | undefined;
     let wasSent = false;
     const splitter = new MessageSplitter(bytesMax, (bytes) => (response = bytes));
-    const stream = http2.request(head, {
+    const stream = http2.request(headers, {
       head: (fields) => (failure ??= parseFailure(fields)),
       data(chunk) {
         try {
@@ -69,9 +69,11 @@ export function call(
 
 /** Parses why a call has failed. Returns undefined if the header fields report no failure. */
 export function parseFailure(fields: readonly HeaderField[]): Failure | undefined {
-  const end = parseGrpcStatus(fields);
-  if (end !== undefined)
-    return end.code === 0 ? undefined : { kind: 'failed', code: end.code, text: end.message };
+  const grpcStatus = parseGrpcStatus(fields);
+  if (grpcStatus !== undefined)
+    return grpcStatus.code === 0
+      ? undefined
+      : { kind: 'failed', code: grpcStatus.code, text: grpcStatus.message };
   const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
   // Any other HTTP status comes from a proxy, or from a server that does not speak gRPC.
   return status === '200'

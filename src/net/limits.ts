@@ -22,8 +22,8 @@ function findExceededLimit(request: Request): string | undefined {
   const { memberChangesMax } = LIMITS;
   switch (request.kind) {
     case 'write': {
-      const tooLarge = checkCommandSize(request.command);
-      if (tooLarge !== undefined) return tooLarge;
+      const sizeProblem = checkCommandSize(request.command);
+      if (sizeProblem !== undefined) return sizeProblem;
       const command = decodeCommand(request.command);
       if (command.kind === 'openSession') return undefined;
       if (command.budget !== undefined)

@@ -70,9 +70,9 @@ export async function reservePort(address: Address): Promise<Reservation> {
   let release: (() => void) | undefined;
   try {
     const { address: ip, family } = await lookup(address.host);
-    const token = createSocket(family === 6 ? 'udp6' : 'udp4').unref();
-    release = () => void token.close();
-    await once(token.bind({ address: ip, port, exclusive: true }), 'listening');
+    const udpSocket = createSocket(family === 6 ? 'udp6' : 'udp4').unref();
+    release = () => void udpSocket.close();
+    await once(udpSocket.bind({ address: ip, port, exclusive: true }), 'listening');
     await checkBindable(ip, port);
     return { port, release };
   } catch (error) {

@@ -15,12 +15,12 @@ import type { Envelope } from './protocol.ts';
 const KEPT_FRAME_BYTES_MAX = 1024 * 1024;
 const BUFFER_BYTES = 8192;
 
-const FRAME = compileTupleEncoding(array(envelope));
+const FRAME_ENCODING = compileTupleEncoding(array(envelope));
 const packr = new Packr({ useRecords: false });
 
 /** Encodes a frame into an ArrayBuffer of its own. Posting a view of msgpackr's reused buffer would copy that whole buffer. */
 export function packFrame(envelopes: readonly Envelope[]): OwnedBytes {
-  const frame = new Uint8Array(packr.pack(FRAME.write(envelopes), RESET_BUFFER_MODE));
+  const frame = new Uint8Array(packr.pack(FRAME_ENCODING.write(envelopes), RESET_BUFFER_MODE));
   if (frame.length > KEPT_FRAME_BYTES_MAX) packr.useBuffer(Buffer.allocUnsafeSlow(BUFFER_BYTES));
   return frame;
 }
@@ -33,7 +33,7 @@ export function packFrame(envelopes: readonly Envelope[]): OwnedBytes {
 export function unpackFrame(frame: unknown): readonly Envelope[] | undefined {
   if (!isBytes(frame) || !isPlainMessagePack(frame)) return undefined;
   try {
-    return FRAME.read(packr.unpack(frame), 0);
+    return FRAME_ENCODING.read(packr.unpack(frame), 0);
   } catch (error) {
     // Arrays that are nested thousands deep overflow the stack of msgpackr.
     if (error instanceof OxideError || error instanceof RangeError) return undefined;

@@ -21,7 +21,7 @@ export const batch: Schema<Batch> = named(
   'Batch',
   struct({ crc32: natural(0, 0xffff_ffff), envelopes: array(envelope) }),
 );
-const BATCH = createProtobufCodec(batch);
+const BATCH_CODEC = createProtobufCodec(batch);
 /** The field number and wire type of the checksum. */
 const CHECKSUM_TAG = 0x08;
 /** The checksum is a tag and a varint padded to five bytes, so that its space can be reserved before its value is known. */
@@ -30,7 +30,7 @@ const CHECKSUM_BYTES = 6;
 /** Encodes a message with its gRPC prefix. A short message shares its ArrayBuffer with other messages. */
 export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
   const start = PREFIX_BYTES + CHECKSUM_BYTES;
-  const bytes = BATCH.encode({ envelopes }, start);
+  const bytes = BATCH_CODEC.encode({ envelopes }, start);
   const sum = crc32(bytes, start);
   setPrefix(bytes, bytes.length - PREFIX_BYTES);
   bytes[PREFIX_BYTES] = CHECKSUM_TAG;
@@ -54,8 +54,8 @@ export function decodeBatch(bytes: Uint8Array): readonly Envelope[] | undefined 
   if (start > 0) start += 1;
   const sum = crc32(bytes, start);
   try {
-    const read = BATCH.decode(bytes);
-    return read.crc32 === sum ? read.envelopes : undefined;
+    const decoded = BATCH_CODEC.decode(bytes);
+    return decoded.crc32 === sum ? decoded.envelopes : undefined;
   } catch (error) {
     if (error instanceof OxideError) return undefined;
     throw error;

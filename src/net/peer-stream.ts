@@ -29,9 +29,9 @@ const SILENT_CHECKS_MAX = 10;
 
 const PATH = '/oxide_kv.Peers/Talk';
 const HANDSHAKE_HEADER = 'oxide-kv-peer';
-const TYPE: HeaderField = { name: 'content-type', value: 'application/grpc' };
-const RESPONSE_HEADERS: readonly HeaderField[] = [{ name: ':status', value: '200' }, TYPE];
-const OK = encodeFields(createTrailers(0));
+const CONTENT_TYPE: HeaderField = { name: 'content-type', value: 'application/grpc' };
+const RESPONSE_HEADERS: readonly HeaderField[] = [{ name: ':status', value: '200' }, CONTENT_TYPE];
+const OK_TRAILERS = encodeFields(createTrailers(0));
 /** The response to a caller that is not a node. Status 3 is `INVALID_ARGUMENT`. */
 const NOT_A_NODE_RESPONSE = encodeFields([
   ...RESPONSE_HEADERS,
@@ -66,7 +66,7 @@ export class PeerCall {
   readonly #role: 'server' | 'client';
   readonly #http2: Http2Connection;
   readonly #listener: PeerListener;
-  readonly #messages = new MessageSplitter(HELLO_BYTES_MAX, (message) => this.#receive(message));
+  readonly #splitter = new MessageSplitter(HELLO_BYTES_MAX, (message) => this.#receive(message));
   #stream: Http2Stream | undefined;
   /** Whether the other end has identified itself, or has turned out not to be a node. */
   #hasHandshake = false;
@@ -88,7 +88,7 @@ export class PeerCall {
   sendHandshake({ protocol, id, run, version }: Handshake): void {
     const handshake = { name: HANDSHAKE_HEADER, value: `${protocol} ${id} ${run} ${version}` };
     if (this.#role === 'server') this.#stream?.sendHeaders(encodeFields([...RESPONSE_HEADERS, handshake]));
-    else this.#stream = this.#http2.request(encodeRequestHeaders(PATH, [handshake]), this.#input);
+    else this.#stream = this.#http2.request(encodeRequestHeaders(PATH, [handshake]), this.#streamListener);
     this.#http2.flush();
   }
 
@@ -117,7 +117,7 @@ export class PeerCall {
   end(): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
-    this.#stream?.end(this.#role === 'server' ? OK : undefined);
+    this.#stream?.end(this.#role === 'server' ? OK_TRAILERS : undefined);
     this.#http2.finish();
     setTimeout(() => this.socket.destroy(), LINGER_MS).unref();
   }
@@ -149,10 +149,10 @@ export class PeerCall {
     }
     this.#stream = stream;
     this.#handleHandshake(peer);
-    return this.#input;
+    return this.#streamListener;
   }
 
-  readonly #input: StreamListener = {
+  readonly #streamListener: StreamListener = {
     head: (fields) => this.#handleHandshake(parseHandshake(fields)),
     data: (chunk) => {
       // A node always sends its handshake before any message.
@@ -176,7 +176,7 @@ export class PeerCall {
 
   #handleData(chunk: Uint8Array): void {
     try {
-      this.#messages.push(chunk);
+      this.#splitter.push(chunk);
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
       this.socket.destroy();
@@ -189,8 +189,8 @@ export class PeerCall {
     // The message is copied because log entries live long, and as views they would keep the whole received buffer alive.
     const envelopes = decodeBatch(new Uint8Array(message));
     if (envelopes === undefined) return void this.socket.destroy();
-    if (this.#messages.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello))
-      this.#messages.bytesMax = MESSAGE_BYTES_MAX;
+    if (this.#splitter.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello))
+      this.#splitter.bytesMax = MESSAGE_BYTES_MAX;
     this.#listener.receive(envelopes, message.length);
   }
 }

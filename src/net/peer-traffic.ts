@@ -31,8 +31,8 @@ export class PeerTraffic {
   }
 
   #getCounters(id: NodeId): { -readonly [K in keyof TrafficCounters]: number } {
-    const known = this.#peers.get(id);
-    if (known !== undefined) return known;
+    const existing = this.#peers.get(id);
+    if (existing !== undefined) return existing;
     const peer = { ...NO_TRAFFIC };
     this.#peers.set(id, peer);
     return peer;

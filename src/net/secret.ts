@@ -15,7 +15,7 @@ import type { Address } from './address.ts';
 export const SECRET_BYTES_MIN = 32;
 
 /** Session tickets are off, because a resumed session skips the key exchange, and a stolen ticket key would decrypt it. */
-const TLS = {
+const TLS_OPTIONS = {
   secureOptions: constants.SSL_OP_NO_TICKET,
   ciphers: 'ECDHE-PSK-CHACHA20-POLY1305',
   minVersion: 'TLSv1.2',
@@ -24,7 +24,7 @@ const TLS = {
 
 export class Secret {
   readonly #key: Uint8Array;
-  readonly #context: SecureContext = createSecureContext(TLS);
+  readonly #context: SecureContext = createSecureContext(TLS_OPTIONS);
 
   /** @param secret at least {@link SECRET_BYTES_MIN} bytes */
   constructor(secret: Uint8Array) {
@@ -32,30 +32,30 @@ export class Secret {
     this.#key = createHash('sha256').update(secret).digest();
   }
 
-  /** Connects with TLS, and calls `ready` when the other end has proved that it has the secret. */
-  dial(address: Address, ready: () => void): Socket {
+  /** Connects with TLS, and calls `onReady` when the other end has proved that it has the secret. */
+  dial(address: Address, onReady: () => void): Socket {
     const options = {
       ...address,
       secureContext: this.#context,
-      ciphers: TLS.ciphers,
+      ciphers: TLS_OPTIONS.ciphers,
       pskCallback: () => ({ psk: this.#key, identity: 'oxide-kv' }),
       // The pre-shared key authenticates the server, so there is no certificate to check.
       checkServerIdentity: () => undefined,
     };
-    return connectSafely(options, ready);
+    return connectSafely(options, onReady);
   }
 
-  /** Runs the TLS handshake on an accepted connection, and calls `ready` when the peer has proved that it has the secret. */
-  secure(socket: Socket, ready: (tlsSocket: Socket) => void): Socket {
+  /** Runs the TLS handshake on an accepted connection, and calls `onReady` when the peer has proved that it has the secret. */
+  secure(socket: Socket, onReady: (tlsSocket: Socket) => void): Socket {
     const options = { isServer: true, secureContext: this.#context, pskCallback: () => this.#key };
     const tlsSocket = new TLSSocket(socket, options);
-    return tlsSocket.once('secure', () => ready(tlsSocket));
+    return tlsSocket.once('secure', () => onReady(tlsSocket));
   }
 }
 
-/** Connects to a node, and calls `ready` when the socket can be written to. */
-export function dial(address: Address, secret: Secret | undefined, ready: () => void): Socket {
-  const socket = secret === undefined ? connect(address, ready) : secret.dial(address, ready);
+/** Connects to a node, and calls `onReady` when the socket can be written to. */
+export function dial(address: Address, secret: Secret | undefined, onReady: () => void): Socket {
+  const socket = secret === undefined ? connect(address, onReady) : secret.dial(address, onReady);
   return socket.setNoDelay(true).setKeepAlive(true);
 }
 

@@ -21,7 +21,7 @@ export function generateSessionId(random: Pick<Random, 'uint32'>, owner: 'client
 }
 
 /** The maximum distance between the oldest pending write and the newest. The store remembers far more writes per session. */
-const WINDOW = 1024;
+const WINDOW_SIZE = 1024;
 
 export class Session {
   readonly id: number;
@@ -29,7 +29,7 @@ export class Session {
   /** All writes with a lower sequence number have ended. */
   #ackedBelow = 1;
   /** `#inUse[seq % WINDOW]` tells whether write `seq` is pending. */
-  readonly #inUse: boolean[] = Array.from({ length: WINDOW }, () => false);
+  readonly #inUse: boolean[] = Array.from({ length: WINDOW_SIZE }, () => false);
 
   constructor(id: number) {
     this.id = id;
@@ -38,9 +38,9 @@ export class Session {
   /** Allocates a sequence number, which is in use until {@link end}. Returns undefined while the window is full. */
   allocateSeq(): number | undefined {
     const seq = this.#nextSeq;
-    if (seq >= this.#ackedBelow + WINDOW) return undefined;
+    if (seq >= this.#ackedBelow + WINDOW_SIZE) return undefined;
     this.#nextSeq += 1;
-    this.#inUse[seq % WINDOW] = true;
+    this.#inUse[seq % WINDOW_SIZE] = true;
     return seq;
   }
 
@@ -51,9 +51,9 @@ export class Session {
 
   /** Ends a completed or abandoned write. The store rejects a delayed attempt once a later write has acknowledged it. */
   end(seq: number): void {
-    assert(seq >= this.#ackedBelow && this.#inUse[seq % WINDOW] === true, 'A write ends once');
-    this.#inUse[seq % WINDOW] = false;
-    while (this.#ackedBelow < this.#nextSeq && this.#inUse[this.#ackedBelow % WINDOW] === false)
+    assert(seq >= this.#ackedBelow && this.#inUse[seq % WINDOW_SIZE] === true, 'A write ends once');
+    this.#inUse[seq % WINDOW_SIZE] = false;
+    while (this.#ackedBelow < this.#nextSeq && this.#inUse[this.#ackedBelow % WINDOW_SIZE] === false)
       this.#ackedBelow += 1;
   }
 }

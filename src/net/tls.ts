@@ -24,18 +24,18 @@ export interface Certificates {
 export function checkCertificates({ ca, cert, key }: Certificates): void {
   if ((cert === undefined) !== (key === undefined))
     throw new OxideError('bad_request', 'A certificate and its private key belong together: give both');
-  check('certificate authority', { ca });
-  check('certificate', { cert });
-  check('private key', { key });
-  if (cert !== undefined && key !== undefined) checkPair(cert, key);
-  check('private key', { cert, key });
+  checkPem('certificate authority', { ca });
+  checkPem('certificate', { cert });
+  checkPem('private key', { key });
+  if (cert !== undefined && key !== undefined) checkKeyMatchesCertificate(cert, key);
+  checkPem('private key', { cert, key });
 }
 
 /**
  * OpenSSL compares a key only with a certificate of the same key type. With another type, the port would open but every handshake
  * would fail.
  */
-function checkPair(cert: string, key: string): void {
+function checkKeyMatchesCertificate(cert: string, key: string): void {
   const privateKey = createPrivateKey(key);
   const chain = cert.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
   const position = chain.findIndex((text) => new X509Certificate(text).checkPrivateKey(privateKey));
@@ -47,7 +47,7 @@ function checkPair(cert: string, key: string): void {
   throw new OxideError('bad_request', `Cannot use the private key: ${why}`);
 }
 
-function check(
+function checkPem(
   what: string,
   { ca, cert, key }: { [K in keyof Certificates]: Certificates[K] | undefined },
 ): void {
@@ -58,28 +58,28 @@ function check(
       throw new Error('none found in PEM format');
     createSecureContext(omitUndefined({ ca, cert, key }));
   } catch (cause) {
-    const why = FAILURES.get(getErrorCode(cause)) ?? getErrorMessage(cause);
+    const why = FAILURE_REASONS.get(getErrorCode(cause)) ?? getErrorMessage(cause);
     throw new OxideError('bad_request', `Cannot use the ${what}: ${why}`, { cause });
   }
 }
 
-const UNSIGNED = 'its certificate is not signed by the authority that was given (ca)';
+const UNTRUSTED_CERT = 'its certificate is not signed by the authority that was given (ca)';
 const CERT_REJECTED = 'it rejects the client certificate';
 const CERT_REQUIRED = 'it requires a client certificate (cert and key)';
 
 /** Explanations for the error codes of Node.js and OpenSSL. */
-const FAILURES: ReadonlyMap<unknown, string> = new Map([
+const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
   ['ERR_OSSL_X509_KEY_VALUES_MISMATCH', 'it belongs to another certificate'],
   ['ERR_OSSL_UNSUPPORTED', 'none found in PEM format'],
   ['ERR_OSSL_PEM_NO_START_LINE', 'none found in PEM format'],
   ['CERT_HAS_EXPIRED', 'its certificate has expired'],
   ['CERT_NOT_YET_VALID', 'its certificate is not valid yet'],
-  ['DEPTH_ZERO_SELF_SIGNED_CERT', UNSIGNED],
-  ['SELF_SIGNED_CERT_IN_CHAIN', UNSIGNED],
-  ['UNABLE_TO_GET_ISSUER_CERT', UNSIGNED],
-  ['UNABLE_TO_GET_ISSUER_CERT_LOCALLY', UNSIGNED],
-  ['UNABLE_TO_VERIFY_LEAF_SIGNATURE', UNSIGNED],
-  ['CERT_SIGNATURE_FAILURE', UNSIGNED],
+  ['DEPTH_ZERO_SELF_SIGNED_CERT', UNTRUSTED_CERT],
+  ['SELF_SIGNED_CERT_IN_CHAIN', UNTRUSTED_CERT],
+  ['UNABLE_TO_GET_ISSUER_CERT', UNTRUSTED_CERT],
+  ['UNABLE_TO_GET_ISSUER_CERT_LOCALLY', UNTRUSTED_CERT],
+  ['UNABLE_TO_VERIFY_LEAF_SIGNATURE', UNTRUSTED_CERT],
+  ['CERT_SIGNATURE_FAILURE', UNTRUSTED_CERT],
   ['ERR_TLS_CERT_ALTNAME_INVALID', 'its certificate is not valid for this address'],
   ['ERR_SSL_WRONG_VERSION_NUMBER', 'it does not speak TLS'],
   ['ERR_SSL_PACKET_LENGTH_TOO_LONG', 'it does not speak TLS'],
@@ -124,15 +124,15 @@ export function dial(
           { ...certificates, ...name, host, socket: tcpSocket, ALPNProtocols: ['h2'] },
           onReady,
         );
-  for (const each of new Set([tcpSocket, socket])) {
-    each.unref();
-    each.on('error', (error) => onError(explainTlsError(error, certificates)));
+  for (const layer of new Set([tcpSocket, socket])) {
+    layer.unref();
+    layer.on('error', (error) => onError(explainTlsError(error, certificates)));
   }
   return { socket, reset: () => void tcpSocket.resetAndDestroy() };
 }
 
 function explainTlsError(error: Error, certificates: Certificates | undefined): Error {
-  const why = FAILURES.get(getErrorCode(error));
+  const why = FAILURE_REASONS.get(getErrorCode(error));
   if (why !== undefined)
     return new TlsError(why === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : why, {
       cause: error,

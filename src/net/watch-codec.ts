@@ -23,8 +23,8 @@ export const line: Schema<string> = text(TEXT_CHARS_MAX);
 /** Human-readable text, which is truncated if it is too long. */
 export const truncatedText: Schema<string> = via(
   line,
-  (whole) => whole.slice(0, TEXT_CHARS_MAX),
-  (cut) => cut,
+  (fullText) => fullText.slice(0, TEXT_CHARS_MAX),
+  (decodedText) => decodedText,
 );
 export const leader: Schema<LeaderHint> = named('LeaderHint', struct({ id: natural(1), client: line }));
 /** In Protobuf, an error code from a later version is decoded as `unknown`, because it may not mean "certainly no effect". */
@@ -46,5 +46,5 @@ export const event: Schema<WatchEvent> = via(
     error: [3, { code: errorCode, message: truncatedText, leader: optional(leader) }],
   }),
   (it) => (it.kind === 'begun' || it.kind === 'error' ? it : { kind: 'read' as const, changes: it }),
-  (form) => (form.kind === 'read' ? form.changes : form),
+  (encoded) => (encoded.kind === 'read' ? encoded.changes : encoded),
 );

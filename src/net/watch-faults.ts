@@ -15,7 +15,7 @@ interface OpenWatch {
 }
 
 export class WatchFaults {
-  readonly #open: Set<OpenWatch> = new Set();
+  readonly #openWatches: Set<OpenWatch> = new Set();
   #isHolding = false;
 
   /** Returns a service whose watches are subject to the faults. `submit` replaces that of the service. */
@@ -49,7 +49,7 @@ export class WatchFaults {
   inject(fault: WatchFault, compactedRevision: number): void {
     if (fault !== 'disconnect') this.#isHolding = fault === 'hold';
     // A listener may open or cancel watches.
-    for (const watch of Array.from(this.#open)) {
+    for (const watch of Array.from(this.#openWatches)) {
       if (fault === 'disconnect') this.#deliver(watch, DISCONNECTED);
       else if (fault === 'hold') watch.heldAfter ??= watch.source.revision;
       else this.#release(watch, compactedRevision);
@@ -63,7 +63,7 @@ export class WatchFaults {
   ): Watch {
     const heldAfter = this.#isHolding ? after : undefined;
     const watch: OpenWatch = { source: ENDED_WATCH, onEvent, heldAfter, heldEvent: undefined };
-    this.#open.add(watch);
+    this.#openWatches.add(watch);
     watch.source = open((event) => {
       if (this.#isHolding && event.kind === 'begun') watch.heldAfter = after ?? event.revision;
       if (this.#isHolding && (event.kind === 'changes' || event.kind === 'refused')) watch.heldEvent = event;
@@ -90,13 +90,13 @@ export class WatchFaults {
   }
 
   #deliver(watch: OpenWatch, event: WatchEvent): void {
-    if (!this.#open.has(watch)) return;
+    if (!this.#openWatches.has(watch)) return;
     if (event.kind === 'error' || event.kind === 'refused') this.#cancel(watch);
     watch.onEvent(event);
   }
 
   #cancel(watch: OpenWatch): void {
-    this.#open.delete(watch);
+    this.#openWatches.delete(watch);
     watch.source.cancel();
   }
 }

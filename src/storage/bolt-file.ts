@@ -27,7 +27,7 @@ export const VERSION = 2;
 /** The size of the fields of a meta page, without their checksum. */
 export const META_BYTES = 56;
 /** The page number of the free list, which follows the two meta pages and is always empty. */
-const FREE_LIST = 2;
+const FREE_LIST_PAGE = 2;
 /** Pages are collected into parts of about this size. A part is larger if it contains a larger value. */
 const PART_BYTES = 128 * 1024;
 /** These limits keep one step of the generator to about a millisecond. */
@@ -60,8 +60,8 @@ export function* encodeBoltFile(buckets: readonly BoltBucket[]): Generator<BoltP
   const plan = new PageWriter();
   const root = yield* writeBuckets(plan, buckets);
   const pages = new PageWriter({ root, pageCount: plan.next });
-  const found = yield* writeBuckets(pages, buckets);
-  assert(found === root && pages.next === plan.next, 'Expected both passes to produce the same pages');
+  const writtenRoot = yield* writeBuckets(pages, buckets);
+  assert(writtenRoot === root && pages.next === plan.next, 'Expected both passes to produce the same pages');
   yield pages.take();
 }
 
@@ -70,7 +70,7 @@ function* writeBuckets(
   pages: PageWriter,
   buckets: readonly BoltBucket[],
 ): Generator<BoltPart | undefined, number> {
-  const all = new TreeBuilder(pages, 'bucket');
+  const rootTree = new TreeBuilder(pages, 'bucket');
   for (const { name, keyValues } of buckets) {
     const tree = new TreeBuilder(pages, 'bytes');
     let count = 0;
@@ -84,23 +84,23 @@ function* writeBuckets(
       count = 0;
       bytes = 0;
     }
-    all.add({ key: encodeUtf8(name), value: encodePageNumber(tree.finish(), 16) });
+    rootTree.add({ key: encodeUtf8(name), value: encodePageNumber(tree.finish(), 16) });
   }
-  return all.finish();
+  return rootTree.finish();
 }
 
-type Content = 'bytes' | 'bucket' | 'branch';
+type PageContentKind = 'bytes' | 'bucket' | 'branch';
 
 /** Builds a B+ tree from sorted key-values. Each level has one open page, which is written when it is full. */
 class TreeBuilder {
   readonly #pages: PageWriter;
-  readonly #content: Content;
+  readonly #content: PageContentKind;
   #keyValues: BoltKeyValue[] = [];
   #bytes = PAGE_HEADER_BYTES;
   /** The level above this one. It is undefined while this level has a single page. */
   #parent: TreeBuilder | undefined;
 
-  constructor(pages: PageWriter, content: Content) {
+  constructor(pages: PageWriter, content: PageContentKind) {
     this.#pages = pages;
     this.#content = content;
   }
@@ -141,7 +141,7 @@ class TreeBuilder {
 }
 
 /** Returns the size of a key-value in a page. In a branch page the value is a page number, which is part of the element. */
-function measureKeyValue({ key, value }: BoltKeyValue, content: Content): number {
+function measureKeyValue({ key, value }: BoltKeyValue, content: PageContentKind): number {
   return ELEMENT_BYTES + key.length + (content === 'branch' ? 0 : value.length);
 }
 
@@ -212,7 +212,7 @@ class PageWriter {
 }
 
 /** Writes the elements, keys and values of a page after its header. */
-function writeElements(page: Uint8Array, content: Content, keyValues: readonly BoltKeyValue[]): void {
+function writeElements(page: Uint8Array, content: PageContentKind, keyValues: readonly BoltKeyValue[]): void {
   const view = createView(page);
   let element = PAGE_HEADER_BYTES;
   let offset = PAGE_HEADER_BYTES + keyValues.length * ELEMENT_BYTES;
@@ -244,7 +244,7 @@ function writeMeta(
   const meta = page.subarray(PAGE_HEADER_BYTES);
   const view = createView(meta);
   for (const [i, field] of [MAGIC, VERSION, PAGE_BYTES, 0].entries()) view.setUint32(4 * i, field, true);
-  for (const [i, field] of [root, 0, FREE_LIST, pageCount, transaction].entries())
+  for (const [i, field] of [root, 0, FREE_LIST_PAGE, pageCount, transaction].entries())
     writeUint64(view, 16 + 8 * i, field);
   view.setBigUint64(META_BYTES, fnv64(meta.subarray(0, META_BYTES)), true);
 }

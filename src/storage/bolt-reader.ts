@@ -78,8 +78,8 @@ export class BoltReader {
     if (value.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a bucket is cut off');
     const root = readUint64(createView(value), 0);
     // A small bucket is stored inline, as a page in the value.
-    const inline = { bytes: value.subarray(PAGE_HEADER_BYTES), offset: offset + PAGE_HEADER_BYTES };
-    yield* this.#walkInOrder(root === 0 ? inline : this.#readPage(root));
+    const inlinePage = { bytes: value.subarray(PAGE_HEADER_BYTES), offset: offset + PAGE_HEADER_BYTES };
+    yield* this.#walkInOrder(root === 0 ? inlinePage : this.#readPage(root));
   }
 
   #findBucket(bucket: string): LocatedKeyValue | undefined {
@@ -104,24 +104,30 @@ export class BoltReader {
     const flags = view.getUint16(8, true);
     const count = view.getUint16(10, true);
     const isBranch = flags === FLAGS.branch;
-    const isPossible = isBranch ? depth < DEPTH_MAX && count > 0 : flags === FLAGS.leaf;
-    if (!isPossible || PAGE_HEADER_BYTES + count * ELEMENT_BYTES > bytes.length)
+    const isValidPage = isBranch ? depth < DEPTH_MAX && count > 0 : flags === FLAGS.leaf;
+    if (!isValidPage || PAGE_HEADER_BYTES + count * ELEMENT_BYTES > bytes.length)
       throw this.#createError(offset, 'this is not a valid branch or leaf page');
     let end = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
-    for (let at = PAGE_HEADER_BYTES; at < PAGE_HEADER_BYTES + count * ELEMENT_BYTES; at += ELEMENT_BYTES) {
+    for (
+      let elementOffset = PAGE_HEADER_BYTES;
+      elementOffset < PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
+      elementOffset += ELEMENT_BYTES
+    ) {
       if (isBranch) {
-        yield* this.#walk(this.#readPage(readUint64(view, at + 8)), depth + 1);
+        yield* this.#walk(this.#readPage(readUint64(view, elementOffset + 8)), depth + 1);
         continue;
       }
-      const keyAt = at + view.getUint32(at + 4, true);
-      const valueAt = keyAt + view.getUint32(at + 8, true);
-      if (keyAt !== end) throw this.#createError(offset + at, 'a row does not follow the one before it');
-      end = valueAt + view.getUint32(at + 12, true);
-      if (end > bytes.length) throw this.#createError(offset + at, 'a row is longer than its page');
+      const keyOffset = elementOffset + view.getUint32(elementOffset + 4, true);
+      const valueOffset = keyOffset + view.getUint32(elementOffset + 8, true);
+      if (keyOffset !== end)
+        throw this.#createError(offset + elementOffset, 'a row does not follow the one before it');
+      end = valueOffset + view.getUint32(elementOffset + 12, true);
+      if (end > bytes.length)
+        throw this.#createError(offset + elementOffset, 'a row is longer than its page');
       yield {
-        key: bytes.subarray(keyAt, valueAt),
-        value: bytes.subarray(valueAt, end),
-        offset: offset + valueAt,
+        key: bytes.subarray(keyOffset, valueOffset),
+        value: bytes.subarray(valueOffset, end),
+        offset: offset + valueOffset,
       };
     }
   }

@@ -49,7 +49,7 @@ export interface DataDirectoryOptions {
 export const LOCK_PREFIX = 'LOCK.';
 
 const IDENTITY_NAME = 'node.json';
-const IDENTITY = expectFields({
+const IDENTITY_VALIDATOR = expectFields({
   cluster: allowMissing(expectText()),
   nodeId: expectNatural(1),
   incarnation: expectText(),
@@ -97,7 +97,7 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
 export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undefined {
   const file = `${path}/${IDENTITY_NAME}`;
   if (!fs.exists(file)) return undefined;
-  const found = readSealedJson(fs, file, IDENTITY);
+  const found = readSealedJson(fs, file, IDENTITY_VALIDATOR);
   if (found.witness === true)
     throw new StorageError(
       `Cannot open data directory "${path}": it belongs to a witness, and witnesses are no longer supported; it has no data, so remove node ${found.nodeId} from the cluster with the version that wrote it, and delete the directory`,
@@ -140,16 +140,16 @@ function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void
 export function checkContents(fs: FileSystem, path: string): void {
   const names = fs.list(path);
   if (names.includes(IDENTITY_NAME)) return;
-  const foreign = names.find((name) => !IGNORED_NAMES.has(name) && !name.startsWith(LOCK_PREFIX));
-  if (foreign === undefined) return;
+  const foreignName = names.find((name) => !IGNORED_NAMES.has(name) && !name.startsWith(LOCK_PREFIX));
+  if (foreignName === undefined) return;
   // `snapshot restore` and `serve` create such directories.
-  const inner = names.toSorted().find((name) => /^node-\d+$/.test(name));
-  if (inner !== undefined)
+  const nodeDirectory = names.toSorted().find((name) => /^node-\d+$/.test(name));
+  if (nodeDirectory !== undefined)
     throw new StorageError(
-      `Cannot open data directory "${path}": it contains the directories of several nodes; choose one of them, such as "${path}/${inner}"`,
+      `Cannot open data directory "${path}": it contains the directories of several nodes; choose one of them, such as "${path}/${nodeDirectory}"`,
     );
   throw new StorageError(
-    `Cannot open data directory "${path}": it contains "${foreign}" but no "${IDENTITY_NAME}", so it is not a data directory; choose an empty one`,
+    `Cannot open data directory "${path}": it contains "${foreignName}" but no "${IDENTITY_NAME}", so it is not a data directory; choose an empty one`,
   );
 }
 
@@ -167,11 +167,11 @@ function syncAncestors(fs: FileSystem, path: string): void {
       fs.syncDirectory(parent);
     } catch (error) {
       // We cannot have created anything in a directory that we may not read, such as another user's /home.
-      if (!isDenied(error)) throw error;
+      if (!isPermissionDenied(error)) throw error;
     }
   }
 }
 
-function isDenied(error: unknown): boolean {
+function isPermissionDenied(error: unknown): boolean {
   return error instanceof StorageError && getErrorCode(error.cause) === 'EACCES';
 }

@@ -60,9 +60,9 @@ export function* replaceInSteps(
   name: string,
   chunks: Iterable<Uint8Array>,
 ): Generator<undefined, void> {
-  const temporary = `${directory}/${name}${TEMPORARY_SUFFIX}`;
-  if (fs.exists(temporary)) fs.remove(temporary);
-  const file = fs.open(temporary, 'create');
+  const temporaryPath = `${directory}/${name}${TEMPORARY_SUFFIX}`;
+  if (fs.exists(temporaryPath)) fs.remove(temporaryPath);
+  const file = fs.open(temporaryPath, 'create');
   let offset = 0;
   let syncedOffset = 0;
   let isWritten = false;
@@ -80,10 +80,10 @@ export function* replaceInSteps(
     file.sync();
     isWritten = true;
   } finally {
-    if (!isWritten) discard(fs, file, temporary);
+    if (!isWritten) discard(fs, file, temporaryPath);
   }
   file.close();
-  fs.rename(temporary, `${directory}/${name}`);
+  fs.rename(temporaryPath, `${directory}/${name}`);
   fs.syncDirectory(directory);
 }
 
@@ -114,8 +114,8 @@ export function syncDirectoryOrFail(fs: FileSystem, directory: string): void {
   try {
     fs.syncDirectory(directory);
   } catch (error) {
-    const isFinal = error instanceof StorageError && getExhaustedResource(error) !== 'descriptors';
-    throw isFinal ? new StorageError(error.message) : error;
+    const isPermanent = error instanceof StorageError && getExhaustedResource(error) !== 'descriptors';
+    throw isPermanent ? new StorageError(error.message) : error;
   }
 }
 

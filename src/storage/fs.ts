@@ -101,7 +101,7 @@ export class NodeFileSystem implements FileSystem {
   }
 
   makeDirectory(path: string): void {
-    wrapErrors('create directory', path, () => makeWithParents(path));
+    wrapErrors('create directory', path, () => makeDirectoryWithParents(path));
   }
 
   rename(from: string, to: string): void {
@@ -157,40 +157,42 @@ class NodeFile implements File {
 
   write(bytes: Uint8Array, offset: number): void {
     wrapErrors('write', this.#path, () => {
-      const descriptor = this.#open();
-      let done = 0;
-      while (done < bytes.length) {
-        const count = writeSync(descriptor, bytes, done, bytes.length - done, offset + done);
-        if (count === 0) throw new Error(`only ${done} of ${bytes.length} bytes were written`);
-        done += count;
+      const descriptor = this.#getDescriptor();
+      let doneBytes = 0;
+      while (doneBytes < bytes.length) {
+        const count = writeSync(descriptor, bytes, doneBytes, bytes.length - doneBytes, offset + doneBytes);
+        if (count === 0) throw new Error(`only ${doneBytes} of ${bytes.length} bytes were written`);
+        doneBytes += count;
       }
     });
   }
 
   read(offset: number, length: number, into?: Uint8Array): Uint8Array {
     return wrapErrors('read', this.#path, () => {
-      const descriptor = this.#open();
+      const descriptor = this.#getDescriptor();
       const bytes = into === undefined || into.length < length ? new Uint8Array(length) : into;
-      let done = 0;
-      while (done < length) {
-        const count = retryOnInterrupt(() => readSync(descriptor, bytes, done, length - done, offset + done));
+      let doneBytes = 0;
+      while (doneBytes < length) {
+        const count = retryOnInterrupt(() =>
+          readSync(descriptor, bytes, doneBytes, length - doneBytes, offset + doneBytes),
+        );
         if (count === 0) break;
-        done += count;
+        doneBytes += count;
       }
-      return done === bytes.length ? bytes : bytes.subarray(0, done);
+      return doneBytes === bytes.length ? bytes : bytes.subarray(0, doneBytes);
     });
   }
 
   size(): number {
-    return wrapErrors('measure', this.#path, () => fstatSync(this.#open()).size);
+    return wrapErrors('measure', this.#path, () => fstatSync(this.#getDescriptor()).size);
   }
 
   truncate(size: number): void {
-    wrapErrors('truncate', this.#path, () => ftruncateSync(this.#open(), size));
+    wrapErrors('truncate', this.#path, () => ftruncateSync(this.#getDescriptor(), size));
   }
 
   sync(): void {
-    wrapErrors('sync', this.#path, () => fdatasyncSync(this.#open()));
+    wrapErrors('sync', this.#path, () => fdatasyncSync(this.#getDescriptor()));
   }
 
   close(): void {
@@ -200,7 +202,7 @@ class NodeFile implements File {
     wrapErrors('close', this.#path, () => closeSync(descriptor));
   }
 
-  #open(): number {
+  #getDescriptor(): number {
     if (this.#descriptor === undefined) throw new Error('the file is closed');
     return this.#descriptor;
   }
@@ -229,12 +231,12 @@ function retryOnInterrupt<T>(call: () => T): T {
 }
 
 /** Avoids mkdir's `recursive` option, which never returns on a file system that always reports ENOENT, such as /proc. */
-function makeWithParents(path: string): void {
+function makeDirectoryWithParents(path: string): void {
   if (existsSync(path)) {
     if (!statSync(path).isDirectory()) mkdirSync(path);
     return;
   }
   const parent = dirname(path);
-  if (parent !== path && !existsSync(parent)) makeWithParents(parent);
+  if (parent !== path && !existsSync(parent)) makeDirectoryWithParents(parent);
   mkdirSync(path, { mode: 0o700 });
 }

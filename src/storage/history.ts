@@ -54,9 +54,9 @@ export class CompactionFilter {
   /** The number of keys seen so far whose newest version is not a tombstone. */
   keys = 0;
   readonly #horizon: number;
-  /** The key of the previous version. `#isDone` says whether the remaining, older versions of that key are dropped. */
+  /** The key of the previous version. `#isKeyDone` says whether the remaining, older versions of that key are dropped. */
   #key: string | undefined;
-  #isDone = false;
+  #isKeyDone = false;
 
   constructor(horizon: number) {
     this.#horizon = horizon;
@@ -66,12 +66,12 @@ export class CompactionFilter {
   shouldKeep(version: Version): boolean {
     if (version.key !== this.#key) {
       this.#key = version.key;
-      this.#isDone = false;
+      this.#isKeyDone = false;
       if (!isTombstone(version)) this.keys += 1;
     }
-    if (this.#isDone) return false;
-    this.#isDone = version.revision <= this.#horizon;
-    return !this.#isDone || !isTombstone(version);
+    if (this.#isKeyDone) return false;
+    this.#isKeyDone = version.revision <= this.#horizon;
+    return !this.#isKeyDone || !isTombstone(version);
   }
 }
 

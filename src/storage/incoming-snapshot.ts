@@ -27,7 +27,7 @@ export const UNSYNCED_BYTES_MAX: number = 8 * 1024 * 1024;
 const VERSION_BYTES_PER_STEP = 1024 * 1024;
 const VERSION_OVERHEAD_BYTES = 512;
 
-const NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})\.part$/;
+const NAME_PATTERN = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})\.part$/;
 
 export function formatIncomingName(identity: SnapshotIdentity): string {
   return `${formatIncomingPrefix(identity)}.part`;
@@ -35,7 +35,7 @@ export function formatIncomingName(identity: SnapshotIdentity): string {
 
 /** Returns the index in the file name of an incoming snapshot, or undefined for any other name. */
 export function parseIncomingIndex(name: string): number | undefined {
-  const digits = NAME.exec(name)?.[1];
+  const digits = NAME_PATTERN.exec(name)?.[1];
   return digits === undefined ? undefined : Number(digits);
 }
 
@@ -46,7 +46,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   readonly state: string[] = [];
   readonly #fs: FileSystem;
   readonly #file: File;
-  #synced = 0;
+  #syncedBytes = 0;
   #snapshot: SnapshotFile | undefined;
   #versions: Iterator<Version> | undefined;
   /** Whether the file is closed, or was handed over by {@link take}. */
@@ -67,11 +67,11 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   }
 
   write(offset: number, bytes: Uint8Array): void {
-    const added = sliceNewBytes(this, offset, bytes);
-    if (added.length === 0) return;
-    if (this.received + added.length - this.#synced > UNSYNCED_BYTES_MAX) this.#sync();
-    this.#file.write(added, this.received);
-    this.received += added.length;
+    const newBytes = sliceNewBytes(this, offset, bytes);
+    if (newBytes.length === 0) return;
+    if (this.received + newBytes.length - this.#syncedBytes > UNSYNCED_BYTES_MAX) this.#sync();
+    this.#file.write(newBytes, this.received);
+    this.received += newBytes.length;
     if (this.isComplete) this.#sync();
   }
 
@@ -83,8 +83,8 @@ export class IncomingSnapshot implements IncomingCheckpoint {
       action: `Cannot install snapshot "${this.path}"`,
       expected: { index, term },
     });
-    const verdict = this.#snapshot.verify();
-    if (verdict.kind !== 'whole') return verdict;
+    const result = this.#snapshot.verify();
+    if (result.kind !== 'whole') return result;
     if (this.#snapshot.crc32 === crc32) return this.#verifyVersions(this.#snapshot);
     return {
       kind: 'damaged',
@@ -134,7 +134,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
 
   #sync(): void {
     this.#file.sync();
-    this.#synced = this.received;
+    this.#syncedBytes = this.received;
   }
 
   /** Truncates the file of an earlier attempt to the part that was certainly synced. */
@@ -142,7 +142,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
     try {
       const size = Math.min(this.#file.size(), this.identity.totalBytes);
       this.received = Math.max(0, size - UNSYNCED_BYTES_MAX);
-      this.#synced = this.received;
+      this.#syncedBytes = this.received;
       this.#file.truncate(this.received);
     } catch (error) {
       // The constructor throws, so the caller has no object with which to close the file.

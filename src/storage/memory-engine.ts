@@ -35,38 +35,38 @@ interface LinkedVersion extends Version {
 
 export class MemoryEngine implements VersionEngine {
   readonly pressurePercent: number = 0;
-  readonly #newest: Map<string, LinkedVersion> = new Map();
+  readonly #newestByKey: Map<string, LinkedVersion> = new Map();
   readonly #keys = new SortedKeys();
   /** The compaction queue holds tombstones and versions that supersede another, in revision order. */
-  #superseding: (LinkedVersion | undefined)[][] = [];
+  #compactionQueue: (LinkedVersion | undefined)[][] = [];
   /**
    * The position in the first block of the queue. The entries before it are processed, and are cleared so that the block does not
    * keep a thousand dropped values alive.
    */
-  #done = 0;
-  #versions = 0;
+  #queueOffset = 0;
+  #versionCount = 0;
   #bytes = 0;
   #lastRevision = 0;
   #lastSub = 0;
   #horizon = 0;
   /** Maps each open iterator to the lowest revision that it reads. */
-  readonly #open = new Map<IterableIterator<unknown>, number>();
+  readonly #openIterators = new Map<IterableIterator<unknown>, number>();
 
   get stats(): EngineStats {
-    return { kind: 'memory', versions: this.#versions, bytes: this.#bytes };
+    return { kind: 'memory', versions: this.#versionCount, bytes: this.#bytes };
   }
 
   /** The number of versions, including tombstones. */
   get versions(): number {
-    return this.#versions;
+    return this.#versionCount;
   }
 
   get approximateBytes(): number {
-    return this.#bytes + this.#versions * VERSION_OVERHEAD_BYTES;
+    return this.#bytes + this.#versionCount * VERSION_OVERHEAD_BYTES;
   }
 
   get(key: string, revision: number): LinkedVersion | undefined {
-    let found = this.#newest.get(key);
+    let found = this.#newestByKey.get(key);
     while (found !== undefined && found.revision > revision) found = found.previous;
     return found;
   }
@@ -74,17 +74,18 @@ export class MemoryEngine implements VersionEngine {
   put(version: Version): void {
     const { key, revision, sub } = version;
     assert(Number.isSafeInteger(revision) && revision > 0, 'Revision out of range');
-    const isAbove = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
-    assert(isAbove, 'Versions come in the order of their revisions');
-    const previous = this.#newest.get(key);
+    const isInOrder =
+      revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
+    assert(isInOrder, 'Versions come in the order of their revisions');
+    const previous = this.#newestByKey.get(key);
     assert(previous === undefined || previous.revision < revision, 'A revision changes a key at most once');
     const linked = linkVersion(version, previous);
-    this.#newest.set(key, linked);
+    this.#newestByKey.set(key, linked);
     if (previous === undefined) this.#keys.insert(key);
     this.#lastRevision = revision;
     this.#lastSub = sub;
-    this.#count(linked, 1);
-    if (previous !== undefined || isTombstone(linked)) this.#supersede(linked);
+    this.#updateCounters(linked, 1);
+    if (previous !== undefined || isTombstone(linked)) this.#enqueueForCompaction(linked);
   }
 
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
@@ -101,7 +102,7 @@ export class MemoryEngine implements VersionEngine {
 
   findCompactionRevision(historyBytesMax: number): number {
     let bytes = 0;
-    for (const block of this.#superseding.toReversed())
+    for (const block of this.#compactionQueue.toReversed())
       for (const linked of block.toReversed()) {
         if (linked === undefined) return 0;
         const { key, value } = linked.previous ?? linked;
@@ -113,20 +114,20 @@ export class MemoryEngine implements VersionEngine {
 
   work(): boolean {
     let horizon = this.#horizon;
-    for (const needed of this.#open.values()) horizon = Math.min(horizon, needed);
+    for (const lowestRevision of this.#openIterators.values()) horizon = Math.min(horizon, lowestRevision);
     for (let i = 0; i < DROPS_PER_STEP; i++) {
-      const block = this.#superseding[0];
-      const next = block?.[this.#done];
+      const block = this.#compactionQueue[0];
+      const next = block?.[this.#queueOffset];
       if (block === undefined || next === undefined || next.revision > horizon) return false;
       this.#dropBefore(next);
-      block[this.#done] = undefined;
-      this.#done += 1;
-      if (this.#done === BLOCK_LENGTH) {
-        this.#superseding.shift();
-        this.#done = 0;
+      block[this.#queueOffset] = undefined;
+      this.#queueOffset += 1;
+      if (this.#queueOffset === BLOCK_LENGTH) {
+        this.#compactionQueue.shift();
+        this.#queueOffset = 0;
       }
     }
-    return (this.#superseding[0]?.[this.#done]?.revision ?? Infinity) <= horizon;
+    return (this.#compactionQueue[0]?.[this.#queueOffset]?.revision ?? Infinity) <= horizon;
   }
 
   /**
@@ -163,17 +164,17 @@ export class MemoryEngine implements VersionEngine {
     this.#addKeyVersions(run, superseding);
     // oxlint-disable-next-line no-array-sort -- the array is this call's own
     superseding.sort((a, b) => a.revision - b.revision || a.sub - b.sub);
-    for (const linked of superseding) this.#supersede(linked);
+    for (const linked of superseding) this.#enqueueForCompaction(linked);
   }
 
   /** Removes all versions, and ends all iterators. */
   clear(): void {
-    for (const opened of this.#open.keys()) opened.return?.();
-    this.#newest.clear();
+    for (const iterator of this.#openIterators.keys()) iterator.return?.();
+    this.#newestByKey.clear();
     this.#keys.clear();
-    this.#superseding = [];
-    this.#done = 0;
-    this.#versions = 0;
+    this.#compactionQueue = [];
+    this.#queueOffset = 0;
+    this.#versionCount = 0;
     this.#bytes = 0;
     this.#lastRevision = 0;
     this.#lastSub = 0;
@@ -187,22 +188,22 @@ export class MemoryEngine implements VersionEngine {
       const isSuperseding = linked !== undefined || isTombstone(version);
       linked = linkVersion(version, linked);
       if (isSuperseding) superseding.push(linked);
-      this.#count(linked, 1);
+      this.#updateCounters(linked, 1);
       const { revision, sub } = linked;
       if (revision < this.#lastRevision || (revision === this.#lastRevision && sub < this.#lastSub)) continue;
       this.#lastRevision = revision;
       this.#lastSub = sub;
     }
     if (linked === undefined) return;
-    assert(!this.#newest.has(linked.key), 'The versions of a key must be adjacent');
-    this.#newest.set(linked.key, linked);
+    assert(!this.#newestByKey.has(linked.key), 'The versions of a key must be adjacent');
+    this.#newestByKey.set(linked.key, linked);
     this.#keys.insert(linked.key);
   }
 
   *#scan({ start, end }: KeyRange, revision: number, onSkip?: (version: Version) => void): Iterator<Version> {
     for (const key of this.#keys.from(start)) {
       if (end !== undefined && key >= end) return;
-      let found = this.#newest.get(key);
+      let found = this.#newestByKey.get(key);
       for (; found !== undefined && found.revision > revision; found = found.previous) onSkip?.(found);
       if (found === undefined) continue;
       if (isTombstone(found)) onSkip?.(found);
@@ -220,7 +221,7 @@ export class MemoryEngine implements VersionEngine {
 
   *#iterateFrozen(horizon: number, lastRevision: number, lastSub: number): Iterator<readonly Version[]> {
     let piece: Version[] = [];
-    let visited = 0;
+    let visitedCount = 0;
     let bytes = 0;
     // The loop repeats until no key follows the last one visited, so that the number of pieces does not depend on when the last
     // keys were added.
@@ -236,33 +237,33 @@ export class MemoryEngine implements VersionEngine {
             piece.push(found);
             bytes += key.length + found.value.length;
           }
-          visited += 1;
-          if (visited < VERSIONS_PER_PIECE && bytes < BYTES_PER_PIECE) continue;
+          visitedCount += 1;
+          if (visitedCount < VERSIONS_PER_PIECE && bytes < BYTES_PER_PIECE) continue;
           yield piece;
           piece = [];
-          visited = 0;
+          visitedCount = 0;
           bytes = 0;
         }
       }
-      if (visited === 0) return;
+      if (visitedCount === 0) return;
       yield piece;
       piece = [];
-      visited = 0;
+      visitedCount = 0;
       bytes = 0;
     }
   }
 
-  /** @param needed the lowest revision that the iterator reads */
-  #trackIterator<T>(needed: number, items: Iterator<T>): IterableIterator<T> {
-    const opened = new OpenIterator(items, () => this.#open.delete(opened));
-    this.#open.set(opened, needed);
-    return opened;
+  /** @param lowestRevision the lowest revision that the iterator reads */
+  #trackIterator<T>(lowestRevision: number, items: Iterator<T>): IterableIterator<T> {
+    const iterator = new OpenIterator(items, () => this.#openIterators.delete(iterator));
+    this.#openIterators.set(iterator, lowestRevision);
+    return iterator;
   }
 
-  #supersede(linked: LinkedVersion): void {
-    const block = this.#superseding.at(-1);
+  #enqueueForCompaction(linked: LinkedVersion): void {
+    const block = this.#compactionQueue.at(-1);
     if (block !== undefined && block.length < BLOCK_LENGTH) block.push(linked);
-    else this.#superseding.push([linked]);
+    else this.#compactionQueue.push([linked]);
   }
 
   /**
@@ -270,17 +271,18 @@ export class MemoryEngine implements VersionEngine {
    * tombstone is dropped later, when its successor is processed.
    */
   #dropBefore(linked: LinkedVersion): void {
-    for (let gone = linked.previous; gone !== undefined; gone = gone.previous) this.#count(gone, -1);
+    for (let dropped = linked.previous; dropped !== undefined; dropped = dropped.previous)
+      this.#updateCounters(dropped, -1);
     linked.previous = undefined;
-    if (!isTombstone(linked) || this.#newest.get(linked.key) !== linked) return;
-    this.#count(linked, -1);
-    this.#newest.delete(linked.key);
+    if (!isTombstone(linked) || this.#newestByKey.get(linked.key) !== linked) return;
+    this.#updateCounters(linked, -1);
+    this.#newestByKey.delete(linked.key);
     this.#keys.remove(linked.key);
   }
 
-  #count(version: Version, by: 1 | -1): void {
-    this.#versions += by;
-    this.#bytes += by * (version.key.length + version.value.length);
+  #updateCounters(version: Version, sign: 1 | -1): void {
+    this.#versionCount += sign;
+    this.#bytes += sign * (version.key.length + version.value.length);
   }
 }
 

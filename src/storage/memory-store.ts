@@ -26,7 +26,7 @@ export class MemoryStore implements CheckpointStore {
   readonly isDue: boolean = false;
   newest: Checkpoint | undefined;
   readonly #snapshots: SnapshotStore;
-  #writing: CheckpointSteps | undefined;
+  #writer: CheckpointSteps | undefined;
 
   /**
    * Opens the store in an existing directory, and loads the newest checkpoint.
@@ -47,21 +47,21 @@ export class MemoryStore implements CheckpointStore {
   }
 
   begin(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
-    assert(this.#writing === undefined, 'One checkpoint is written at a time');
+    assert(this.#writer === undefined, 'One checkpoint is written at a time');
     assert(meta.index > (this.newest?.meta.index ?? -1), 'Checkpoints only go forward');
     assert(!('format' in meta || 'stateLines' in meta), 'The store adds these fields itself');
-    this.#writing = new CheckpointSteps(this.#write({ meta, state }));
-    return this.#writing;
+    this.#writer = new CheckpointSteps(this.#write({ meta, state }));
+    return this.#writer;
   }
 
   *#write(checkpoint: Checkpoint): Generator<undefined, void> {
     const { meta, state } = checkpoint;
-    const frozen = this.engine.freeze();
+    const frozenView = this.engine.freeze();
     try {
-      yield* this.#snapshots.save(meta, state, this.#formatLines(frozen));
+      yield* this.#snapshots.save(meta, state, this.#formatLines(frozenView));
     } finally {
-      frozen.return?.();
-      this.#writing = undefined;
+      frozenView.return?.();
+      this.#writer = undefined;
     }
     this.newest = checkpoint;
   }
@@ -78,7 +78,7 @@ export class MemoryStore implements CheckpointStore {
   }
 
   install(incoming: IncomingCheckpoint): Checkpoint {
-    assert(this.#writing === undefined, 'Cannot install a checkpoint while writing one');
+    assert(this.#writer === undefined, 'Cannot install a checkpoint while writing one');
     assert(incoming instanceof IncomingSnapshot, 'Expected a checkpoint that this store received');
     assert(incoming.identity.index > (this.newest?.meta.index ?? -1), 'Checkpoints only go forward');
     const file = this.#snapshots.install(incoming);
@@ -97,14 +97,14 @@ export class MemoryStore implements CheckpointStore {
   removeOrphans(): void {}
 
   close(): void {
-    this.#writing?.abort();
+    this.#writer?.abort();
     this.engine.clear();
   }
 
   *#formatLines(pieces: Iterable<readonly Version[]>): IterableIterator<readonly string[]> {
     for (const versions of pieces) {
       const lines = versions.map((version) => formatVersion(version));
-      if (this.#writing !== undefined) for (const { length } of lines) this.#writing.writtenBytes += length;
+      if (this.#writer !== undefined) for (const { length } of lines) this.#writer.writtenBytes += length;
       yield lines;
     }
   }

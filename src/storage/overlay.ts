@@ -126,29 +126,29 @@ class OverlayFile implements File {
   write(bytes: Uint8Array, offset: number): void {
     const content = this.#getWritableContent('write');
     if (bytes.length === 0) return;
-    const grown = new Uint8Array(Math.max(content.bytes.length, offset + bytes.length));
-    grown.set(content.bytes);
-    grown.set(bytes, offset);
-    content.bytes = grown;
+    const grownBytes = new Uint8Array(Math.max(content.bytes.length, offset + bytes.length));
+    grownBytes.set(content.bytes);
+    grownBytes.set(bytes, offset);
+    content.bytes = grownBytes;
   }
 
   read(offset: number, length: number): Uint8Array {
-    return this.#open('read').bytes.slice(offset, offset + length);
+    return this.#getContent('read').bytes.slice(offset, offset + length);
   }
 
   size(): number {
-    return this.#open('measure').bytes.length;
+    return this.#getContent('measure').bytes.length;
   }
 
   truncate(size: number): void {
     const content = this.#getWritableContent('truncate');
-    const cut = new Uint8Array(size);
-    cut.set(content.bytes.subarray(0, size));
-    content.bytes = cut;
+    const truncatedBytes = new Uint8Array(size);
+    truncatedBytes.set(content.bytes.subarray(0, size));
+    content.bytes = truncatedBytes;
   }
 
   sync(): void {
-    this.#open('sync');
+    this.#getContent('sync');
   }
 
   close(): void {
@@ -156,12 +156,12 @@ class OverlayFile implements File {
   }
 
   #getWritableContent(action: string): Content {
-    const content = this.#open(action);
+    const content = this.#getContent(action);
     if (!this.#isWritable) throw createSystemError(action, this.#path, 'EBADF', 'bad file descriptor');
     return content;
   }
 
-  #open(action: string): Content {
+  #getContent(action: string): Content {
     if (this.#content === undefined)
       throw new StorageError(`Cannot ${action} "${this.#path}": the file is closed`);
     return this.#content;

@@ -13,7 +13,7 @@ import type { FileSystem } from './fs.ts';
 import { hex32 } from './wal/record.ts';
 
 export const SEALED_FORMAT = 3;
-const SEAL = /^,"crc32":"([0-9a-f]{8})"\}\n$/;
+const SEAL_PATTERN = /^,"crc32":"([0-9a-f]{8})"\}\n$/;
 const SEAL_CHARACTERS = ',"crc32":"00000000"}\n'.length;
 
 /** Writes `fields` to `directory/name`, atomically and durably. */
@@ -23,9 +23,9 @@ export function writeSealedJson(
   name: string,
   fields: Readonly<Record<string, unknown>>,
 ): void {
-  const open = JSON.stringify({ format: SEALED_FORMAT, ...fields }).slice(0, -1);
-  const seal = `,"crc32":"${hex32(crc32(encodeUtf8(open)))}"}\n`;
-  replaceFile(fs, directory, name, [encodeUtf8(open), encodeUtf8(seal)]);
+  const unclosedJson = JSON.stringify({ format: SEALED_FORMAT, ...fields }).slice(0, -1);
+  const seal = `,"crc32":"${hex32(crc32(encodeUtf8(unclosedJson)))}"}\n`;
+  replaceFile(fs, directory, name, [encodeUtf8(unclosedJson), encodeUtf8(seal)]);
 }
 
 /**
@@ -33,10 +33,10 @@ export function writeSealedJson(
  *
  * @throws CorruptionError if the file is damaged, StorageError if it has a newer format
  */
-export function readSealedJson<T>(fs: FileSystem, path: string, shape: Validator<T>): T {
+export function readSealedJson<T>(fs: FileSystem, path: string, validate: Validator<T>): T {
   const bytes = readFile(fs, path);
   const end = bytes.length - SEAL_CHARACTERS;
-  const [, expected] = SEAL.exec(toLatin1(bytes.subarray(Math.max(0, end)))) ?? [];
+  const [, expected] = SEAL_PATTERN.exec(toLatin1(bytes.subarray(Math.max(0, end)))) ?? [];
   // The checksum is verified first, because the fields of a damaged file cannot be trusted.
   if (expected !== undefined) {
     const actual = hex32(crc32(bytes.subarray(0, end)));
@@ -52,7 +52,7 @@ export function readSealedJson<T>(fs: FileSystem, path: string, shape: Validator
   if (expected === undefined || format !== SEALED_FORMAT)
     throw createCorruptionError(path, 'it does not end with its checksum');
   try {
-    return shape(fields, 'it');
+    return validate(fields, 'it');
   } catch (error) {
     if (!(error instanceof CorruptionError)) throw error;
     throw createCorruptionError(path, error.message);

@@ -95,18 +95,18 @@ export function* encodeSnapshot(
 export class SnapshotFile {
   readonly totalBytes: number;
   readonly #file: File;
-  readonly #action: string;
+  readonly #errorPrefix: string;
   readonly #expected: Partial<SnapshotMeta>;
   /** Element k is the checksum of the first k slices. */
   readonly #checksums: number[] = [0];
-  #end: EndLine | undefined;
+  #endLine: EndLine | undefined;
   /** The checksum of everything before the end line. */
   #bodyChecksum = 0;
   #lineCount = 0;
   /** Whether the end line matches the bytes before it. If it does, any problem found later was not caused by the disk. */
   #isIntact = false;
   #header: Record<string, unknown> | undefined;
-  #verdict: VerifyResult = { kind: 'more' };
+  #verifyResult: VerifyResult = { kind: 'more' };
 
   /**
    * @param file is owned by this object from now on
@@ -115,16 +115,16 @@ export class SnapshotFile {
    */
   constructor(file: File, options: { readonly action: string; readonly expected: Partial<SnapshotMeta> }) {
     this.#file = file;
-    this.#action = options.action;
+    this.#errorPrefix = options.action;
     this.#expected = options.expected;
     this.totalBytes = file.size();
   }
 
   /** Verifies the next 1 MiB. Any result but `more` is final. */
   verify(): VerifyResult {
-    for (let step = 0; step < SLICES_PER_STEP && this.#verdict.kind === 'more'; step++)
-      this.#verdict = this.#verifySlice();
-    return this.#verdict;
+    for (let step = 0; step < SLICES_PER_STEP && this.#verifyResult.kind === 'more'; step++)
+      this.#verifyResult = this.#verifySlice();
+    return this.#verifyResult;
   }
 
   /**
@@ -134,22 +134,22 @@ export class SnapshotFile {
    * @throws DiskDamageError if it is damaged, CorruptionError if its header is invalid, StorageError if it has a newer format
    */
   check(): boolean {
-    const verdict = this.verify();
-    if (verdict.kind === 'damaged')
-      throw new (this.#isIntact ? CorruptionError : DiskDamageError)(`${this.#action}: ${verdict.why}`);
-    if (verdict.kind === 'newer') throw new StorageError(`${this.#action}: ${verdict.why}`);
-    return verdict.kind === 'whole';
+    const result = this.verify();
+    if (result.kind === 'damaged')
+      throw new (this.#isIntact ? CorruptionError : DiskDamageError)(`${this.#errorPrefix}: ${result.why}`);
+    if (result.kind === 'newer') throw new StorageError(`${this.#errorPrefix}: ${result.why}`);
+    return result.kind === 'whole';
   }
 
   /** The checksum of the whole file. This getter and the members below it require a verified file. */
   get crc32(): number {
-    assert(this.#verdict.kind === 'whole', 'Expected a verified snapshot');
+    assert(this.#verifyResult.kind === 'whole', 'Expected a verified snapshot');
     return at(this.#checksums, this.#checksums.length - 1);
   }
 
   /** The fields of the header. Readers must validate those other than `index` and `term`. */
   get meta(): SnapshotFields {
-    assert(this.#verdict.kind === 'whole', 'Expected a verified snapshot');
+    assert(this.#verifyResult.kind === 'whole', 'Expected a verified snapshot');
     const { format: _, stateLines: _lines, ...meta } = defined(this.#header, 'header of a verified snapshot');
     assert(hasPosition(meta), 'Expected an index and a term in the header');
     return meta;
@@ -157,7 +157,7 @@ export class SnapshotFile {
 
   /** The number of state lines. The lines after them are versions. */
   get stateLines(): number {
-    assert(this.#verdict.kind === 'whole', 'Expected a verified snapshot');
+    assert(this.#verifyResult.kind === 'whole', 'Expected a verified snapshot');
     const stateLines = this.#header?.['stateLines'];
     assert(isNatural(stateLines), 'Expected stateLines in the header');
     return stateLines;
@@ -169,7 +169,7 @@ export class SnapshotFile {
    * @throws DiskDamageError if the bytes have changed since they were verified
    */
   read(offset: number): Uint8Array {
-    assert(this.#verdict.kind === 'whole', 'Expected a verified snapshot');
+    assert(this.#verifyResult.kind === 'whole', 'Expected a verified snapshot');
     assert(offset >= 0 && offset < this.totalBytes, 'Offset past the end of a snapshot');
     const slice = Math.floor(offset / SNAPSHOT_SLICE_BYTES);
     const start = slice * SNAPSHOT_SLICE_BYTES;
@@ -177,7 +177,7 @@ export class SnapshotFile {
     const sum = crc32(bytes, 0, bytes.length, at(this.#checksums, slice));
     if (sum !== at(this.#checksums, slice + 1))
       throw new DiskDamageError(
-        `${this.#action}: the bytes from ${start} on have changed since they were verified`,
+        `${this.#errorPrefix}: the bytes from ${start} on have changed since they were verified`,
       );
     return bytes.subarray(offset - start);
   }
@@ -188,7 +188,7 @@ export class SnapshotFile {
    * @throws CorruptionError like {@link read}, and for a line that is not UTF-8
    */
   *lines(): IterableIterator<string> {
-    const { start: endStart } = defined(this.#end, 'end line of a verified snapshot');
+    const { start: endStart } = defined(this.#endLine, 'end line of a verified snapshot');
     let parts: Uint8Array[] = [];
     let number = 1;
     for (let offset = 0; offset < endStart; offset += SNAPSHOT_SLICE_BYTES) {
@@ -211,25 +211,26 @@ export class SnapshotFile {
 
   #decodeLine(parts: readonly Uint8Array[], number: number): string {
     const text = decodeUtf8(parts.length === 1 ? at(parts, 0) : concatBytes(parts));
-    if (text === undefined) throw new CorruptionError(`${this.#action}: line ${number} is not UTF-8`);
+    if (text === undefined) throw new CorruptionError(`${this.#errorPrefix}: line ${number} is not UTF-8`);
     return text;
   }
 
   #verifySlice(): VerifyResult {
-    this.#end ??= this.#readEnd();
-    if (this.#end === undefined) return createDamagedResult('its end line is missing or incomplete');
-    const done = this.#checksums.length - 1;
-    const start = done * SNAPSHOT_SLICE_BYTES;
-    if (start >= this.totalBytes) return this.#validate(this.#end);
+    this.#endLine ??= this.#readEnd();
+    if (this.#endLine === undefined) return createDamagedResult('its end line is missing or incomplete');
+    const verifiedSlices = this.#checksums.length - 1;
+    const start = verifiedSlices * SNAPSHOT_SLICE_BYTES;
+    if (start >= this.totalBytes) return this.#validate(this.#endLine);
     const length = Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start);
     const bytes = this.#file.read(start, length);
     if (bytes.length < length) return createDamagedResult(`it ends at ${start + bytes.length}`);
-    if (done === 0) this.#header = parseObject(bytes.subarray(0, Math.max(0, bytes.indexOf(NEWLINE))));
-    const bodyEnd = Math.max(0, Math.min(length, this.#end.start - start));
+    if (verifiedSlices === 0)
+      this.#header = parseObject(bytes.subarray(0, Math.max(0, bytes.indexOf(NEWLINE))));
+    const bodyEnd = Math.max(0, Math.min(length, this.#endLine.start - start));
     for (let i = bytes.indexOf(NEWLINE); i >= 0 && i < bodyEnd; i = bytes.indexOf(NEWLINE, i + 1))
       this.#lineCount += 1;
-    const bodySum = crc32(bytes, 0, bodyEnd, at(this.#checksums, done));
-    if (start <= this.#end.start) this.#bodyChecksum = bodySum;
+    const bodySum = crc32(bytes, 0, bodyEnd, at(this.#checksums, verifiedSlices));
+    if (start <= this.#endLine.start) this.#bodyChecksum = bodySum;
     this.#checksums.push(crc32(bytes, bodyEnd, length, bodySum));
     return { kind: 'more' };
   }

@@ -65,7 +65,7 @@ export class SnapshotStore {
       formatSnapshotName(meta.index),
       encodeSnapshot(meta, state, versions),
     );
-    this.#removeOld();
+    this.#removeOldSnapshots();
   }
 
   /** Opens a snapshot file without verifying it, or returns undefined if it does not exist. The caller must close the file. */
@@ -100,12 +100,12 @@ export class SnapshotStore {
       this.#fs.rename(incoming.path, `${this.#directory}/${formatSnapshotName(incoming.identity.index)}`);
     // A failed sync is permanent, because a second sync might succeed without writing anything.
     syncDirectoryOrFail(this.#fs, this.#directory);
-    this.#removeOld();
+    this.#removeOldSnapshots();
     return incoming.take();
   }
 
   /** Deletes all snapshots but the newest. If that fails, they are deleted when the next snapshot is complete. */
-  #removeOld(): void {
+  #removeOldSnapshots(): void {
     try {
       for (const index of this.indexes().slice(0, -1))
         this.#fs.remove(`${this.#directory}/${formatSnapshotName(index)}`);

@@ -13,49 +13,49 @@ export class SortedKeys {
   /** Each key appears once, and keys ascend within and across chunks. No chunk is empty. */
   #chunks: string[][] = [];
   /** Counts the calls that move keys, so that an iterator notices when its position is no longer valid. */
-  #moves = 0;
+  #changeCount = 0;
 
   /** Adds a key, which must not be in the set. */
   insert(key: string): void {
-    this.#moves += 1;
-    const c = this.#findChunk(key);
-    const chunk = this.#chunks[c];
+    this.#changeCount += 1;
+    const chunkIndex = this.#findChunk(key);
+    const chunk = this.#chunks[chunkIndex];
     if (chunk === undefined) {
       this.#chunks.push([key]);
       return;
     }
     // Keys often arrive in ascending order. In that case a split leaves the left chunk full instead of halving it.
-    const isLast = c === this.#chunks.length - 1;
+    const isLast = chunkIndex === this.#chunks.length - 1;
     const i = isLast && at(chunk, chunk.length - 1) < key ? chunk.length : lowerBound(chunk, key);
     assert(chunk[i] !== key, 'The key is already in the set');
     const isAppending = isLast && i === chunk.length;
     if (i === chunk.length) chunk.push(key);
     else chunk.splice(i, 0, key);
     if (chunk.length <= CHUNK_KEYS_MAX) return;
-    this.#chunks.splice(c + 1, 0, chunk.splice(isAppending ? i : chunk.length >>> 1));
+    this.#chunks.splice(chunkIndex + 1, 0, chunk.splice(isAppending ? i : chunk.length >>> 1));
   }
 
   /** Removes a key, which must be in the set. */
   remove(key: string): void {
-    this.#moves += 1;
-    const c = this.#findChunk(key);
-    const chunk = at(this.#chunks, c);
+    this.#changeCount += 1;
+    const chunkIndex = this.#findChunk(key);
+    const chunk = at(this.#chunks, chunkIndex);
     const i = lowerBound(chunk, key);
     assert(chunk[i] === key, 'The key is not in the set');
     chunk.splice(i, 1);
     if (chunk.length === 0) {
-      this.#chunks.splice(c, 1);
+      this.#chunks.splice(chunkIndex, 1);
       return;
     }
-    const next = this.#chunks[c + 1];
+    const next = this.#chunks[chunkIndex + 1];
     if (next !== undefined && chunk.length + next.length <= JOINED_KEYS_MAX) {
       for (const moved of next) chunk.push(moved);
-      this.#chunks.splice(c + 1, 1);
+      this.#chunks.splice(chunkIndex + 1, 1);
     }
   }
 
   clear(): void {
-    this.#moves += 1;
+    this.#changeCount += 1;
     this.#chunks = [];
   }
 
@@ -64,24 +64,24 @@ export class SortedKeys {
    * present when it reaches them.
    */
   *from(start: string): IterableIterator<string> {
-    let c = this.#findChunk(start);
-    let i = lowerBound(this.#chunks[c] ?? [], start);
-    let moves = this.#moves;
+    let chunkIndex = this.#findChunk(start);
+    let i = lowerBound(this.#chunks[chunkIndex] ?? [], start);
+    let changeCount = this.#changeCount;
     for (;;) {
-      const chunk = this.#chunks[c];
+      const chunk = this.#chunks[chunkIndex];
       if (chunk === undefined) return;
       const key = chunk[i];
       if (key === undefined) {
-        c += 1;
+        chunkIndex += 1;
         i = 0;
         continue;
       }
       yield key;
       i += 1;
-      if (moves === this.#moves) continue;
-      moves = this.#moves;
-      c = this.#findChunk(key);
-      const moved = this.#chunks[c] ?? [];
+      if (changeCount === this.#changeCount) continue;
+      changeCount = this.#changeCount;
+      chunkIndex = this.#findChunk(key);
+      const moved = this.#chunks[chunkIndex] ?? [];
       i = lowerBound(moved, key);
       if (moved[i] === key) i += 1;
     }

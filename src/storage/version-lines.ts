@@ -17,14 +17,14 @@ import { type Version, compareVersions } from './version-engine.ts';
 const PLAIN_LINE =
   /^\{"key":"[ !#-[\]-~]*","value":"[ !#-[\]-~]*","revision":[1-9]\d{0,14},"sub":(?:0|[1-9]\d{0,14}),"created":[1-9]\d{0,14},"version":[1-9]\d{0,14}\}$/;
 /** Matches text that JSON does not escape. */
-const PLAIN = /^[ !#-[\]-~]*$/;
+const PLAIN_TEXT = /^[ !#-[\]-~]*$/;
 
 /** Formats a version as a line, without a trailing newline. */
 export function formatVersion({ key, value, revision, sub, created, version, lease }: Version): string {
   if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, sub });
   // Plain text takes a fast path, because a checkpoint has a line for every key.
   const texts =
-    PLAIN.test(key) && PLAIN.test(value)
+    PLAIN_TEXT.test(key) && PLAIN_TEXT.test(value)
       ? `"key":"${key}","value":"${value}"`
       : `"key":${JSON.stringify(encodeJsonBytes(key))},"value":${JSON.stringify(encodeJsonBytes(value))}`;
   const numbers = `"revision":${revision},"sub":${sub},"created":${created},"version":${version}`;

@@ -50,14 +50,14 @@ export class RecordingFileSystem implements FileSystem {
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     const file = this.#fs.open(path, mode);
-    const at = normalizePath(path);
+    const normalizedPath = normalizePath(path);
     if (mode === 'create') {
       const inode = this.#nextInode;
       this.#nextInode += 1;
-      this.#inodes.set(at, inode);
-      this.effects.push({ kind: 'names', changes: [{ path: at, node: inode }] });
+      this.#inodes.set(normalizedPath, inode);
+      this.effects.push({ kind: 'names', changes: [{ path: normalizedPath, node: inode }] });
     }
-    const inode = this.#inodes.get(at);
+    const inode = this.#inodes.get(normalizedPath);
     if (inode === undefined) throw new Error(`"${path}" is unknown`);
     return this.#record(file, inode);
   }
@@ -76,8 +76,12 @@ export class RecordingFileSystem implements FileSystem {
 
   makeDirectory(path: string): void {
     const missing: string[] = [];
-    for (let at = normalizePath(path); at !== '' && !this.#fs.exists(at); at = getDirectory(at))
-      missing.unshift(at);
+    for (
+      let normalizedPath = normalizePath(path);
+      normalizedPath !== '' && !this.#fs.exists(normalizedPath);
+      normalizedPath = getDirectory(normalizedPath)
+    )
+      missing.unshift(normalizedPath);
     this.#fs.makeDirectory(path);
     for (const directory of missing)
       this.effects.push({ kind: 'names', changes: [{ path: directory, node: 'directory' }] });
@@ -99,9 +103,9 @@ export class RecordingFileSystem implements FileSystem {
 
   remove(path: string): void {
     this.#fs.remove(path);
-    const at = normalizePath(path);
-    this.#inodes.delete(at);
-    this.effects.push({ kind: 'names', changes: [{ path: at, node: undefined }] });
+    const normalizedPath = normalizePath(path);
+    this.#inodes.delete(normalizedPath);
+    this.effects.push({ kind: 'names', changes: [{ path: normalizedPath, node: undefined }] });
   }
 
   syncDirectory(path: string): void {

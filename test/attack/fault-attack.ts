@@ -109,8 +109,8 @@ class FaultAttack {
       const problem = checkContents(oracle, legal, found);
       if (problem !== undefined) throw new Violation(problem);
     } catch (error) {
-      const place = `call ${n} (${faults.firstFailedCall}) fails with ${kind.name} ${isPermanent ? 'for ever' : 'once'}`;
-      this.#violations.push(`${this.#scenario.name}: ${place}: ${formatError(error)}`);
+      const faultDescription = `call ${n} (${faults.firstFailedCall}) fails with ${kind.name} ${isPermanent ? 'for ever' : 'once'}`;
+      this.#violations.push(`${this.#scenario.name}: ${faultDescription}: ${formatError(error)}`);
     }
   }
 

@@ -90,7 +90,7 @@ function openTree(fs: FileSystem): CheckpointStore {
   return new LsmStore({ fs, directory: DIRECTORY, options });
 }
 
-function stateLines(): readonly string[] {
+function createStateLines(): readonly string[] {
   return ['0', ...Array.from({ length: 72 }, (_, i) => `{"session":${i},"note":"é${'x'.repeat(30)}"}`)];
 }
 
@@ -114,7 +114,7 @@ function createTreeTarget(name: string, pattern: RegExp, rounds: number, version
   const begun = formatContents(store);
   for (let round = 1; round <= rounds; round++) {
     writeRound(store.engine, round, versions);
-    save(store, round, round === rounds ? stateLines() : ['0']);
+    save(store, round, round === rounds ? createStateLines() : ['0']);
   }
   store.close();
   const file = fs.list(DIRECTORY).find((candidate) => pattern.test(candidate));

@@ -8,9 +8,9 @@ const STRIDE = 25;
 
 describe('bit rot', { timeout: 120_000 }, () => {
   test.each(createFlipTargets())('$name', (target) => {
-    const row = attackByFlips(target, STRIDE);
-    expect(row.violations).toEqual([]);
-    const { rejected, shortened, shortenedByCut, unchanged, flips, lengths } = row;
+    const result = attackByFlips(target, STRIDE);
+    expect(result.violations).toEqual([]);
+    const { rejected, shortened, shortenedByCut, unchanged, flips, lengths } = result;
     expect(rejected + shortened + shortenedByCut + unchanged).toBe(flips + lengths);
     expect(shortened + unchanged).toBeLessThan(0.1 * flips + 2);
   });

@@ -63,8 +63,8 @@ function peekFile(fs: CrashFileSystem, path: string): Uint8Array | undefined {
 const hashes: WeakMap<Uint8Array, string> = new WeakMap();
 
 export function hashImage(image: Image): string {
-  const whole = createHash('sha1');
-  for (const directory of [...image.directories].toSorted()) whole.update(`${directory}/\n`);
+  const imageHash = createHash('sha1');
+  for (const directory of [...image.directories].toSorted()) imageHash.update(`${directory}/\n`);
   for (const path of [...image.files.keys()].toSorted()) {
     const bytes = image.files.get(path) ?? new Uint8Array(0);
     let hash = hashes.get(bytes);
@@ -72,7 +72,7 @@ export function hashImage(image: Image): string {
       hash = createHash('sha1').update(bytes).digest('base64');
       hashes.set(bytes, hash);
     }
-    whole.update(`${path}\n${hash}`);
+    imageHash.update(`${path}\n${hash}`);
   }
-  return whole.digest('base64');
+  return imageHash.digest('base64');
 }

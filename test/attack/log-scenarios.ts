@@ -122,10 +122,10 @@ function writeSegments(fs: CrashFileSystem, count: number): void {
 function writeTornLog(fs: CrashFileSystem): void {
   writeSegments(fs, 2);
   const path = `${DIRECTORY}/000002.wal`;
-  const whole = fs.peek(path);
-  const longer = new Uint8Array(whole.length + 700);
-  longer.set(whole);
-  longer.set(encodeUtf8('half a record'), whole.length + 300);
+  const originalBytes = fs.peek(path);
+  const longer = new Uint8Array(originalBytes.length + 700);
+  longer.set(originalBytes);
+  longer.set(encodeUtf8('half a record'), originalBytes.length + 300);
   fs.poke(path, longer);
 }
 

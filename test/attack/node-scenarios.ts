@@ -90,9 +90,9 @@ class SingleNode {
   scan(): ReadonlyMap<string, string> {
     const [reply] = this.ask([READ_ALL]);
     if (reply?.kind === 'error') throw new OxideError(reply.code, reply.message);
-    const rows = extractKeyValues(reply);
-    if (rows === undefined) throw new Violation(`a scan is answered with ${reply?.kind}`);
-    return new Map(rows.map(({ key, value }) => [key, toLatin1(value)]));
+    const keyValues = extractKeyValues(reply);
+    if (keyValues === undefined) throw new Violation(`a scan is answered with ${reply?.kind}`);
+    return new Map(keyValues.map(({ key, value }) => [key, toLatin1(value)]));
   }
 
   stop(): void {
@@ -100,8 +100,8 @@ class SingleNode {
   }
 }
 
-function formatKeyValues(rows: Iterable<readonly [string, string]>): string {
-  return Array.from(rows, ([key, value]) => `${key}=${value.slice(0, 12)}+${value.length}`)
+function formatKeyValues(keyValues: Iterable<readonly [string, string]>): string {
+  return Array.from(keyValues, ([key, value]) => `${key}=${value.slice(0, 12)}+${value.length}`)
     .toSorted()
     .join(' ');
 }

@@ -94,10 +94,10 @@ export class Oracle {
 /** Describes what is wrong with the recovered contents, or returns undefined if they are legal. */
 export function checkContents(oracle: Oracle, legal: LegalRange, found: string): string | undefined {
   if (oracle.allows(found, legal)) return undefined;
-  const place = oracle.candidates.lastIndexOf(found);
+  const candidateIndex = oracle.candidates.lastIndexOf(found);
   const shown = found.length > 300 ? `${found.slice(0, 300)}…` : found;
-  if (place < 0) return `found what never was: ${shown}`;
-  return place < legal.from
-    ? `lost what was acknowledged: found state ${place}, expected ${legal.from} at least: ${shown}`
-    : `found state ${place} before it was offered`;
+  if (candidateIndex < 0) return `found what never was: ${shown}`;
+  return candidateIndex < legal.from
+    ? `lost what was acknowledged: found state ${candidateIndex}, expected ${legal.from} at least: ${shown}`
+    : `found state ${candidateIndex} before it was offered`;
 }

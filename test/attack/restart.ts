@@ -17,8 +17,8 @@ export function isExpectedError(error: unknown): boolean {
 
 export function formatError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  const place = isExpectedError(error) ? '' : ` (${error.stack?.split('\n')[1]?.trim() ?? ''})`;
-  return `${error.name}: ${error.message}${place}`;
+  const throwSite = isExpectedError(error) ? '' : ` (${error.stack?.split('\n')[1]?.trim() ?? ''})`;
+  return `${error.name}: ${error.message}${throwSite}`;
 }
 
 /** Makes the disk throw a violation after `callsMax` further calls. */
@@ -39,9 +39,9 @@ export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): v
 export function restart(scenario: Scenario, fs: CrashFileSystem): string {
   const found = recoverOnce(scenario, fs, 'a restart');
   const cut = fs.crash(new Random(0), 'worst');
-  const again = recoverOnce(scenario, cut, 'a restart behind a restart and a power cut');
-  if (again !== found)
-    throw new Violation(`behind a restart a power cut changes what is there: ${found} to ${again}`);
+  const secondRecovery = recoverOnce(scenario, cut, 'a restart behind a restart and a power cut');
+  if (secondRecovery !== found)
+    throw new Violation(`behind a restart a power cut changes what is there: ${found} to ${secondRecovery}`);
   const before = hashImage(captureImage(cut));
   const third = recoverOnce(scenario, cut, 'a third restart');
   if (third !== found) throw new Violation(`a third restart changes what is there: ${found} to ${third}`);

@@ -13,10 +13,10 @@ function describeVersion({ key, revision, sub, created, version, lease, value }:
 
 /** Formats the results of all reads at or above `horizon`. */
 export function formatReads(engine: VersionEngine, horizon: number): string {
-  const rows = Array.from(engine.scan(ALL, Math.max(horizon, 0)), describeVersion);
+  const keyValues = Array.from(engine.scan(ALL, Math.max(horizon, 0)), describeVersion);
   const changes = Array.from(engine.changes(ALL, horizon, Number.MAX_SAFE_INTEGER), describeVersion);
   const now = Array.from(engine.scan(ALL, Number.MAX_SAFE_INTEGER), describeVersion);
-  return [...rows, '|', ...changes, '|', ...now].join(' ');
+  return [...keyValues, '|', ...changes, '|', ...now].join(' ');
 }
 
 /** Formats the contents of a store whose newest checkpoint is `newest`. The checkpoint's first state line holds the horizon. */

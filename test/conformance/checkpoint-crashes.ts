@@ -247,7 +247,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
   let writer = new VersionWriter([store.engine]);
   let horizon = 0;
   let index = 0;
-  let promised: DurableState = { contents: readContents(store), horizon, revision: 0 };
+  let durableState: DurableState = { contents: readContents(store), horizon, revision: 0 };
   let writing:
     | { readonly steps: ReturnType<CheckpointStore['begin']>; readonly promise: DurableState }
     | undefined;
@@ -265,24 +265,25 @@ function runRandomScenario(make: StoreFactory, name: string): void {
   const advance = (slices: number): void => {
     for (let i = 0; i < slices && writing !== undefined; i++) {
       if (!writing.steps.advance()) continue;
-      promised = writing.promise;
+      durableState = writing.promise;
       writing = undefined;
     }
   };
   const compare = (what: string): void => {
-    const found = readContents(store, promised.horizon);
-    if (!isEqual(found, promised.contents)) expect(found, `${name}: ${what}`).toEqual(promised.contents);
+    const found = readContents(store, durableState.horizon);
+    if (!isEqual(found, durableState.contents))
+      expect(found, `${name}: ${what}`).toEqual(durableState.contents);
   };
   const restart = (): void => {
     fs = fs.crash(random);
     store = open(fs);
     // The checkpoint may be complete on disk even if the power was cut before its last step.
-    if (writing !== undefined && store.newest?.meta.index === index) promised = writing.promise;
+    if (writing !== undefined && store.newest?.meta.index === index) durableState = writing.promise;
     writing = undefined;
     compare('restart');
-    horizon = promised.horizon;
+    horizon = durableState.horizon;
     store.engine.compact(horizon);
-    writer = new VersionWriter([store.engine], promised.revision);
+    writer = new VersionWriter([store.engine], durableState.revision);
   };
   const move = (): void => {
     advance(Infinity);
@@ -298,9 +299,9 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     other.install(incoming);
     [fs, store] = [disk, other];
     compare('move');
-    horizon = promised.horizon;
+    horizon = durableState.horizon;
     store.engine.compact(horizon);
-    writer = new VersionWriter([store.engine], promised.revision);
+    writer = new VersionWriter([store.engine], durableState.revision);
   };
 
   for (let step = 0; step < 80; step++) {
@@ -315,7 +316,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     } else if (choice === 6) for (let i = random.int(1, 5); i > 0; i--) store.engine.work();
     else if (choice === 7 && writing !== undefined && random.chance(0.3)) {
       // A put that had to wait for the checkpoint may have completed it.
-      if (store.newest?.meta.index === index) promised = writing.promise;
+      if (store.newest?.meta.index === index) durableState = writing.promise;
       writing.steps.abort();
       writing = undefined;
     } else if (choice === 8 && random.chance(0.5)) restart();

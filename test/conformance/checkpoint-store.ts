@@ -172,31 +172,31 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const first = readContents(store);
       writeRandomVersions(writer, new Random('lost'), 50);
       store.begin({ index: 6, term: 1 }, ['never']).advance();
-      const again = reopenAfterCrash(fs);
-      if (again.newest?.meta.index === 5) expect(readContents(again)).toEqual(first);
+      const reopenedStore = reopenAfterCrash(fs);
+      if (reopenedStore.newest?.meta.index === 5) expect(readContents(reopenedStore)).toEqual(first);
       // Replaying the log writes the same versions again.
-      writeRandomVersions(new VersionWriter([again.engine], 200), new Random('lost'), 50);
-      expect(collectResults(again.engine).length).toBeGreaterThan(first.answers.length);
+      writeRandomVersions(new VersionWriter([reopenedStore.engine], 200), new Random('lost'), 50);
+      expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(first.answers.length);
     });
 
     test('a source returns the same bytes on every read, each time in a new buffer', () => {
       const { store } = createStoreWithCheckpoint();
       const source = openSource(store);
       const parts = readParts(source);
-      const whole = Buffer.concat(parts.map(([, bytes]) => bytes));
-      expect(whole.length).toBe(source.totalBytes);
-      expect(crc32(whole)).toBe(source.crc32);
+      const originalBytes = Buffer.concat(parts.map(([, bytes]) => bytes));
+      expect(originalBytes.length).toBe(source.totalBytes);
+      expect(crc32(originalBytes)).toBe(source.crc32);
       const random = new Random('source');
       for (let i = 0; i < 50; i++) {
         const offset = random.int(0, source.totalBytes - 1);
         const bytes = source.read(offset);
         expect(bytes.length).toBeGreaterThan(0);
-        expect(Buffer.compare(bytes, whole.subarray(offset, offset + bytes.length))).toBe(0);
+        expect(Buffer.compare(bytes, originalBytes.subarray(offset, offset + bytes.length))).toBe(0);
         bytes.fill(0);
       }
       const second = openSource(store);
       expect([second.totalBytes, second.crc32]).toEqual([source.totalBytes, source.crc32]);
-      expect(Buffer.concat(readParts(second).map(([, bytes]) => bytes)).equals(whole)).toBe(true);
+      expect(Buffer.concat(readParts(second).map(([, bytes]) => bytes)).equals(originalBytes)).toBe(true);
       source.close();
       second.close();
     });
@@ -315,8 +315,9 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         const damagedByte = random.int(0, identity.totalBytes - 1);
         const damaged = parts.map(([offset, bytes]) => {
           const copy = bytes.slice();
-          const at = damagedByte - offset;
-          if (at >= 0 && at < copy.length) copy[at] = (copy[at] ?? 0) ^ (1 << random.int(0, 7));
+          const damageOffset = damagedByte - offset;
+          if (damageOffset >= 0 && damageOffset < copy.length)
+            copy[damageOffset] = (copy[damageOffset] ?? 0) ^ (1 << random.int(0, 7));
           return [offset, copy] as const;
         });
         deliver(incoming, damaged, random);
@@ -368,20 +369,20 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       for (let i = 0; i < 60; i++) {
         const files = listFiles(fs);
         const path = files[random.int(0, files.length - 1)] ?? expect.fail('no files');
-        const whole = fs.peek(path);
-        if (whole.length === 0) continue;
-        const damaged = whole.slice();
-        const at = random.int(0, whole.length - 1);
-        damaged[at] = (damaged[at] ?? 0) ^ (1 << random.int(0, 7));
+        const originalBytes = fs.peek(path);
+        if (originalBytes.length === 0) continue;
+        const damaged = originalBytes.slice();
+        const damageOffset = random.int(0, originalBytes.length - 1);
+        damaged[damageOffset] = (damaged[damageOffset] ?? 0) ^ (1 << random.int(0, 7));
         fs.poke(path, damaged);
         try {
-          const again = open(copyDisk(fs));
-          expect(readContents(again), `${path}, byte ${at}`).toEqual(right);
+          const reopenedStore = open(copyDisk(fs));
+          expect(readContents(reopenedStore), `${path}, byte ${damageOffset}`).toEqual(right);
         } catch (error) {
           if (!(error instanceof CorruptionError || error instanceof StorageError)) throw error;
           found += 1;
         }
-        fs.poke(path, whole);
+        fs.poke(path, originalBytes);
       }
       expect(found).toBeGreaterThan(10);
     });

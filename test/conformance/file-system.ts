@@ -18,14 +18,14 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
   describe(`FileSystem conformance: ${name}`, () => {
     let subject: FileSystemSubject;
     let fs: FileSystem;
-    const at = (path: string): string => `${subject.root}/${path}`;
+    const resolvePath = (path: string): string => `${subject.root}/${path}`;
     const put = (path: string, text: string): void => {
-      const file = fs.open(at(path), 'create');
+      const file = fs.open(resolvePath(path), 'create');
       file.write(encodeUtf8(text), 0);
       file.close();
     };
     const text = (path: string): string => {
-      const file = fs.open(at(path), 'read');
+      const file = fs.open(resolvePath(path), 'read');
       const bytes = file.read(0, file.size());
       file.close();
       return Buffer.from(bytes).toString();
@@ -38,32 +38,32 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     afterEach(() => subject.dispose());
 
     test('open(create) creates an empty file, and rejects an existing one', () => {
-      const file = fs.open(at('a'), 'create');
+      const file = fs.open(resolvePath('a'), 'create');
       expect(file.size()).toBe(0);
       file.close();
-      expect(() => fs.open(at('a'), 'create')).toThrow(StorageError);
-      expect(() => fs.open(at('a'), 'create')).toThrow(
+      expect(() => fs.open(resolvePath('a'), 'create')).toThrow(StorageError);
+      expect(() => fs.open(resolvePath('a'), 'create')).toThrow(
         /^Cannot create ".*\/a": EEXIST: file already exists$/,
       );
     });
 
     test('open(read) and open(readWrite) reject a missing file and a directory', () => {
-      fs.makeDirectory(at('d'));
+      fs.makeDirectory(resolvePath('d'));
       for (const mode of ['read', 'readWrite'] as const) {
-        expect(() => fs.open(at('missing'), mode)).toThrow(/^Cannot open ".*missing": ENOENT/);
-        expect(() => fs.open(at('d'), mode)).toThrow(StorageError);
+        expect(() => fs.open(resolvePath('missing'), mode)).toThrow(/^Cannot open ".*missing": ENOENT/);
+        expect(() => fs.open(resolvePath('d'), mode)).toThrow(StorageError);
       }
-      expect(() => fs.open(at('nowhere/a'), 'create')).toThrow(StorageError);
+      expect(() => fs.open(resolvePath('nowhere/a'), 'create')).toThrow(StorageError);
     });
 
     test('errors are StorageErrors with the cause', () => {
-      const error = capture(() => fs.open(at('missing'), 'read'));
+      const error = capture(() => fs.open(resolvePath('missing'), 'read'));
       expect(error).toBeInstanceOf(StorageError);
       expect(error).toMatchObject({ cause: { code: 'ENOENT' } });
     });
 
     test('write() writes at any offset, and a gap reads as zeros', () => {
-      const file = fs.open(at('a'), 'create');
+      const file = fs.open(resolvePath('a'), 'create');
       file.write(encodeUtf8('tail'), 6);
       file.write(encodeUtf8('ab'), 1);
       file.write(new Uint8Array(0), 100);
@@ -73,7 +73,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     });
 
     test('write() copies the bytes, so the caller may reuse its buffer', () => {
-      const file = fs.open(at('a'), 'create');
+      const file = fs.open(resolvePath('a'), 'create');
       const buffer = encodeUtf8('abc');
       file.write(buffer, 0);
       buffer.fill(0);
@@ -83,7 +83,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
 
     test('read() is short only at the end of the file', () => {
       put('a', 'hello');
-      const file = fs.open(at('a'), 'read');
+      const file = fs.open(resolvePath('a'), 'read');
       expect(Buffer.from(file.read(1, 3)).toString()).toBe('ell');
       expect(Buffer.from(file.read(3, 100)).toString()).toBe('lo');
       expect(file.read(5, 10)).toHaveLength(0);
@@ -93,7 +93,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
 
     test('a file opened for reading rejects writes', () => {
       put('a', 'hello');
-      const file = fs.open(at('a'), 'read');
+      const file = fs.open(resolvePath('a'), 'read');
       expect(() => file.write(encodeUtf8('x'), 0)).toThrow(StorageError);
       expect(() => file.truncate(0)).toThrow(StorageError);
       file.sync();
@@ -103,7 +103,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
 
     test('truncate() shortens, and lengthens with zeros', () => {
       put('a', 'hello');
-      const file = fs.open(at('a'), 'readWrite');
+      const file = fs.open(resolvePath('a'), 'readWrite');
       file.truncate(2);
       file.truncate(4);
       expect([...file.read(0, 10)]).toEqual([...encodeUtf8('he'), 0, 0]);
@@ -112,7 +112,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     });
 
     test('a closed file rejects every call, and closing it again does nothing', () => {
-      const file = fs.open(at('a'), 'create');
+      const file = fs.open(resolvePath('a'), 'create');
       file.close();
       file.close();
       expect(() => file.write(encodeUtf8('x'), 0)).toThrow(/the file is closed/);
@@ -124,44 +124,44 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
 
     test('list() sorts names, and rejects a path that is not a directory', () => {
       for (const each of ['b', 'a10', 'a9', 'C', '__proto__']) put(each, '');
-      fs.makeDirectory(at('dir'));
+      fs.makeDirectory(resolvePath('dir'));
       expect(fs.list(subject.root)).toEqual(['C', '__proto__', 'a10', 'a9', 'b', 'dir']);
-      expect(fs.list(at('dir'))).toEqual([]);
-      expect(() => fs.list(at('missing'))).toThrow(/ENOENT/);
-      expect(() => fs.list(at('b'))).toThrow(/ENOTDIR/);
+      expect(fs.list(resolvePath('dir'))).toEqual([]);
+      expect(() => fs.list(resolvePath('missing'))).toThrow(/ENOENT/);
+      expect(() => fs.list(resolvePath('b'))).toThrow(/ENOTDIR/);
     });
 
     test('makeDirectory() creates parents, and accepts an existing directory', () => {
-      fs.makeDirectory(at('x/y/z'));
-      fs.makeDirectory(at('x/y/z'));
-      expect(fs.exists(at('x/y/z'))).toBe(true);
+      fs.makeDirectory(resolvePath('x/y/z'));
+      fs.makeDirectory(resolvePath('x/y/z'));
+      expect(fs.exists(resolvePath('x/y/z'))).toBe(true);
       put('file', '');
-      expect(() => fs.makeDirectory(at('file'))).toThrow(StorageError);
+      expect(() => fs.makeDirectory(resolvePath('file'))).toThrow(StorageError);
     });
 
     test('rename() replaces an existing target', () => {
       put('a', 'new');
       put('b', 'old');
-      fs.rename(at('a'), at('b'));
+      fs.rename(resolvePath('a'), resolvePath('b'));
       expect(fs.list(subject.root)).toEqual(['b']);
       expect(text('b')).toBe('new');
-      expect(() => fs.rename(at('a'), at('c'))).toThrow(StorageError);
+      expect(() => fs.rename(resolvePath('a'), resolvePath('c'))).toThrow(StorageError);
     });
 
     test('remove() removes files only', () => {
       put('a', '');
-      fs.makeDirectory(at('d'));
-      fs.remove(at('a'));
-      expect(fs.exists(at('a'))).toBe(false);
-      expect(() => fs.remove(at('a'))).toThrow(/ENOENT/);
-      expect(() => fs.remove(at('d'))).toThrow(StorageError);
-      expect(fs.exists(at('d'))).toBe(true);
+      fs.makeDirectory(resolvePath('d'));
+      fs.remove(resolvePath('a'));
+      expect(fs.exists(resolvePath('a'))).toBe(false);
+      expect(() => fs.remove(resolvePath('a'))).toThrow(/ENOENT/);
+      expect(() => fs.remove(resolvePath('d'))).toThrow(StorageError);
+      expect(fs.exists(resolvePath('d'))).toBe(true);
     });
 
     test('syncDirectory() syncs a directory, and rejects a missing one', () => {
       put('a', '');
       fs.syncDirectory(subject.root);
-      expect(() => fs.syncDirectory(at('missing'))).toThrow(/ENOENT/);
+      expect(() => fs.syncDirectory(resolvePath('missing'))).toThrow(/ENOENT/);
     });
 
     test('syncDirectory() accepts a disk that cannot sync directories', () => {

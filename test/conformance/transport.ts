@@ -143,11 +143,11 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
     test('reconnects to a restarted peer, and delivers nothing from before the restart', async () => {
       rig.transport(1).send(2, [createNumberedEnvelope(1)]);
       await eventually(() => expect(numbers(2)).toEqual([1]));
-      for (const life of [2, 3]) {
+      for (const bootNumber of [2, 3]) {
         await rig.restart(2);
-        rig.transport(1).send(2, [createNumberedEnvelope(life)]);
-        rig.transport(2).send(1, [createNumberedEnvelope(life)]);
-        await eventually(() => expect([numbers(1).at(-1), numbers(2)]).toEqual([life, [life]]));
+        rig.transport(1).send(2, [createNumberedEnvelope(bootNumber)]);
+        rig.transport(2).send(1, [createNumberedEnvelope(bootNumber)]);
+        await eventually(() => expect([numbers(1).at(-1), numbers(2)]).toEqual([bootNumber, [bootNumber]]));
       }
     });
 

@@ -107,7 +107,7 @@ export function versionEngineConformance(
       writer.next(3);
       const second = writer.put('a', NONE, 2n ** 63n - 1n);
       writer.next(2);
-      const gone = writer.delete('a');
+      const tombstone = writer.delete('a');
       writer.next(NOW - writer.revision);
       const last = writer.put('a', encodeUtf8('again'));
       expect([first.sub, second.created, second.version, last.created]).toEqual([1, 4, 2, NOW]);
@@ -118,9 +118,9 @@ export function versionEngineConformance(
         [6, first],
         [7, second],
         [8, second],
-        [9, gone],
-        [10, gone],
-        [NOW - 1, gone],
+        [9, tombstone],
+        [10, tombstone],
+        [NOW - 1, tombstone],
         [NOW, last],
       ];
       checkBeforeAndAfterFlush(() => {
@@ -363,7 +363,7 @@ export function versionEngineConformance(
         (i) => `d${String(999_999 - i)}`,
         () => `r${random.uint32()}`,
       ];
-      for (const keyOf of orders) for (let i = 0; i < 3000; i++) put(keyOf(i), '');
+      for (const createKey of orders) for (let i = 0; i < 3000; i++) put(createKey(i), '');
       checkBeforeAndAfterFlush(() => {
         const found = keys(engine.scan(ALL_KEYS, NOW));
         expect(found.length).toBe(new Set(found).size);

@@ -26,24 +26,24 @@ class TestNode {
 }
 
 async function openRig(): Promise<TransportRig> {
-  const lives = { 1: new TestNode(), 2: new TestNode() };
+  const nodes = { 1: new TestNode(), 2: new TestNode() };
   const connect = (): void => {
     const { port1, port2 } = new MessageChannel();
-    lives[1].transport.connect(2, port1);
-    lives[2].transport.connect(1, port2);
+    nodes[1].transport.connect(2, port1);
+    nodes[2].transport.connect(1, port2);
   };
   connect();
   return {
-    transport: (id) => lives[id].transport,
-    received: (id) => lives[id].received,
+    transport: (id) => nodes[id].transport,
+    received: (id) => nodes[id].received,
     restart: async (id) => {
-      lives[id].transport.close();
-      lives[id] = new TestNode();
+      nodes[id].transport.close();
+      nodes[id] = new TestNode();
       connect();
     },
-    stop: async (id) => lives[id].transport.close(),
+    stop: async (id) => nodes[id].transport.close(),
     close: async () => {
-      for (const life of [lives[1], lives[2]]) life.transport.close();
+      for (const node of [nodes[1], nodes[2]]) node.transport.close();
     },
   };
 }

@@ -35,12 +35,12 @@ test('the items of clients and nodes round-trip in one message', () => {
     { kind: 'cancel', id: 0 },
   ];
   expect(decodeAll(encodeClientItems(items), decodeClientItems)).toEqual([items]);
-  const answers: readonly NodeItem<RemoteReply>[] = [
+  const nodeItems: readonly NodeItem<RemoteReply>[] = [
     { kind: 'reply', id: 0, reply: { kind: 'ok', index: 7 } },
     { kind: 'reply', id: 1, reply: { kind: 'document', document: { leader: null, new: ['later'] } } },
     { kind: 'event', id: 0, event: { kind: 'begun', revision: 9 } },
   ];
-  expect(decodeAll(encodeNodeItems(answers), decodeNodeItems)).toEqual([answers]);
+  expect(decodeAll(encodeNodeItems(nodeItems), decodeNodeItems)).toEqual([nodeItems]);
 });
 
 test('a long list is split into several messages, in order', () => {
@@ -61,9 +61,9 @@ test('an older client decodes an error code of a later version as `unknown`', ()
   const code = at(ERROR_CODES, ERROR_CODES.length - 1);
   const [message] = encodeNodeItems([{ kind: 'reply', id: 0, reply: createErrorReply(code, '') }]);
   const later = message?.slice(PREFIX_BYTES) ?? expect.fail();
-  const place = later.lastIndexOf(ERROR_CODES.length - 1);
+  const codeOffset = later.lastIndexOf(ERROR_CODES.length - 1);
   expect(decodeNodeItems(later)).toMatchObject([{ reply: { code } }]);
-  later[place] = 100;
+  later[codeOffset] = 100;
   expect(decodeNodeItems(later)).toMatchObject([{ reply: { kind: 'error', code: 'unknown' } }]);
 });
 

@@ -176,8 +176,15 @@ const REPLIES: readonly Reply[] = [
     },
   },
   ...HOSTILE_BYTES.map((value): Reply => {
-    const row = { key: toLatin1(value), createRevision: 2, modRevision: 3, version: 2, lease: -1n, value };
-    return { kind: 'read', index: 5, result: { kind: 'page', revision: 9, rows: [row], more: true } };
+    const keyValue = {
+      key: toLatin1(value),
+      createRevision: 2,
+      modRevision: 3,
+      version: 2,
+      lease: -1n,
+      value,
+    };
+    return { kind: 'read', index: 5, result: { kind: 'page', revision: 9, rows: [keyValue], more: true } };
   }),
   { kind: 'done', index: 5, result: { kind: 'leaseRevoke', revision: MAX, id: 7n } },
   ...ERROR_CODES.map((code): Reply => ({ kind: 'error', code, message: `No: "${code}" 🦀` })),
@@ -296,7 +303,7 @@ function encodeRawFrame(...fields: readonly Raw[]): Uint8Array {
 }
 
 /** Converts entries to plain objects, so that they compare by content and not by their offset in a buffer. */
-function plain(envelopes: readonly Envelope[] | undefined): unknown {
+function toPlainObjects(envelopes: readonly Envelope[] | undefined): unknown {
   return envelopes?.map((envelope) => {
     if (envelope.kind !== 'raft' || envelope.message.kind !== 'append') return envelope;
     const entries = envelope.message.entries.map(({ encoded }) => encoded);
@@ -304,20 +311,21 @@ function plain(envelopes: readonly Envelope[] | undefined): unknown {
   });
 }
 
-const read = (frame: Uint8Array): unknown => plain(ENVELOPES.decodeIfValid(frame));
+const read = (frame: Uint8Array): unknown => toPlainObjects(ENVELOPES.decodeIfValid(frame));
 
 describe('ENVELOPES', () => {
   it('round-trips every envelope, alone and in one frame', () => {
-    for (const envelope of SENT) expect(read(ENVELOPES.encode([envelope]))).toEqual(plain([envelope]));
-    expect(read(ENVELOPES.encode(SENT))).toEqual(plain(SENT));
+    for (const envelope of SENT)
+      expect(read(ENVELOPES.encode([envelope]))).toEqual(toPlainObjects([envelope]));
+    expect(read(ENVELOPES.encode(SENT))).toEqual(toPlainObjects(SENT));
     expect(ENVELOPES.decodeIfValid(ENVELOPES.encode([]))).toEqual([]);
   });
 
   it('decodes from the middle of a larger buffer, and from a Buffer', () => {
     const frame = ENVELOPES.encode(SENT);
-    const whole = new Uint8Array(frame.length + 20).fill(0xee);
-    whole.set(frame, 7);
-    expect(read(whole.subarray(7, 7 + frame.length))).toEqual(plain(SENT));
+    const largerBuffer = new Uint8Array(frame.length + 20).fill(0xee);
+    largerBuffer.set(frame, 7);
+    expect(read(largerBuffer.subarray(7, 7 + frame.length))).toEqual(toPlainObjects(SENT));
     expect(
       ENVELOPES.decodeIfValid(
         Buffer.from(ENVELOPES.encode(MESSAGES.map((message) => ({ kind: 'raft', message })))),
@@ -511,9 +519,9 @@ describe('ENVELOPES.decodeIfValid()', () => {
       const reply: Reply = { kind: 'status', status: { ...STATUS, raft: { ...STATUS.raft, role } } };
       return FROM_NODE.encode([{ kind: 'reply', id: 1, reply }]);
     });
-    const place = follower?.findIndex((byte, i) => byte !== leader?.[i]) ?? 0;
+    const roleOffset = follower?.findIndex((byte, i) => byte !== leader?.[i]) ?? 0;
     const isAccepted = [0, 1, 2, 3, 4, 5].map((role) => {
-      follower?.fill(role, place, place + 1);
+      follower?.fill(role, roleOffset, roleOffset + 1);
       return FROM_NODE.decodeIfValid(follower) !== undefined;
     });
     expect(isAccepted).toEqual([true, true, true, true, false, false]);
@@ -562,8 +570,9 @@ function createFuzzTarget<T>(
       const decoded = decode(bytes);
       if (decoded === undefined) return false;
       const once = encode(decoded);
-      const again = encode(decode(once) ?? []);
-      if (Buffer.compare(once, again) !== 0) expect.fail(`not stable: ${Buffer.from(bytes).toString('hex')}`);
+      const reencoded = encode(decode(once) ?? []);
+      if (Buffer.compare(once, reencoded) !== 0)
+        expect.fail(`not stable: ${Buffer.from(bytes).toString('hex')}`);
       const wrong = findTypeError(decoded);
       if (wrong !== undefined) expect.fail(`${wrong}: ${Buffer.from(bytes).toString('hex')}`);
       return true;

@@ -62,11 +62,11 @@ describe('LinkTable', () => {
   test('makes the same decisions for the same seed', () => {
     const links = new LinkTable();
     links.set(1, 2, { ...HEALTHY, loss: 0.5 });
-    const draw = (): readonly number[] => {
+    const sampleDelays = (): readonly number[] => {
       const random = new Random('same');
       return Array.from({ length: 50 }, () => links.sampleDelayMs(1, 2, random));
     };
-    expect(draw()).toEqual(draw());
+    expect(sampleDelays()).toEqual(sampleDelays());
   });
 
   test('shows changes at once in another table on the same buffer', () => {

@@ -129,9 +129,9 @@ function isDecodable(request: LeaderRequest): boolean {
 
 describe('validateRequest()', () => {
   test.each(CASES)('$name', ({ request, says }) => {
-    const refusal = validateRequest(request);
-    if (says === undefined) expect(refusal).toBeUndefined();
-    else expect(refusal).toMatchObject({ code: 'too_large', message: expect.stringContaining(says) });
+    const rejection = validateRequest(request);
+    if (says === undefined) expect(rejection).toBeUndefined();
+    else expect(rejection).toMatchObject({ code: 'too_large', message: expect.stringContaining(says) });
   });
 
   // Only validateRequest() checks the size of operations and queries, not the decoder of the frame.

@@ -8,8 +8,8 @@ test('listenOn() says why a port cannot be opened, whether the system or Node.js
   const server = createServer();
   const port = await listenOn(server, { host: HOST, port: 0 });
   const next = createServer();
-  const refusal = { name: 'ListenError', code: 'EADDRINUSE' };
-  await expect(listenOn(next, { host: HOST, port })).rejects.toMatchObject(refusal);
+  const expectedError = { name: 'ListenError', code: 'EADDRINUSE' };
+  await expect(listenOn(next, { host: HOST, port })).rejects.toMatchObject(expectedError);
   const beyond = listenOn(createServer(), { host: HOST, port: 65_536 });
   await expect(beyond).rejects.toThrow(`Cannot listen on ${HOST}:65536: the highest port is 65535`);
   // The second server can listen once the port is released.
@@ -20,11 +20,11 @@ test('listenOn() says why a port cannot be opened, whether the system or Node.js
 
 test('the port for other nodes stays open when a connection cannot be accepted', async () => {
   const listen = vi.spyOn(Server.prototype, 'listen');
-  const life = await TestNode.open(1, 0, undefined);
+  const node = await TestNode.open(1, 0, undefined);
   const [server] = listen.mock.contexts;
   listen.mockRestore();
   if (!(server instanceof Server)) throw new Error('A server was expected');
   for (let i = 0; i < 2; i++) server.emit('error', new Error('accept EMFILE'));
   expect(server.listening).toBe(true);
-  await life.transport.close();
+  await node.transport.close();
 });

@@ -13,8 +13,8 @@ import { type Envelope, LIMITS } from '../../src/net/protocol.ts';
 import { encodeEntries, makeEntry } from '../../src/raft/entry.ts';
 import { generateValue } from '../support/any-value.ts';
 
-const plain = new Packr({ useRecords: false });
-const pack = (value: unknown): Uint8Array => new Uint8Array(plain.pack(value));
+const plainPackr = new Packr({ useRecords: false });
+const pack = (value: unknown): Uint8Array => new Uint8Array(plainPackr.pack(value));
 const parseHex = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex.replaceAll(' ', ''), 'hex'));
 const ENTRIES = [8, 9].map((index) =>
   makeEntry({ index, term: 3, kind: 'command', payload: encodeUtf8('x') }),
@@ -58,7 +58,7 @@ describe('a frame', () => {
     expect(packFrame([ACK])).toEqual(parseHex('91 94 07 01 02 03'));
     const header = { from: 1, to: 2, term: 3, prev: { index: 7, term: 2 } };
     const message = { kind: 'append', ...header, entries: ENTRIES, commit: 6, round: 5 } as const;
-    expect(plain.unpack(packFrame([{ kind: 'raft', message }]))).toEqual([
+    expect(plainPackr.unpack(packFrame([{ kind: 'raft', message }]))).toEqual([
       [1, [3, 1, 2, 3, [7, 2], encodeEntries(ENTRIES), 6, 5]],
     ]);
   });
@@ -93,12 +93,12 @@ describe.each([...BY_KIND])('a hostile frame of the kind %s', (_, sent) => {
   });
 
   test('is accepted only if the binary codec accepts its message, and nothing in it is ignored', () => {
-    for (const tuple of mutate(plain.unpack(frame))) {
-      const hostile = pack(tuple);
-      const arrived = unpackFrame(hostile);
+    for (const tuple of mutate(plainPackr.unpack(frame))) {
+      const hostileFrame = pack(tuple);
+      const arrived = unpackFrame(hostileFrame);
       if (arrived === undefined) continue;
       const checked = ENVELOPES.decode(ENVELOPES.encode(arrived));
-      expect(toLatin1(packFrame(checked))).toBe(toLatin1(hostile));
+      expect(toLatin1(packFrame(checked))).toBe(toLatin1(hostileFrame));
     }
   });
 

@@ -19,7 +19,7 @@ import {
 import { LinkProxy } from '../live/proxy.ts';
 import { PREFACE, frame, settings } from '../support/http2-frames.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { HOST, TestNode, UNKNOWN_NODE_ID, at, openRig } from './test-node.ts';
+import { HOST, TestNode, UNKNOWN_NODE_ID, createLocalPeer, openRig } from './test-node.ts';
 
 const closers: (() => Promise<unknown>)[] = [];
 
@@ -109,8 +109,8 @@ async function callAs(port: number, id: number, run: number = 5, protocol: numbe
 describe('SocketTransport with untrusted connections', () => {
   const flipped = new Uint8Array(GOOD);
   flipped[flipped.length - 2] = (flipped.at(-2) ?? 0) ^ 1;
-  const unsummed = encodeBatch([createNumberedEnvelope(8)]).slice();
-  unsummed[7] = (unsummed[7] ?? 0) ^ 1;
+  const badChecksumMessage = encodeBatch([createNumberedEnvelope(8)]).slice();
+  badChecksumMessage[7] = (badChecksumMessage[7] ?? 0) ^ 1;
 
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
     ['another protocol', [encodeUtf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
@@ -126,7 +126,7 @@ describe('SocketTransport with untrusted connections', () => {
     ['id 0', [encodeHandshake(0), GOOD], []],
     ['an endless greeting', [encodeCall('9'.repeat(70_000)), GOOD], []],
     ['a flipped bit', [HANDSHAKE, GOOD, flipped, GOOD], [7]],
-    ['a wrong checksum', [HANDSHAKE, frame(Frame.data, 0, 1, unsummed), GOOD], []],
+    ['a wrong checksum', [HANDSHAKE, frame(Frame.data, 0, 1, badChecksumMessage), GOOD], []],
     ['a huge length', [HANDSHAKE, GOOD, encodeLengthPrefix(0xffff_ffff), GOOD], [7]],
     [
       'a length just over the limit',
@@ -217,8 +217,8 @@ describe('SocketTransport with untrusted connections', () => {
     const closed = once(second.call.socket, 'close');
     second.call.send([createNumberedEnvelope(7)]);
     await closed;
-    const refusal: Envelope = { kind: 'refusal', why: 'another is there', index: 0, run: 6 };
-    expect(second.heard).toEqual([expect.objectContaining({ id: 1 }), [refusal]]);
+    const rejection: Envelope = { kind: 'refusal', why: 'another is there', index: 0, run: 6 };
+    expect(second.heard).toEqual([expect.objectContaining({ id: 1 }), [rejection]]);
     expect(node.received).toEqual([]);
     expect(node.connected).toEqual([2]);
     expect(first.call.socket.destroyed).toBe(false);
@@ -332,11 +332,11 @@ describe('SocketTransport', () => {
     const second = await TestNode.open(2, ports[1], undefined);
     const third = await TestNode.open(3, ports[2], undefined);
     for (const { transport } of [first, second, third]) closers.push(() => transport.close());
-    first.transport.setPeers([at(2, ports[1]), { id: 9, address: undefined }]);
+    first.transport.setPeers([createLocalPeer(2, ports[1]), { id: 9, address: undefined }]);
     await eventually(() => expect(second.connected).toEqual([1]));
     first.transport.send(2, [createNumberedEnvelope(1)]);
     // The last messages on a closing connection still arrive.
-    first.transport.setPeers([at(3, ports[2])]);
+    first.transport.setPeers([createLocalPeer(3, ports[2])]);
     await eventually(() =>
       expect(second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]),
     );
@@ -356,7 +356,7 @@ describe('SocketTransport', () => {
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     const second = await TestNode.open(2, ports[2], undefined);
     for (const { transport } of [first, second]) closers.push(() => transport.close());
-    first.transport.setPeers([at(2, ports[2])]);
+    first.transport.setPeers([createLocalPeer(2, ports[2])]);
     await eventually(() => expect(second.connected).toEqual([1]));
   });
 
@@ -365,7 +365,7 @@ describe('SocketTransport', () => {
     const first = await TestNode.open(1, ports[0], undefined);
     closers.push(() => first.transport.close());
     const elsewhere = await TestNode.open(2, ports[2], undefined);
-    first.transport.setPeers([{ ...at(2, ports[1]), other: { host: HOST, port: ports[2] } }]);
+    first.transport.setPeers([{ ...createLocalPeer(2, ports[1]), other: { host: HOST, port: ports[2] } }]);
     await eventually(() => expect(elsewhere.connected).toEqual([1]));
     await elsewhere.transport.close();
     const there = await TestNode.open(2, ports[1], undefined);
@@ -390,12 +390,12 @@ describe('SocketTransport', () => {
 
   test('sends large messages on the peer’s connection when its own is permanently gone', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
-    const link = await LinkProxy.listen(ports[1], new Random('link'));
-    const first = await TestNode.open(1, ports[0], { id: 2, port: link.port }, { saysHello: true });
+    const linkProxy = await LinkProxy.listen(ports[1], new Random('link'));
+    const first = await TestNode.open(1, ports[0], { id: 2, port: linkProxy.port }, { saysHello: true });
     const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { saysHello: true });
     for (const { transport } of [first, second]) closers.push(() => transport.close());
     await eventually(() => expect([first.connected.length, second.connected.length]).toEqual([2, 2]));
-    await link.close();
+    await linkProxy.close();
     await eventually(() => expect(first.disconnected).toEqual([2]));
     await eventually(() => {
       first.transport.send(2, [createNumberedEnvelope(7, 1_048_576)]);
@@ -408,7 +408,7 @@ describe('SocketTransport', () => {
     const first = await TestNode.open(1, ports[0], undefined);
     const third = await TestNode.open(3, ports[2], { id: 1, port: ports[0] });
     for (const { transport } of [first, third]) closers.push(() => transport.close());
-    first.transport.setPeers([at(2, ports[1]), at(3, ports[2])]);
+    first.transport.setPeers([createLocalPeer(2, ports[1]), createLocalPeer(3, ports[2])]);
     // This caller does not respond to pings.
     const second = await call(ports[0]);
     second.write(HANDSHAKE);
@@ -430,7 +430,7 @@ describe('SocketTransport', () => {
       () => third.transport.close(),
       async () => silent.close(),
     );
-    first.transport.setPeers([at(2, ports[1]), at(3, ports[2])]);
+    first.transport.setPeers([createLocalPeer(2, ports[1]), createLocalPeer(3, ports[2])]);
     await eventually(() => expect(accepted.length).toBeGreaterThan(2));
     expect(first.transport.reach).toMatchObject([{ why: 'no answer' }, { why: '' }]);
     expect(first.disconnected).not.toContain(3);

@@ -14,7 +14,7 @@ import { findFreePorts } from '../support/ports.ts';
 export const HOST = '127.0.0.1';
 
 /** Creates the address of a peer on this machine. */
-export function at(id: number, port: number): SocketPeer {
+export function createLocalPeer(id: number, port: number): SocketPeer {
   return { id, address: { host: HOST, port } };
 }
 
@@ -68,7 +68,7 @@ export class TestNode {
       self,
       host: HOST,
       port,
-      peers: peer === undefined ? [] : [at(peer.id, peer.port)],
+      peers: peer === undefined ? [] : [createLocalPeer(peer.id, peer.port)],
       handshakeMs,
       pingMs,
       secret,
@@ -101,38 +101,38 @@ export async function openRig(secret?: Uint8Array): Promise<TransportRig> {
     const peer = id === 1 ? 2 : 1;
     return TestNode.open(id, ports[id], { id: peer, port: ports[peer] }, { secret, saysHello: true });
   };
-  const lives = { 1: await open(1), 2: await open(2) };
+  const nodes = { 1: await open(1), 2: await open(2) };
   /** Waits until a probe gets through in each direction, and then removes the probes from the received messages. */
   const settle = async (): Promise<void> => {
     await eventually(() => {
-      lives[1].transport.send(2, [HELLO]);
-      lives[2].transport.send(1, [HELLO]);
-      expect([lives[1].received.some(isProbe), lives[2].received.some(isProbe)]).toEqual([true, true]);
+      nodes[1].transport.send(2, [HELLO]);
+      nodes[2].transport.send(1, [HELLO]);
+      expect([nodes[1].received.some(isProbe), nodes[2].received.some(isProbe)]).toEqual([true, true]);
     });
     // The final probes arrive after all earlier ones.
     for (const [from, to] of [
       [1, 2],
       [2, 1],
     ] as const)
-      lives[from].transport.send(to, [createNumberedEnvelope(0)]);
+      nodes[from].transport.send(to, [createNumberedEnvelope(0)]);
     await eventually(() => {
-      for (const life of [lives[1], lives[2]])
-        expect(life.received.some(({ envelope }) => readEnvelopeNumber(envelope) === 0)).toBe(true);
+      for (const node of [nodes[1], nodes[2]])
+        expect(node.received.some(({ envelope }) => readEnvelopeNumber(envelope) === 0)).toBe(true);
     });
-    for (const life of [lives[1], lives[2]]) life.received.length = 0;
+    for (const node of [nodes[1], nodes[2]]) node.received.length = 0;
   };
   await settle();
   return {
-    transport: (id) => lives[id].transport,
-    received: (id) => lives[id].received.filter((each) => !isProbe(each)),
+    transport: (id) => nodes[id].transport,
+    received: (id) => nodes[id].received.filter((each) => !isProbe(each)),
     restart: async (id) => {
-      await lives[id].transport.close();
-      lives[id] = await open(id);
+      await nodes[id].transport.close();
+      nodes[id] = await open(id);
       await settle();
     },
-    stop: (id) => lives[id].transport.close(),
+    stop: (id) => nodes[id].transport.close(),
     close: async () => {
-      await Promise.all([lives[1].transport.close(), lives[2].transport.close()]);
+      await Promise.all([nodes[1].transport.close(), nodes[2].transport.close()]);
     },
   };
 }

@@ -32,8 +32,8 @@ function createReader(file: Uint8Array): BoltReader {
   return new BoltReader({ size: () => file.length, read }, 'x.db');
 }
 
-function formatKeyValues(rows: Iterable<BoltKeyValue>): readonly string[] {
-  return Array.from(rows, ({ key, value }) => `${toLatin1(key)}=${toLatin1(value)}`);
+function formatKeyValues(writtenKeyValues: Iterable<BoltKeyValue>): readonly string[] {
+  return Array.from(writtenKeyValues, ({ key, value }) => `${toLatin1(key)}=${toLatin1(value)}`);
 }
 
 function generateKeyValues(
@@ -94,11 +94,11 @@ describe('encodeBoltFile()', () => {
     ['values of many pages', 200, 30, 50_000],
   ])('%s', (_, count, keyBytesMax, valueBytesMax) => {
     const random = new Random(`${count}`);
-    const rows = generateKeyValues(random, count, keyBytesMax, valueBytesMax);
+    const writtenKeyValues = generateKeyValues(random, count, keyBytesMax, valueBytesMax);
     const buckets = [
       { name: 'empty', keyValues: () => [] },
-      { name: 'key', keyValues: () => rows },
-      { name: 'last', keyValues: () => rows.slice(-1) },
+      { name: 'key', keyValues: () => writtenKeyValues },
+      { name: 'last', keyValues: () => writtenKeyValues.slice(-1) },
     ];
     const file = encodeFile(buckets);
     const reader = createReader(file);
@@ -113,8 +113,8 @@ describe('encodeBoltFile()', () => {
 
 test('BoltReader never reads past the end of a damaged file', () => {
   const random = new Random('damage');
-  const rows = generateKeyValues(random, 400, 300, 20);
-  const file = encodeFile([{ name: 'key', keyValues: () => rows }]);
+  const writtenKeyValues = generateKeyValues(random, 400, 300, 20);
+  const file = encodeFile([{ name: 'key', keyValues: () => writtenKeyValues }]);
   let refusals = 0;
   for (let i = 0; i < 100; i++) {
     const damaged = Buffer.from(file);

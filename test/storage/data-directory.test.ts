@@ -54,8 +54,8 @@ describe('DataDirectory', () => {
   test.each(['memory', 'lsm'] as const)('open() remembers the engine %s, and rejects the other', (engine) => {
     const fs = new CrashFileSystem();
     open(fs, { engine });
-    const again = open(crashWorstCase(fs));
-    expect(again.engine).toBe(engine);
+    const reopened = open(crashWorstCase(fs));
+    expect(reopened.engine).toBe(engine);
     const other = engine === 'lsm' ? 'memory' : 'lsm';
     expect(() => open(crashWorstCase(fs), { engine: other })).toThrow(
       `Cannot open data directory "${PATH}": its data were written by the engine "${engine}", not "${other}"; omit the engine option, or choose another directory`,
@@ -73,8 +73,8 @@ describe('DataDirectory', () => {
   test('open() keeps the incarnation when it reopens a directory', () => {
     const fs = new CrashFileSystem();
     open(fs);
-    const again = open(fs, { newIncarnation: () => expect.fail('asked for another incarnation') });
-    expect(again).toMatchObject({ cluster: 'demo', incarnation: 'first', fresh: false });
+    const reopened = open(fs, { newIncarnation: () => expect.fail('asked for another incarnation') });
+    expect(reopened).toMatchObject({ cluster: 'demo', incarnation: 'first', fresh: false });
   });
 
   test('open() works on the real file system', () => {
@@ -187,17 +187,17 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     open(fs);
     const path = `${PATH}/node.json`;
-    const whole = fs.peek(path);
-    expect(whole.length).toBeGreaterThan(80);
-    for (let bit = 0; bit < 8 * whole.length; bit += getStride()) {
-      const bytes = whole.slice();
+    const intactBytes = fs.peek(path);
+    expect(intactBytes.length).toBeGreaterThan(80);
+    for (let bit = 0; bit < 8 * intactBytes.length; bit += getStride()) {
+      const bytes = intactBytes.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       fs.poke(path, bytes);
       expect(() => open(fs), `bit ${bit}`).toThrow(CorruptionError);
       expect(() => open(fs), `bit ${bit}`).toThrow(/^Cannot read "[^"]*": /);
       expect(fs.peek(path)).toEqual(bytes);
     }
-    fs.poke(path, whole);
+    fs.poke(path, intactBytes);
     expect(open(fs).incarnation).toBe('first');
   });
 

@@ -112,7 +112,7 @@ function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: Fi
 }
 
 /** Makes many writes, cuts the power, and returns what is left. */
-function imageAfterCut(seed: string): string {
+function captureImageAfterCut(seed: string): string {
   const { fs, file } = createDiskWithFile();
   for (let i = 0; i < 20; i++) file.write(new Uint8Array(700).fill(i + 65), i * 700);
   return Buffer.from(fs.crash(new Random(seed)).peek('f')).toString();
@@ -179,8 +179,8 @@ describe('CrashFileSystem', () => {
   });
 
   test('equal seeds give equal disks', () => {
-    expect(imageAfterCut('same')).toBe(imageAfterCut('same'));
-    expect(imageAfterCut('same')).not.toBe(imageAfterCut('other'));
+    expect(captureImageAfterCut('same')).toBe(captureImageAfterCut('same'));
+    expect(captureImageAfterCut('same')).not.toBe(captureImageAfterCut('other'));
   });
 
   test('a power cut at a call leaves its change pending and kills the disk', () => {

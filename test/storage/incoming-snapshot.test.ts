@@ -31,8 +31,8 @@ function open(fs: CrashFileSystem, bytes: Uint8Array): IncomingSnapshot {
 
 function verifyAll(incoming: IncomingSnapshot): string {
   for (;;) {
-    const verdict = incoming.verify();
-    if (verdict.kind !== 'more') return verdict.kind;
+    const result = incoming.verify();
+    if (result.kind !== 'more') return result.kind;
   }
 }
 

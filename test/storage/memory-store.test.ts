@@ -26,7 +26,7 @@ function createDisk(index: number, lines: readonly string[], header: object = {}
   return fs;
 }
 
-function line(key: string, revision: number): string {
+function formatLine(key: string, revision: number): string {
   return JSON.stringify({ key, value: '', revision, sub: 0, created: 1, version: 1 });
 }
 
@@ -72,15 +72,15 @@ describe('MemoryStore', () => {
 
   test('rejects versions that are out of order or duplicated, and a header that does not match the lines', () => {
     for (const lines of [
-      [line('b', 1), line('a', 2)],
-      [line('a', 1), line('a', 2)],
-      [line('a', 2), line('a', 2)],
+      [formatLine('b', 1), formatLine('a', 2)],
+      [formatLine('a', 1), formatLine('a', 2)],
+      [formatLine('a', 2), formatLine('a', 2)],
     ])
       expect(() => open(createDisk(4, lines))).toThrow(
         /^Cannot restore checkpoint: line 2: it is out of order$/,
       );
     for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: 1 }, { format: undefined }])
-      expect(() => open(createDisk(4, [line('a', 1)], header))).toThrow(/how many lines are state$/);
+      expect(() => open(createDisk(4, [formatLine('a', 1)], header))).toThrow(/how many lines are state$/);
   });
 
   test('completes a checkpoint even if many steps find no version to write', () => {

@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
-import { put, texts } from './wal/support.ts';
+import { put, decodeTexts } from './wal/support.ts';
 import { requireKernel } from '../support/requirements.ts';
 
 /** This script calls EXT4_IOC_SHUTDOWN without flushing the journal. */
@@ -68,7 +68,7 @@ describe('Wal on a real disk', needsDisk, () => {
     let lost = 0;
     for (let cut = 0; cut < 5; cut++) {
       const { wal, records } = open('cut');
-      const found = texts(records);
+      const found = decodeTexts(records);
       expect(found.length).toBeGreaterThanOrEqual(durable);
       expect(found).toEqual(expected.slice(0, found.length));
       lost += expected.length - found.length;
@@ -112,6 +112,6 @@ describe('Wal on a real disk', needsDisk, () => {
     wal.close();
     const { wal: again, records } = open('full');
     again.close();
-    expect(texts(records)).toEqual(written);
+    expect(decodeTexts(records)).toEqual(written);
   });
 });

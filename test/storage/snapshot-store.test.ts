@@ -104,9 +104,9 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, ['old']);
     const lines = Array.from({ length: 30_000 }, (_, i) => `{"k":"${i}"}`);
-    const given = new CheckpointSteps(store.save({ index: 2, term: 1 }, lines));
-    expect([given.advance(), given.advance()]).toEqual([false, false]);
-    given.abort();
+    const abortedWriter = new CheckpointSteps(store.save({ index: 2, term: 1 }, lines));
+    expect([abortedWriter.advance(), abortedWriter.advance()]).toEqual([false, false]);
+    abortedWriter.abort();
     expect(store.indexes()).toEqual([1]);
     expect(fs.openFiles).toBe(0);
     const writer = new CheckpointSteps(store.save({ index: 3, term: 1 }, lines));
@@ -196,20 +196,20 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
     save(store, { index: 9, term: 2 }, ['{"k":"a"}', '{"k":"b"}']);
-    const whole = fs.peek(getSnapshotPath(9));
-    for (let bit = 0; bit < whole.length * 8; bit++) {
-      const damaged = whole.slice();
+    const intactBytes = fs.peek(getSnapshotPath(9));
+    for (let bit = 0; bit < intactBytes.length * 8; bit++) {
+      const damaged = intactBytes.slice();
       damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       fs.poke(getSnapshotPath(9), damaged);
       expect(() => readNewest(store), `bit ${bit}`).toThrow(CorruptionError);
     }
-    for (let length = 0; length < whole.length; length++) {
-      fs.poke(getSnapshotPath(9), whole.slice(0, length));
+    for (let length = 0; length < intactBytes.length; length++) {
+      fs.poke(getSnapshotPath(9), intactBytes.slice(0, length));
       expect(() => readNewest(store), `length ${length}`).toThrow(
         /^Cannot open snapshot "snapshots\/snapshot-0+9.jsonl": /,
       );
     }
-    fs.poke(getSnapshotPath(9), Buffer.concat([whole, encodeUtf8('\n')]));
+    fs.poke(getSnapshotPath(9), Buffer.concat([intactBytes, encodeUtf8('\n')]));
     expect(() => readNewest(store)).toThrow(CorruptionError);
   });
 

@@ -52,8 +52,8 @@ describe('formatVersion() and parseVersion()', () => {
   test('accept only the canonical form', () => {
     const line = '{"key":"a","value":"x","revision":5,"sub":2,"created":3,"version":2,"lease":"7"}';
     expect(formatVersion({ ...VERSION, lease: 7n })).toBe(line);
-    const gone = '{"key":"a","deleted":true,"revision":5,"sub":2}';
-    expect(formatVersion(TOMBSTONE)).toBe(gone);
+    const tombstoneLine = '{"key":"a","deleted":true,"revision":5,"sub":2}';
+    expect(formatVersion(TOMBSTONE)).toBe(tombstoneLine);
     const wrong = [
       '',
       'null',
@@ -86,14 +86,14 @@ describe('formatVersion() and parseVersion()', () => {
       line.replace('"sub":2,', ''),
       line.replace('"sub":2,', '"sub":2,"sub":2,'),
       line.replace('}', ',"more":1}'),
-      gone.replace('true', 'false'),
-      gone.replace('"deleted":true,', ''),
-      gone.replace('}', ',"lease":"7"}'),
-      gone.replace('}', ',"created":0}'),
+      tombstoneLine.replace('true', 'false'),
+      tombstoneLine.replace('"deleted":true,', ''),
+      tombstoneLine.replace('}', ',"lease":"7"}'),
+      tombstoneLine.replace('}', ',"created":0}'),
     ];
     const withoutLease = wrong
       .map((text) => text.replace(',"lease":"7"', ''))
-      .filter((text) => text !== gone);
+      .filter((text) => text !== tombstoneLine);
     for (const text of [...wrong, ...withoutLease])
       expect(() => parseVersion(text, 8), text).toThrow(CorruptionError);
     expect(() => parseVersion('{}', 8)).toThrow(/^Cannot restore checkpoint: line 8: it is not a version$/);

@@ -5,7 +5,7 @@ import { readFileSize } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { BlockCache } from '../../storage/lsm/block-cache.ts';
 import { isTreeFile, formatManifestName, getStatePath } from '../../storage/lsm/file-names.ts';
-import { type LevelTable, allTables, sumTableBytes, computeKeyRange } from '../../storage/lsm/levels.ts';
+import { type LevelTable, iterateTables, sumTableBytes, computeKeyRange } from '../../storage/lsm/levels.ts';
 import { CURRENT, findManifest } from '../../storage/lsm/manifest.ts';
 import { readStateFile } from '../../storage/lsm/state-file.ts';
 import { type TableMeta, getTablePath } from '../../storage/lsm/table-format.ts';
@@ -41,7 +41,7 @@ export function* inspectTree(
   const found = findings.attempt('lsm', () => findManifest({ fs: overlay, directory: root }));
   if (found === undefined) return undefined;
   const { state } = found;
-  for (const { meta } of allTables(state.levels)) {
+  for (const { meta } of iterateTables(state.levels)) {
     yield* inspectTableFile(fs, root, meta, options);
   }
   const { checkpoint, config } = yield* inspectCheckpoint(fs, root, state, options);
@@ -140,7 +140,7 @@ function listLeftovers(
 ): readonly string[] {
   const { state, manifest, findings } = tree;
   const live = new Set([CURRENT, manifest]);
-  for (const { meta } of allTables(state.levels)) live.add(getTablePath('', meta.number).slice(1));
+  for (const { meta } of iterateTables(state.levels)) live.add(getTablePath('', meta.number).slice(1));
   if (state.checkpoint !== undefined) live.add(getStatePath('', state.checkpoint.number).slice(1));
   const leftovers: string[] = [];
   findings.attempt('lsm', () => {

@@ -15,7 +15,7 @@ import {
   Http2Code,
   Http2Error,
   Setting,
-  areValid,
+  areFieldsValid,
   unwrapPayload,
   checkProtocol,
 } from './frames.ts';
@@ -26,9 +26,9 @@ import { FRAME_BYTES, FrameWriter, WINDOW_BYTES } from './writer.ts';
 export type { Http2Stream, StreamListener } from './stream.ts';
 
 const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'latin1');
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 /** The highest stream identifier, and the largest flow-control window. The bit above it is reserved. */
-const NUMBER_MAX = 0x7fff_ffff;
+const UINT31_MAX = 0x7fff_ffff;
 /** The connection's flow-control window for receiving, and the limit of frames that wait in the socket for the peer to read. */
 const UNREAD_BYTES_MAX = 16_777_216;
 const STREAMS_MAX = 10_000;
@@ -40,7 +40,7 @@ const LINGER_MS = 1_000;
  */
 const FLOOD_BUDGET_MAX = 10_000;
 /** The cost of a frame, by type. SETTINGS costs more, since it affects all streams. */
-const COSTS: readonly number[] = [0, 0, 1, 1, 100, 1, 1, 1, 1, 100];
+const FRAME_COSTS: readonly number[] = [0, 0, 1, 1, 100, 1, 1, 1, 1, 100];
 /** The extra cost of a stream that is reset before its response, which wastes the server's work (Rapid Reset, CVE-2023-44487). */
 const RAPID_RESET_COST = 4;
 
@@ -60,10 +60,10 @@ export class Http2Connection {
   #lastId = -1;
   /** No new streams are accepted in the states `finishing` and `over`, and nothing is read in the state `over`. */
   #state: 'preface' | 'settings' | 'open' | 'finishing' | 'over';
-  readonly #fields = new FieldReader();
+  readonly #fieldReader = new FieldReader();
   /** A field block that awaits CONTINUATION frames. */
   #block: { readonly id: number; readonly flags: number; readonly bytes: Buffer } | undefined;
-  #unread: Buffer = NOTHING;
+  #unparsedBytes: Buffer = EMPTY_BUFFER;
   /** The number of frames received, not counting those of an incomplete field block. */
   #frameCount = 0;
   /** The peer's SETTINGS_INITIAL_WINDOW_SIZE and SETTINGS_MAX_CONCURRENT_STREAMS. */
@@ -111,15 +111,17 @@ export class Http2Connection {
    * stays the same, the peer has stalled.
    */
   get unfinished(): number | undefined {
-    const isBegun = this.#unread.length > 0 || this.#block !== undefined;
-    return isBegun || this.#state === 'preface' || this.#state === 'settings' ? this.#frameCount : undefined;
+    const hasPartialFrame = this.#unparsedBytes.length > 0 || this.#block !== undefined;
+    return hasPartialFrame || this.#state === 'preface' || this.#state === 'settings'
+      ? this.#frameCount
+      : undefined;
   }
 
   /** Begins a request with headers from `encodeFields`. The stream is already closed if the connection accepts no more. */
   request(head: Uint8Array, listener: StreamListener): Http2Stream {
     const stream = new Http2Stream(this.#host, this.#lastId + 2, this.#windowBytes, false);
     stream.listen(listener);
-    const isFull = this.#streams.size >= this.#streamsMax || stream.id > NUMBER_MAX;
+    const isFull = this.#streams.size >= this.#streamsMax || stream.id > UINT31_MAX;
     if (isFull || this.#state === 'finishing' || this.#state === 'over') stream.close();
     else this.#streams.set(stream.id >>> 1, stream);
     if (!stream.isClosed) this.#lastId = stream.id;
@@ -148,10 +150,10 @@ export class Http2Connection {
         Http2Code.calmDown,
         'Peer does not read the frames sent to it',
       );
-      const bytes = this.#unread.length === 0 ? chunk : Buffer.concat([this.#unread, chunk]);
+      const bytes = this.#unparsedBytes.length === 0 ? chunk : Buffer.concat([this.#unparsedBytes, chunk]);
       const offset = this.#readFrames(bytes);
       // An empty view would take time to create, and would keep the whole buffer alive.
-      this.#unread = offset === bytes.length ? NOTHING : bytes.subarray(offset);
+      this.#unparsedBytes = offset === bytes.length ? EMPTY_BUFFER : bytes.subarray(offset);
     } catch (error) {
       if (!(error instanceof Http2Error)) throw error;
       this.#sendGoAway(error.code, error.message);
@@ -180,7 +182,7 @@ export class Http2Connection {
       const end = start + bytes.readUIntBE(offset, 3);
       checkProtocol(end - start <= FRAME_BYTES, Http2Code.frameSize, 'Frame exceeds SETTINGS_MAX_FRAME_SIZE');
       if (end > bytes.length) break;
-      const id = bytes.readUInt32BE(offset + 5) & NUMBER_MAX;
+      const id = bytes.readUInt32BE(offset + 5) & UINT31_MAX;
       this.#handleFrame(bytes[offset + 3] ?? 0, bytes[offset + 4] ?? 0, id, bytes.subarray(start, end));
       if (this.#block === undefined) this.#frameCount += 1;
       offset = end;
@@ -190,15 +192,15 @@ export class Http2Connection {
 
   #handleFrame(type: number, flags: number, id: number, payload: Buffer): void {
     const isExpected = this.#state !== 'settings' || type === Frame.settings;
-    const isInPlace = type === Frame.continuation ? id === this.#block?.id : this.#block === undefined;
+    const isInSequence = type === Frame.continuation ? id === this.#block?.id : this.#block === undefined;
     checkProtocol(
-      isExpected && isInPlace,
+      isExpected && isInSequence,
       Http2Code.protocol,
       'Frame before SETTINGS, or broken CONTINUATION sequence',
     );
     checkProtocol(type !== Frame.pushPromise, Http2Code.protocol, 'PUSH_PROMISE is not supported');
     const content = unwrapPayload(type, flags, id, payload);
-    this.#spend(COSTS[type] ?? 1);
+    this.#spendFloodBudget(FRAME_COSTS[type] ?? 1);
     const isAck = (flags & Flag.ack) !== 0;
     // PRIORITY frames and frames of unknown types are ignored.
     if (type === Frame.data) this.#handleData(id, flags, content, payload.length);
@@ -207,7 +209,7 @@ export class Http2Connection {
     else if (type === Frame.settings) this.#handleSettings(isAck, payload);
     else if (type === Frame.ping && !isAck) this.#writer.writeFrame(type, Flag.ack, 0, payload);
     else if (type === Frame.goAway) this.#handleGoAway(payload);
-    else if (type === Frame.windowUpdate) this.#handleWindowUpdate(id, payload.readUInt32BE() & NUMBER_MAX);
+    else if (type === Frame.windowUpdate) this.#handleWindowUpdate(id, payload.readUInt32BE() & UINT31_MAX);
   }
 
   /** @param windowBytes the amount by which the flow-control windows shrink, which includes padding */
@@ -218,34 +220,34 @@ export class Http2Connection {
       this.#receivedBytes = 0;
     }
     const isLast = (flags & Flag.endStream) !== 0;
-    if (content.length === 0 && !isLast) this.#spend(1);
+    if (content.length === 0 && !isLast) this.#spendFloodBudget(1);
     this.#getStream(id)?.receive(content, windowBytes, isLast);
   }
 
   /** Collects the fragments of a field block, and handles the block when it is complete. */
   #handleHeaders(id: number, flags: number, content: Buffer): void {
-    const begun = this.#block;
-    const bytes = begun === undefined ? content : Buffer.concat([begun.bytes, content]);
+    const partialBlock = this.#block;
+    const bytes = partialBlock === undefined ? content : Buffer.concat([partialBlock.bytes, content]);
     checkProtocol(bytes.length <= FIELDS_BYTES_MAX, Http2Code.calmDown, 'Field block is too large');
-    const first = begun?.flags ?? flags;
+    const first = partialBlock?.flags ?? flags;
     this.#block = (flags & Flag.endHeaders) === 0 ? { id, flags: first, bytes } : undefined;
     if (this.#block === undefined)
-      this.#handleFields(id, (first & Flag.endStream) !== 0, this.#fields.read(bytes));
+      this.#handleFields(id, (first & Flag.endStream) !== 0, this.#fieldReader.read(bytes));
   }
 
   /** Handles the header fields or trailers of a request or a response. */
   #handleFields(id: number, isLast: boolean, fields: readonly HeaderField[]): void {
     const { role, open } = this.#options;
     if (role === 'client' || id <= this.#lastId) {
-      const isValid = role === 'client' || (isLast && areValid(fields, false));
+      const isValid = role === 'client' || (isLast && areFieldsValid(fields, false));
       checkProtocol(isValid, Http2Code.protocol, 'Trailers are malformed or lack END_STREAM');
       return this.#getStream(id)?.receive(fields, 0, isLast);
     }
     checkProtocol(id % 2 === 1, Http2Code.protocol, 'Client-initiated stream has an even identifier');
     this.#lastId = id;
     const isFull = this.#state === 'finishing' || this.#streams.size >= STREAMS_MAX;
-    if (open === undefined || isFull || !areValid(fields, true)) {
-      this.#spend(1);
+    if (open === undefined || isFull || !areFieldsValid(fields, true)) {
+      this.#spendFloodBudget(1);
       return this.#writer.writeIntegers(
         Frame.resetStream,
         id,
@@ -259,13 +261,13 @@ export class Http2Connection {
   }
 
   #handleReset(stream: Http2Stream | undefined): void {
-    if (stream?.hasSentHeaders === false) this.#spend(RAPID_RESET_COST);
+    if (stream?.hasSentHeaders === false) this.#spendFloodBudget(RAPID_RESET_COST);
     stream?.close();
   }
 
   #handleSettings(isAck: boolean, payload: Buffer): void {
-    const isWhole = payload.length % 6 === 0 && (payload.length === 0 || !isAck);
-    checkProtocol(isWhole, Http2Code.frameSize, 'SETTINGS frame has an invalid length');
+    const hasValidLength = payload.length % 6 === 0 && (payload.length === 0 || !isAck);
+    checkProtocol(hasValidLength, Http2Code.frameSize, 'SETTINGS frame has an invalid length');
     if (this.#state === 'settings') this.#state = 'open';
     if (isAck) return;
     let windowBytes = this.#windowBytes;
@@ -279,7 +281,7 @@ export class Http2Connection {
       checkProtocol(isValid, Http2Code.protocol, 'Invalid SETTINGS_ENABLE_PUSH or SETTINGS_MAX_FRAME_SIZE');
     }
     checkProtocol(
-      windowBytes <= NUMBER_MAX,
+      windowBytes <= UINT31_MAX,
       Http2Code.flowControl,
       'SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1',
     );
@@ -299,7 +301,7 @@ export class Http2Connection {
     // A client's GOAWAY concerns only pushed streams.
     if (this.#options.role === 'server') return;
     this.#state = 'finishing';
-    this.#closeStreams(payload.readUInt32BE() & NUMBER_MAX);
+    this.#closeStreams(payload.readUInt32BE() & UINT31_MAX);
     this.#endIfDone();
   }
 
@@ -309,12 +311,15 @@ export class Http2Connection {
     return this.#streams.get(id >>> 1);
   }
 
-  #spend(cost: number): void {
+  #spendFloodBudget(cost: number): void {
     this.#floodBudget -= cost;
     if (this.#floodBudget >= 0) return;
-    const given = performance.now() + 4 * this.#writer.messageFrameCount;
-    this.#floodBudget = Math.min(FLOOD_BUDGET_MAX, this.#floodBudget + given - this.#floodBudgetGranted);
-    this.#floodBudgetGranted = given;
+    const grantedTotal = performance.now() + 4 * this.#writer.messageFrameCount;
+    this.#floodBudget = Math.min(
+      FLOOD_BUDGET_MAX,
+      this.#floodBudget + grantedTotal - this.#floodBudgetGranted,
+    );
+    this.#floodBudgetGranted = grantedTotal;
     checkProtocol(
       this.#floodBudget >= 0,
       Http2Code.calmDown,

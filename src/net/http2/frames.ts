@@ -55,8 +55,8 @@ export function unwrapPayload(type: number, flags: number, stream: number, paylo
   checkProtocol(isValid, Http2Code.frameSize, 'Invalid length for this frame type');
   const isConnectionFrame = type === Frame.settings || type === Frame.ping || type === Frame.goAway;
   const allowsAnyStream = type === Frame.windowUpdate || type > Frame.continuation;
-  const isInPlace = allowsAnyStream || isConnectionFrame === (stream === 0);
-  checkProtocol(isInPlace, Http2Code.protocol, 'Invalid stream identifier for this frame type');
+  const isStreamIdValid = allowsAnyStream || isConnectionFrame === (stream === 0);
+  checkProtocol(isStreamIdValid, Http2Code.protocol, 'Invalid stream identifier for this frame type');
   if (type > Frame.headers) return payload;
   const isPadded = (flags & Flag.padded) !== 0;
   const start = (isPadded ? 1 : 0) + (type === Frame.headers && (flags & Flag.priority) !== 0 ? 5 : 0);
@@ -66,9 +66,15 @@ export function unwrapPayload(type: number, flags: number, stream: number, paylo
 }
 
 /** The pseudo-header fields of a request. All but the last are required, and all come before the regular fields. */
-const PSEUDO: readonly string[] = [':method', ':scheme', ':path', ':authority'];
+const PSEUDO_HEADERS: readonly string[] = [':method', ':scheme', ':path', ':authority'];
 /** Connection-specific fields (§8.2.2). */
-const FORBIDDEN = new Set(['connection', 'keep-alive', 'proxy-connection', 'transfer-encoding', 'upgrade']);
+const FORBIDDEN_HEADERS = new Set([
+  'connection',
+  'keep-alive',
+  'proxy-connection',
+  'transfer-encoding',
+  'upgrade',
+]);
 
 /** Name and value are Latin-1 strings, with one character per byte. */
 export interface HeaderField {
@@ -80,15 +86,16 @@ export interface HeaderField {
  * Returns whether the fields of a request or of trailers are valid. `:authority` is not checked, because etcd's clients send a
  * URL or a list in it.
  */
-export function areValid(fields: readonly HeaderField[], isRequest: boolean): boolean {
+export function areFieldsValid(fields: readonly HeaderField[], isRequest: boolean): boolean {
   /** Each pseudo-header field has its own bit, and the highest bit stands for all regular fields. */
-  let seen = isRequest ? 0 : 1 << 31;
+  let seenBits = isRequest ? 0 : 1 << 31;
   for (const { name, value } of fields) {
     const isPseudo = name.startsWith(':');
-    const bit = 1 << (isPseudo ? PSEUDO.indexOf(name) : 31);
-    if (isPseudo ? bit < 0 || seen < 0 || (seen & bit) !== 0 : FORBIDDEN.has(name)) return false;
+    const bit = 1 << (isPseudo ? PSEUDO_HEADERS.indexOf(name) : 31);
+    if (isPseudo ? bit < 0 || seenBits < 0 || (seenBits & bit) !== 0 : FORBIDDEN_HEADERS.has(name))
+      return false;
     if ((name === ':path' && value === '') || (name === 'te' && value !== 'trailers')) return false;
-    seen |= bit;
+    seenBits |= bit;
   }
-  return !isRequest || (seen & 7) === 7;
+  return !isRequest || (seenBits & 7) === 7;
 }

@@ -13,7 +13,7 @@ export const FIELDS_BYTES_MAX = 65_536;
 export const TABLE_BYTES_MAX = 4096;
 
 /** The static table (appendix A). Each entry is written as `name` or `name=value`. */
-const STATIC: readonly HeaderField[] = [
+const STATIC_TABLE: readonly HeaderField[] = [
   ':authority|:method=GET|:method=POST|:path=/|:path=/index.html|:scheme=http|:scheme=https|:status=200|:status=204|:status=206',
   ':status=304|:status=400|:status=404|:status=500|accept-charset|accept-encoding=gzip, deflate|accept-language|accept-ranges',
   'accept|access-control-allow-origin|age|allow|authorization|cache-control|content-disposition|content-encoding',
@@ -25,11 +25,11 @@ const STATIC: readonly HeaderField[] = [
   .flatMap((line) => line.split('|'))
   .map((field) => ({ name: field.replace(/=.*/, ''), value: field.replace(/^[^=]*=?/, '') }));
 
-const MALFORMED = Http2Code.compression;
+const COMPRESSION_ERROR = Http2Code.compression;
 /* RFC 9113, §8.2.1 defines the characters that names and values may contain. */
-const NAME = /^:?[!#$%&'*+.^_`|~0-9a-z-]+$/;
+const NAME_PATTERN = /^:?[!#$%&'*+.^_`|~0-9a-z-]+$/;
 // oxlint-disable-next-line no-control-regex -- just these are forbidden
-const VALUE = /^[^\0\r\n]*$/;
+const VALUE_PATTERN = /^[^\0\r\n]*$/;
 
 /** The cache of decoded blocks limits both the number of blocks and the size of each. */
 const CACHED_BLOCKS_MAX = 8;
@@ -49,7 +49,7 @@ export class FieldReader {
 
   /** Decodes a whole block. After an {@link Http2Error} the tables of both ends differ, and the connection must be closed. */
   read(block: Uint8Array): readonly HeaderField[] {
-    for (const each of this.#cache) if (equalBytes(each.block, block)) return each.fields;
+    for (const cached of this.#cache) if (equalBytes(cached.block, block)) return cached.fields;
     const fields = this.#read(block);
     const { length } = this.#cache;
     if (this.#isCacheable && block.length <= CACHED_BLOCK_BYTES_MAX)
@@ -67,12 +67,16 @@ export class FieldReader {
       // The first bits tell the representation of the field (§6).
       const first = block[this.#offset] ?? 0;
       if (first >= 0x20 && first < 0x40) {
-        checkProtocol(fields.length === 0, MALFORMED, 'Dynamic table size update after a header field');
+        checkProtocol(
+          fields.length === 0,
+          COMPRESSION_ERROR,
+          'Dynamic table size update after a header field',
+        );
         this.#isCacheable = false;
         this.#tableBytesMax = this.#readInteger(5);
         checkProtocol(
           this.#tableBytesMax <= TABLE_BYTES_MAX,
-          MALFORMED,
+          COMPRESSION_ERROR,
           'Dynamic table size update exceeds SETTINGS_HEADER_TABLE_SIZE',
         );
         this.#evict();
@@ -91,21 +95,26 @@ export class FieldReader {
   }
 
   #getField(index: number): HeaderField {
-    const dynamicIndex = index - STATIC.length;
+    const dynamicIndex = index - STATIC_TABLE.length;
     if (dynamicIndex > 0) this.#isCacheable = false;
-    const field = dynamicIndex <= 0 ? STATIC[index - 1] : this.#table[this.#table.length - dynamicIndex];
-    checkProtocol(field !== undefined, MALFORMED, 'Index is in neither the static nor the dynamic table');
+    const field =
+      dynamicIndex <= 0 ? STATIC_TABLE[index - 1] : this.#table[this.#table.length - dynamicIndex];
+    checkProtocol(
+      field !== undefined,
+      COMPRESSION_ERROR,
+      'Index is in neither the static nor the dynamic table',
+    );
     return field;
   }
 
   /** Reads a literal field, whose name may be indexed. Its characters are validated here, not at each later reference. */
-  #readLiteral(isForTable: boolean): HeaderField {
-    const index = this.#readInteger(isForTable ? 6 : 4);
+  #readLiteral(shouldIndex: boolean): HeaderField {
+    const index = this.#readInteger(shouldIndex ? 6 : 4);
     const name = index === 0 ? this.#readString() : this.#getField(index).name;
     const field = { name, value: this.#readString() };
-    const isAllowed = (index > 0 || NAME.test(name)) && VALUE.test(field.value);
+    const isAllowed = (index > 0 || NAME_PATTERN.test(name)) && VALUE_PATTERN.test(field.value);
     checkProtocol(isAllowed, Http2Code.protocol, 'A header field has forbidden characters');
-    if (isForTable) {
+    if (shouldIndex) {
       this.#isCacheable = false;
       this.#table.push(field);
       this.#tableBytes += getFieldSize(field);
@@ -126,7 +135,11 @@ export class FieldReader {
     if (value < mask) return value;
     for (let shift = 0; ; shift += 7) {
       const byte = this.#block[this.#offset++];
-      checkProtocol(byte !== undefined && shift <= 21, MALFORMED, 'HPACK integer is truncated or too large');
+      checkProtocol(
+        byte !== undefined && shift <= 21,
+        COMPRESSION_ERROR,
+        'HPACK integer is truncated or too large',
+      );
       value += (byte & 0x7f) << shift;
       if (byte < 0x80) return value;
     }
@@ -137,10 +150,10 @@ export class FieldReader {
     const length = this.#readInteger(7);
     const start = this.#offset;
     this.#offset += length;
-    checkProtocol(this.#offset <= this.#block.length, MALFORMED, 'A header field is truncated');
+    checkProtocol(this.#offset <= this.#block.length, COMPRESSION_ERROR, 'A header field is truncated');
     if (!isHuffman) return readLatin1(this.#block, start, this.#offset);
     const text = decodeHuffman(this.#block, start, this.#offset);
-    checkProtocol(text !== undefined, MALFORMED, 'A header field has an invalid Huffman code');
+    checkProtocol(text !== undefined, COMPRESSION_ERROR, 'A header field has an invalid Huffman code');
     return text;
   }
 }
@@ -154,7 +167,7 @@ function getFieldSize({ name, value }: HeaderField): number {
 export function encodeFields(fields: readonly HeaderField[]): Uint8Array {
   const bytes: number[] = [];
   for (const { name, value } of fields) {
-    const index = STATIC.findIndex((field) => field.name === name && field.value === value) + 1;
+    const index = STATIC_TABLE.findIndex((field) => field.name === name && field.value === value) + 1;
     putInteger(bytes, index === 0 ? 0 : 0x80, index === 0 ? 4 : 7, index);
     for (const text of index === 0 ? [name, value] : []) {
       putInteger(bytes, 0, 7, text.length);

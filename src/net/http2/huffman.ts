@@ -4,15 +4,15 @@
 const CODE_BITS =
   'dnsssssssoussussssssssusssssssss6aacd68baa8b8666555666666678f6cad67777777777777777777777878djde6f56565666577666567655677777fbed' +
   'skmkkmmmnmnnnnnonoomnonnnnlmnmnnomlkmmnnlnmmolmnnllmlnmnnkmmmnmmnqqkjmnmpqqqrrqopjlqrrqrollqqsrrrkoklmllnmmppooqnqrqqrrrrrsrrrrrqu';
-const END = 256;
+const END_OF_STRING = 256;
 
 /** Maps each code, as a string of 0 and 1, to its byte. The code is canonical, that is, ordered by length and then by byte. */
-const BYTES: Map<string, number> = new Map();
+const BYTE_BY_CODE: Map<string, number> = new Map();
 let code = 0;
 for (let bits = 1; bits <= 30; bits++, code *= 2)
-  for (let byte = 0; byte <= END; byte++)
+  for (let byte = 0; byte <= END_OF_STRING; byte++)
     if (Number.parseInt(CODE_BITS.charAt(byte), 36) === bits)
-      BYTES.set((code++).toString(2).padStart(bits, '0'), byte);
+      BYTE_BY_CODE.set((code++).toString(2).padStart(bits, '0'), byte);
 
 /** Each state of the decoder is an incomplete code. This maps the incomplete code to the number of its state. */
 const STATES: Map<string, number> = new Map([['', 0]]);
@@ -26,14 +26,16 @@ for (const prefix of STATES.keys())
     let [text, byte] = [prefix, -1];
     for (const bit of bits.toString(2).padStart(4, '0')) {
       text += bit;
-      const found = BYTES.get(text);
+      const found = BYTE_BY_CODE.get(text);
       if (found !== undefined) [text, byte] = ['', found];
     }
     if (!STATES.has(text)) STATES.set(text, STATES.size);
     TRANSITIONS.push(512 * (STATES.get(text) ?? 0) + byte + 1);
   }
 /** The states in which a string may end, given that its last byte is padded with ones. */
-const ENDS = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((ones) => STATES.get(ones));
+const FINAL_STATES = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((ones) =>
+  STATES.get(ones),
+);
 
 /** The output buffer is reused, because allocating one for each string would take longer than decoding the string. */
 let text = Buffer.allocUnsafeSlow(1024);
@@ -50,8 +52,8 @@ export function decodeHuffman(bytes: Uint8Array, start: number, end: number): st
     const step = TRANSITIONS[16 * state + ((nibble & 1) === 0 ? byte >>> 4 : byte & 15)] ?? 0;
     state = step >>> 9;
     if ((step & 511) === 0) continue;
-    if ((step & 511) === END + 1) return undefined;
+    if ((step & 511) === END_OF_STRING + 1) return undefined;
     text[length++] = (step & 511) - 1;
   }
-  return ENDS.includes(state) ? text.toString('latin1', 0, length) : undefined;
+  return FINAL_STATES.includes(state) ? text.toString('latin1', 0, length) : undefined;
 }

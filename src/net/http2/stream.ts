@@ -34,7 +34,7 @@ export class Http2Stream {
   readonly #host: StreamHost;
   #listener: StreamListener | undefined;
   #sendWindowBytes: number;
-  #unsent: Uint8Array[] = [];
+  #unsentChunks: Uint8Array[] = [];
   #unsentBytes = 0;
   #hasWaited = false;
   /** The trailers, which are undefined until `end` is called, and empty if there are none. */
@@ -71,10 +71,10 @@ export class Http2Stream {
   /** Sends data. The caller must not modify the bytes afterwards. */
   write(bytes: Uint8Array): void {
     if (this.#isClosed || this.#trailers !== undefined || bytes.length === 0) return;
-    this.#unsent.push(bytes);
+    this.#unsentChunks.push(bytes);
     this.#unsentBytes += bytes.length;
     this.#host.writer.waitingBytes += bytes.length;
-    if (this.#unsent.length > 1) return;
+    if (this.#unsentChunks.length > 1) return;
     this.#hasWaited = false;
     if (this.#sendWindowBytes > 0) this.#host.writer.enqueue(this);
     this.#hasWaited = this.#unsentBytes > 0;
@@ -144,14 +144,14 @@ export class Http2Stream {
   /** Sends a frame of data if the windows allow it. @returns whether the stream's window allows another */
   sendPart(): boolean {
     const { writer } = this.#host;
-    const [first] = this.#unsent;
+    const [first] = this.#unsentChunks;
     const allowedBytes = Math.min(this.#sendWindowBytes, writer.sendableBytes);
     if (first !== undefined && allowedBytes > 0) {
       const part = first.length <= allowedBytes ? first : first.subarray(0, allowedBytes);
-      if (part === first) this.#unsent.shift();
-      else this.#unsent[0] = first.subarray(allowedBytes);
+      if (part === first) this.#unsentChunks.shift();
+      else this.#unsentChunks[0] = first.subarray(allowedBytes);
       this.#sendWindowBytes -= part.length;
-      if (this.#sendWindowBytes === 0) this.#shrinkFirst();
+      if (this.#sendWindowBytes === 0) this.#copyRestOfFirstChunk();
       this.#unsentBytes -= part.length;
       writer.waitingBytes -= part.length;
       writer.writeFrame(Frame.data, 0, this.id, part);
@@ -168,16 +168,16 @@ export class Http2Stream {
     this.#isClosed = true;
     this.#host.writer.waiting.delete(this);
     this.#host.writer.waitingBytes -= this.#unsentBytes;
-    this.#unsent = [];
+    this.#unsentChunks = [];
     this.#unsentBytes = 0;
     this.#host.forget(this);
     this.#listener?.close();
   }
 
   /** Copies the rest of a mostly sent message, so that a peer that withholds its window cannot pin all of it in memory. */
-  #shrinkFirst(): void {
-    const [first] = this.#unsent;
-    if (first !== undefined && first.byteOffset > first.length) this.#unsent[0] = new Uint8Array(first);
+  #copyRestOfFirstChunk(): void {
+    const [first] = this.#unsentChunks;
+    if (first !== undefined && first.byteOffset > first.length) this.#unsentChunks[0] = new Uint8Array(first);
   }
 
   #notifyEnd(): void {

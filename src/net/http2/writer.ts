@@ -13,12 +13,12 @@ import { Flag, Frame, Http2Code, checkProtocol } from './frames.ts';
 export const FRAME_BYTES = 16_384;
 /** The initial flow-control window (RFC 9113, §6.9.2). */
 export const WINDOW_BYTES = 65_535;
-const HEAD_BYTES = 9;
+const FRAME_HEADER_BYTES = 9;
 const SLAB_BYTES = 16_384;
 /** The amount of data that is passed to the socket at a time. */
 const PIECE_BYTES = 262_144;
 /** A prefix for a field block that sets the size of the dynamic table, which the encoder does not use, to 0 (RFC 7541, §6.3). */
-const NO_TABLE = Uint8Array.of(0x20);
+const ZERO_TABLE_SIZE_UPDATE = Uint8Array.of(0x20);
 
 /** A stream that has data to send. */
 export interface SendingStream {
@@ -92,7 +92,7 @@ export class FrameWriter {
 
   /** Sends encoded header fields, in several frames if need be. */
   writeHeaders(flags: number, stream: number, fields: Uint8Array, type: number = Frame.headers): void {
-    const block = this.mustShrinkTable ? concatBytes([NO_TABLE, fields]) : fields;
+    const block = this.mustShrinkTable ? concatBytes([ZERO_TABLE_SIZE_UPDATE, fields]) : fields;
     this.mustShrinkTable = false;
     if (block.length <= FRAME_BYTES) return this.writeFrame(type, flags | Flag.endHeaders, stream, block);
     this.writeFrame(type, flags, stream, block.subarray(0, FRAME_BYTES));
@@ -110,19 +110,19 @@ export class FrameWriter {
   writeFrame(type: number, flags: number, stream: number, payload: Uint8Array): void {
     if (type <= Frame.headers) this.messageFrameCount += 1;
     if (type === Frame.data) this.#windowBytes -= payload.length;
-    const bytes = HEAD_BYTES + payload.length;
+    const bytes = FRAME_HEADER_BYTES + payload.length;
     if (this.#end === this.#start) queueMicrotask(this.flush);
     if (this.#end + bytes > this.#slab.length) {
-      const begun = this.#slab.subarray(this.#start, this.#end);
-      this.#slab = Buffer.allocUnsafeSlow(Math.max(SLAB_BYTES, 2 * (begun.length + bytes)));
-      this.#slab.set(begun);
-      [this.#start, this.#end] = [0, begun.length];
+      const pendingFrames = this.#slab.subarray(this.#start, this.#end);
+      this.#slab = Buffer.allocUnsafeSlow(Math.max(SLAB_BYTES, 2 * (pendingFrames.length + bytes)));
+      this.#slab.set(pendingFrames);
+      [this.#start, this.#end] = [0, pendingFrames.length];
     }
     const slab = this.#slab;
     slab.writeUInt32BE(payload.length * 256 + type, this.#end);
     slab[this.#end + 4] = flags;
     slab.writeUInt32BE(stream, this.#end + 5);
-    slab.set(payload, this.#end + HEAD_BYTES);
+    slab.set(payload, this.#end + FRAME_HEADER_BYTES);
     this.#end += bytes;
   }
 
@@ -133,11 +133,11 @@ export class FrameWriter {
     this.#start = this.#end;
     // A buffer that was enlarged for a large response is released.
     if (this.#slab.length > SLAB_BYTES) [this.#slab, this.#start, this.#end] = [Buffer.alloc(0), 0, 0];
-    if (this.#socket.writable) this.#socket.write(bytes, this.#continueSoon);
+    if (this.#socket.writable) this.#socket.write(bytes, this.#scheduleNextPiece);
   };
 
   /** Sends one piece per turn. With a fast reader every write succeeds at once, which would starve other work. */
-  readonly #continueSoon = (): void => {
+  readonly #scheduleNextPiece = (): void => {
     if (this.waiting.size === 0 || this.#isSending) return;
     this.#isSending = true;
     setImmediate(() => {

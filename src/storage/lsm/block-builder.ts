@@ -15,7 +15,7 @@ export class BlockBuilder {
   #length = 0;
   #restarts: number[] = [];
   #entriesSinceRestart = 0;
-  #previous = '';
+  #previousKey = '';
 
   /** @param restartInterval the number of entries between restart points, which store their whole key */
   constructor(capacityBytes: number, restartInterval: number = RESTART_INTERVAL) {
@@ -51,7 +51,7 @@ export class BlockBuilder {
       flags |= FLAGS.lease;
       tail += 8;
     }
-    this.#begin(version.key, tail);
+    this.#beginEntry(version.key, tail);
     this.#writeVarint(revision);
     this.#bytes[this.#length++] = flags;
     if (!isTombstone && !isFirst) {
@@ -69,7 +69,7 @@ export class BlockBuilder {
 
   /** Adds an entry of an index block, which holds the last key and revision of a data block, and that block's offset and size. */
   addHandle(key: string, revision: number, offset: number, bytes: number): void {
-    this.#begin(key, measureVarint(revision) + measureVarint(offset) + measureVarint(bytes));
+    this.#beginEntry(key, measureVarint(revision) + measureVarint(offset) + measureVarint(bytes));
     this.#writeVarint(revision);
     this.#writeVarint(offset);
     this.#writeVarint(bytes);
@@ -94,49 +94,49 @@ export class BlockBuilder {
     this.#length = 0;
     this.#restarts = [];
     this.#entriesSinceRestart = 0;
-    this.#previous = '';
+    this.#previousKey = '';
     return this.#bytes.subarray(0, total);
   }
 
   /** Writes the part of an entry before its tail. The key is stored without the prefix that it shares with the previous key. */
-  #begin(key: string, tailBytes: number): void {
+  #beginEntry(key: string, tailBytes: number): void {
     this.#ensureCapacity(this.#length + key.length + tailBytes + ENTRY_OVERHEAD_BYTES_MAX);
     let shared = 0;
     if (this.#restarts.length === 0 || this.#entriesSinceRestart === this.#restartInterval) {
       this.#restarts.push(this.#length);
       this.#entriesSinceRestart = 0;
     } else {
-      const previous = this.#previous;
-      const most = Math.min(previous.length, key.length);
-      while (shared < most && previous.charCodeAt(shared) === key.charCodeAt(shared)) shared++;
+      const previous = this.#previousKey;
+      const sharedMax = Math.min(previous.length, key.length);
+      while (shared < sharedMax && previous.charCodeAt(shared) === key.charCodeAt(shared)) shared++;
     }
     this.#entriesSinceRestart++;
-    this.#previous = key;
+    this.#previousKey = key;
     this.#writeVarint(shared);
     this.#writeVarint(key.length - shared);
     this.#writeVarint(tailBytes);
     const bytes = this.#bytes;
-    let at = this.#length;
-    let all = 0;
+    let position = this.#length;
+    let combinedBits = 0;
     for (let i = shared; i < key.length; i++) {
       const code = key.charCodeAt(i);
-      all |= code;
-      bytes[at++] = code;
+      combinedBits |= code;
+      bytes[position++] = code;
     }
-    assert(all <= 0xff, 'A key is a latin-1 string');
-    this.#length = at;
+    assert(combinedBits <= 0xff, 'A key is a latin-1 string');
+    this.#length = position;
   }
 
   #writeVarint(value: number): void {
     const bytes = this.#bytes;
-    let at = this.#length;
+    let position = this.#length;
     let rest = value;
     while (rest >= 0x80) {
-      bytes[at++] = (rest % 0x80) | 0x80;
+      bytes[position++] = (rest % 0x80) | 0x80;
       rest = Math.floor(rest / 0x80);
     }
-    bytes[at++] = rest;
-    this.#length = at;
+    bytes[position++] = rest;
+    this.#length = position;
   }
 
   #ensureCapacity(bytes: number): void {

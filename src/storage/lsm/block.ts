@@ -78,7 +78,7 @@ export class Block {
   readonly #entriesEnd: number;
   readonly restartCount: number;
   /** The offset of the next field to decode. */
-  #at = 0;
+  #position = 0;
 
   /** @param bytes the verified content of the block at `offset` of the file `path`. It is not copied. */
   constructor(bytes: Uint8Array, path: string, offset: number) {
@@ -134,37 +134,38 @@ export class Block {
 
   /** Decodes the versions in the intervals from `first` to `last`, inclusive. */
   decodeVersions(first = 0, last: number = this.restartCount - 1): readonly Version[] {
-    const end = this.#intervalEnd(last);
+    const end = this.#readIntervalEnd(last);
     const starts: number[] = [];
     const lengths: number[] = [];
     const tails: number[] = [];
     let entry = this.#readRestartOffset(first);
     let keyStart = 0;
     let keyLength = 0;
-    let used = 0;
+    let scratchLength = 0;
     while (entry < end) {
-      this.#at = entry;
+      this.#position = entry;
       const shared = this.#readVarint();
       const unshared = this.#readVarint();
       const tail = this.#readVarint();
-      const suffix = this.#at;
+      const suffix = this.#position;
       const next = suffix + unshared + tail;
       if (!(next <= end) || shared > keyLength) throw this.#createError(entry, 'an entry is out of bounds');
       if (unshared > 0 || shared < keyLength || tails.length === 0) {
-        if (used + shared + unshared > scratch.length) growScratch(used + shared + unshared);
+        if (scratchLength + shared + unshared > scratch.length)
+          growScratch(scratchLength + shared + unshared);
         const keys = scratch;
-        for (let i = 0; i < shared; i++) keys[used + i] = keys[keyStart + i] ?? 0;
-        for (let i = 0; i < unshared; i++) keys[used + shared + i] = this.#bytes[suffix + i] ?? 0;
-        keyStart = used;
+        for (let i = 0; i < shared; i++) keys[scratchLength + i] = keys[keyStart + i] ?? 0;
+        for (let i = 0; i < unshared; i++) keys[scratchLength + shared + i] = this.#bytes[suffix + i] ?? 0;
+        keyStart = scratchLength;
         keyLength = shared + unshared;
-        used += keyLength;
+        scratchLength += keyLength;
       }
       starts.push(keyStart);
       lengths.push(keyLength);
       tails.push(suffix + unshared, next);
       entry = next;
     }
-    const text = scratch.toString('latin1', 0, used);
+    const text = scratch.toString('latin1', 0, scratchLength);
     return starts.map((start, i) => {
       const key = text.slice(start, start + (lengths[i] ?? 0));
       return this.#decodeVersion(key, tails[2 * i] ?? 0, tails[2 * i + 1] ?? 0);
@@ -174,20 +175,20 @@ export class Block {
   /** Returns the first key of an interval. */
   readFirstKey(restart: number): string {
     const length = this.#seekFirstKey(restart);
-    return toLatin1(this.#bytes.subarray(this.#at, this.#at + length));
+    return toLatin1(this.#bytes.subarray(this.#position, this.#position + length));
   }
 
   /** Decodes the handles of an index block, in order. */
   handles(): readonly BlockHandle[] {
     const handles: BlockHandle[] = [];
     for (let restart = 0; restart < this.restartCount; restart++) {
-      const entry = this.#seekFirstKey(restart);
-      this.#at += entry;
+      const firstKeyLength = this.#seekFirstKey(restart);
+      this.#position += firstKeyLength;
       this.#readVarint();
       const offset = this.#readVarint();
       const bytes = this.#readVarint();
-      if (this.#at !== this.#intervalEnd(restart))
-        throw this.#createError(this.#at, 'an entry is out of bounds');
+      if (this.#position !== this.#readIntervalEnd(restart))
+        throw this.#createError(this.#position, 'an entry is out of bounds');
       handles.push({ offset, bytes });
     }
     return handles;
@@ -196,7 +197,7 @@ export class Block {
   /** Searches one interval, whose first entry comes before (key, revision). */
   #find(restart: number, key: string, revision: number): Version | undefined {
     const bytes = this.#bytes;
-    const end = this.#intervalEnd(restart);
+    const end = this.#readIntervalEnd(restart);
     let entry = this.#readRestartOffset(restart);
     /*
      * `matched` is the length of the common prefix of `key` and the previous entry, which sorts before `key`. An entry that
@@ -205,23 +206,23 @@ export class Block {
      */
     let matched = 0;
     while (entry < end) {
-      this.#at = entry;
+      this.#position = entry;
       const shared = this.#readVarint();
       const unshared = this.#readVarint();
       const tail = this.#readVarint();
-      const suffix = this.#at;
+      const suffix = this.#position;
       const next = suffix + unshared + tail;
       if (!(next <= end)) throw this.#createError(entry, 'an entry is out of bounds');
       if (shared < matched) return undefined;
       if (shared === matched) {
-        const most = Math.min(unshared, key.length - matched);
+        const lengthMax = Math.min(unshared, key.length - matched);
         let i = 0;
-        while (i < most && bytes[suffix + i] === key.charCodeAt(matched + i)) i++;
+        while (i < lengthMax && bytes[suffix + i] === key.charCodeAt(matched + i)) i++;
         matched += i;
         if (i < unshared) {
           if (matched === key.length || (bytes[suffix + i] ?? 0) > key.charCodeAt(matched)) return undefined;
         } else if (matched === key.length) {
-          this.#at = suffix + unshared;
+          this.#position = suffix + unshared;
           if (this.#readVarint() <= revision) return this.#decodeVersion(key, suffix + unshared, next);
         }
       }
@@ -233,9 +234,9 @@ export class Block {
   /** Returns the first version of an interval, if it belongs to `key`. */
   #readFirstVersion(restart: number, key: string): Version | undefined {
     const length = this.#seekFirstKey(restart);
-    if (length !== key.length || this.#compare(this.#at, length, key, 0) !== 0) return undefined;
-    const tail = this.#at + length;
-    this.#at = this.#readRestartOffset(restart);
+    if (length !== key.length || this.#compare(this.#position, length, key, 0) !== 0) return undefined;
+    const tail = this.#position + length;
+    this.#position = this.#readRestartOffset(restart);
     this.#readVarint();
     this.#readVarint();
     return this.#decodeVersion(key, tail, tail + this.#readVarint());
@@ -243,32 +244,32 @@ export class Block {
 
   #isBefore(restart: number, key: string, revision: number, prefixLength: number): boolean {
     const length = this.#seekFirstKey(restart);
-    const start = this.#at;
+    const start = this.#position;
     const order = this.#compare(start, length, key, prefixLength);
     if (order !== 0) return order < 0;
-    this.#at = start + length;
+    this.#position = start + length;
     return this.#readVarint() > revision;
   }
 
   /** Compares the key at `start` with `key`, from character `prefixLength` on. */
   #compare(start: number, length: number, key: string, prefixLength: number): number {
     const bytes = this.#bytes;
-    const most = Math.min(length, key.length);
-    for (let i = prefixLength; i < most; i++) {
+    const lengthMax = Math.min(length, key.length);
+    for (let i = prefixLength; i < lengthMax; i++) {
       const difference = (bytes[start + i] ?? 0) - key.charCodeAt(i);
       if (difference !== 0) return difference;
     }
     return length - key.length;
   }
 
-  /** Moves `#at` to the first key of an interval, and returns the length of that key. */
+  /** Moves `#position` to the first key of an interval, and returns the length of that key. */
   #seekFirstKey(restart: number): number {
     const entry = this.#readRestartOffset(restart);
-    this.#at = entry;
+    this.#position = entry;
     const shared = this.#readVarint();
     const length = this.#readVarint();
     const tail = this.#readVarint();
-    if (shared !== 0 || !(this.#at + length + tail <= this.#entriesEnd)) {
+    if (shared !== 0 || !(this.#position + length + tail <= this.#entriesEnd)) {
       throw this.#createError(entry, 'an entry is out of bounds');
     }
     return length;
@@ -277,9 +278,9 @@ export class Block {
   /** Decodes the version whose tail is at `start`. */
   #decodeVersion(key: string, start: number, end: number): Version {
     const bytes = this.#bytes;
-    this.#at = start;
+    this.#position = start;
     const revision = this.#readVarint();
-    const flags = bytes[this.#at++] ?? 0;
+    const flags = bytes[this.#position++] ?? 0;
     let created = 0;
     let version = 0;
     if ((flags & FLAGS.first) !== 0) {
@@ -292,12 +293,12 @@ export class Block {
     const sub = (flags & FLAGS.sub) === 0 ? 0 : this.#readVarint();
     let lease = 0n;
     if ((flags & FLAGS.lease) !== 0) {
-      lease = readInt64(bytes, this.#at);
-      this.#at += 8;
+      lease = readInt64(bytes, this.#position);
+      this.#position += 8;
     }
-    const length = end - this.#at;
+    const length = end - this.#position;
     if (!(length >= 0) || flags > ALL_FLAGS) throw this.#createError(start, 'a version is out of bounds');
-    return { key, revision, sub, created, version, lease, value: readLatin1(bytes, this.#at, end) };
+    return { key, revision, sub, created, version, lease, value: readLatin1(bytes, this.#position, end) };
   }
 
   #readRestartOffset(index: number): number {
@@ -307,27 +308,27 @@ export class Block {
     return start;
   }
 
-  #intervalEnd(restart: number): number {
+  #readIntervalEnd(restart: number): number {
     return restart + 1 < this.restartCount ? this.#readRestartOffset(restart + 1) : this.#entriesEnd;
   }
 
   /** Reads a varint. After the end of the block it reads zeros; callers check the position. */
   #readVarint(): number {
     const bytes = this.#bytes;
-    let byte = bytes[this.#at++] ?? 0;
+    let byte = bytes[this.#position++] ?? 0;
     if (byte < 0x80) return byte;
     let value = byte & 0x7f;
     let scale = 0x80;
     do {
-      byte = bytes[this.#at++] ?? 0;
+      byte = bytes[this.#position++] ?? 0;
       value += (byte & 0x7f) * scale;
       scale *= 0x80;
     } while (byte >= 0x80);
     return value;
   }
 
-  #createError(at: number, reason: string): CorruptionError {
-    return createCorruptionError(this.#path, this.#offset + at, reason);
+  #createError(position: number, reason: string): CorruptionError {
+    return createCorruptionError(this.#path, this.#offset + position, reason);
   }
 }
 
@@ -337,18 +338,18 @@ function growScratch(bytes: number): void {
   scratch = larger;
 }
 
-function readUint32(bytes: Uint8Array, at: number): number {
+function readUint32(bytes: Uint8Array, position: number): number {
   return (
-    ((bytes[at] ?? 0) |
-      ((bytes[at + 1] ?? 0) << 8) |
-      ((bytes[at + 2] ?? 0) << 16) |
-      ((bytes[at + 3] ?? 0) << 24)) >>>
+    ((bytes[position] ?? 0) |
+      ((bytes[position + 1] ?? 0) << 8) |
+      ((bytes[position + 2] ?? 0) << 16) |
+      ((bytes[position + 3] ?? 0) << 24)) >>>
     0
   );
 }
 
-function readInt64(bytes: Uint8Array, at: number): bigint {
-  return at + 8 <= bytes.length
-    ? new DataView(bytes.buffer, bytes.byteOffset + at, 8).getBigInt64(0, true)
+function readInt64(bytes: Uint8Array, position: number): bigint {
+  return position + 8 <= bytes.length
+    ? new DataView(bytes.buffer, bytes.byteOffset + position, 8).getBigInt64(0, true)
     : 0n;
 }

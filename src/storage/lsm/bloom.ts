@@ -17,14 +17,14 @@ const LINE_BYTES = 64;
 const PROBES_PER_BIT = 0.62;
 
 /** This is 2^32 divided by the golden ratio. Multiplying by it spreads a number over all higher bits (Knuth, vol. 3, 6.4). */
-const SPREAD = 0x9e3779b1;
+const GOLDEN_RATIO_MULTIPLIER = 0x9e3779b1;
 
-/* `hash` stores its two results in these variables, because returning them would allocate an object. */
-let line = 0;
-let spread = 0;
+/* `hashKey` stores its two results in these variables, because returning them would allocate an object. */
+let lineHash = 0;
+let probeHash = 0;
 
 /** Computes two multiplicative hashes in one pass, and mixes each with the other, so that every bit depends on every byte. */
-function hash(key: string): void {
+function hashKey(key: string): void {
   let a = 0x9e3779b1 ^ key.length;
   let b = 0x85ebca77;
   for (let i = 0; i < key.length; i++) {
@@ -34,8 +34,8 @@ function hash(key: string): void {
   }
   a = Math.imul(a ^ (a >>> 16), 0x85ebca6b) ^ Math.imul(b ^ (b >>> 13), 0xc2b2ae35);
   b = Math.imul(b ^ (b >>> 16), 0x85ebca6b) ^ Math.imul(a ^ (a >>> 13), 0xc2b2ae35);
-  line = (a ^ (a >>> 15)) >>> 0;
-  spread = (b ^ (b >>> 15)) >>> 0;
+  lineHash = (a ^ (a >>> 15)) >>> 0;
+  probeHash = (b ^ (b >>> 15)) >>> 0;
 }
 
 /** Builds the filter of a table. It uses eight bytes of memory per key. */
@@ -62,9 +62,9 @@ export class BloomBuilder {
       larger.set(this.#hashes);
       this.#hashes = larger;
     }
-    hash(key);
-    this.#hashes[this.#length] = line;
-    this.#hashes[this.#length + 1] = spread;
+    hashKey(key);
+    this.#hashes[this.#length] = lineHash;
+    this.#hashes[this.#length + 1] = probeHash;
     this.#length += 2;
   }
 
@@ -80,7 +80,7 @@ export class BloomBuilder {
       for (let probe = 0; probe < probes; probe++) {
         const byte = start + (bits >>> 26);
         filter[byte] = (filter[byte] ?? 0) | (1 << ((bits >>> 23) & 7));
-        bits = Math.imul(bits, SPREAD);
+        bits = Math.imul(bits, GOLDEN_RATIO_MULTIPLIER);
       }
     }
     return filter;
@@ -100,13 +100,13 @@ export function isFilter(filter: Uint8Array): boolean {
 export function mayContain(filter: Uint8Array, key: string): boolean {
   const last = filter.length - 1;
   if (last <= 0) return true;
-  hash(key);
-  const start = (line % (last / LINE_BYTES)) * LINE_BYTES;
+  hashKey(key);
+  const start = (lineHash % (last / LINE_BYTES)) * LINE_BYTES;
   const probes = filter[last] ?? 0;
-  let bits = spread;
+  let bits = probeHash;
   for (let probe = 0; probe < probes; probe++) {
     if (((filter[start + (bits >>> 26)] ?? 0) & (1 << ((bits >>> 23) & 7))) === 0) return false;
-    bits = Math.imul(bits, SPREAD);
+    bits = Math.imul(bits, GOLDEN_RATIO_MULTIPLIER);
   }
   return true;
 }

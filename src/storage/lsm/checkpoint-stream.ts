@@ -21,8 +21,8 @@ import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
 import { hex32 } from '../wal/record.ts';
 import type { VerifyResult } from '../snapshot-file.ts';
-import { EMPTY_LEVELS, type Levels, type LevelTable, allTables, editLevels } from './levels.ts';
-import { TABLES, type TreeState } from './tree-state.ts';
+import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, editLevels } from './levels.ts';
+import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';
 
 /** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
 export const STREAM_FORMAT = 1;
@@ -48,11 +48,11 @@ export interface StreamHeader {
   readonly tables: readonly LevelTable[];
 }
 
-const HEADER: Validator<StreamHeader> = expectFields({
+const HEADER_VALIDATOR: Validator<StreamHeader> = expectFields({
   index: expectNatural(),
   term: expectNatural(),
   state: expectFields({ bytes: expectNatural(1), crc32: expectNatural(0, 0xffff_ffff) }),
-  tables: TABLES,
+  tables: TABLES_VALIDATOR,
 });
 
 export type HeaderRejection = Extract<VerifyResult, { readonly kind: 'damaged' | 'newer' }>;
@@ -63,7 +63,7 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   assert(checkpoint !== undefined, 'Expected the tree to have a checkpoint');
   const { index, term } = checkpoint;
   const state = { bytes: checkpoint.bytes, crc32: checkpoint.crc32 };
-  const header = { index, term, state, tables: [...allTables(levels)] };
+  const header = { index, term, state, tables: [...iterateTables(levels)] };
   const json = encodeUtf8(JSON.stringify(header));
   if (json.length > STREAM_HEADER_BYTES_MAX)
     throw new StorageError(`Cannot send a checkpoint: its header has ${json.length} bytes, over the limit`);
@@ -117,7 +117,7 @@ export function decodeHeader(
       why: describeNewerFormat(format, STREAM_FORMAT),
     };
   }
-  const header = tryValidate(HEADER, parseJson(decodeUtf8(json)));
+  const header = tryValidate(HEADER_VALIDATOR, parseJson(decodeUtf8(json)));
   if (header === undefined) return rejectAsDamaged('its header has invalid fields');
   const { index, term } = header;
   if (index !== identity.index || term !== identity.term)

@@ -36,7 +36,7 @@ const RESOURCE_NAMES: Readonly<Record<ExhaustedResource, string>> = {
 const FREE_RATIO_MIN = 1 / 8;
 
 /** An upper bound for the size of a table besides its versions. */
-const TABLE_FRAME_BYTES = 1024;
+const TABLE_OVERHEAD_BYTES = 1024;
 
 interface RunningCompaction {
   readonly pick: CompactionPlan;
@@ -53,9 +53,9 @@ export class CompactionScheduler {
   readonly #compactor: Compactor | undefined;
   readonly #cursors: (string | undefined)[] = Array.from({ length: LEVELS_MAX }, () => undefined);
   #running: RunningCompaction | undefined;
-  /** `#wait` counts the calls left before the next attempt, and `#backoff` is the length of the next wait. */
-  #wait = 0;
-  #backoff = BACKOFF_MIN;
+  /** `#waitCallsLeft` counts the calls left before the next attempt, and `#backoffCalls` is the length of the next wait. */
+  #waitCallsLeft = 0;
+  #backoffCalls = BACKOFF_MIN;
   #exhaustedResource: ExhaustedResource = 'space';
 
   /** @param compactor runs the jobs on another thread; without one they run here, in slices */
@@ -66,8 +66,8 @@ export class CompactionScheduler {
 
   /** Describes the running compaction, or the exhausted resource that delays the next one. It is undefined when idle. */
   get text(): string | undefined {
-    if (this.#running !== undefined) return describe(this.#running.pick);
-    return this.#wait > 0 ? `waiting for ${RESOURCE_NAMES[this.#exhaustedResource]}` : undefined;
+    if (this.#running !== undefined) return describeCompaction(this.#running.pick);
+    return this.#waitCallsLeft > 0 ? `waiting for ${RESOURCE_NAMES[this.#exhaustedResource]}` : undefined;
   }
 
   /**
@@ -78,7 +78,7 @@ export class CompactionScheduler {
    */
   work(): boolean {
     const running = this.#running;
-    if (running === undefined) return this.#begin();
+    if (running === undefined) return this.#startNext();
     if (running.slices === undefined) {
       if (running.result === undefined) return false;
       this.#end(running, running.result);
@@ -99,21 +99,21 @@ export class CompactionScheduler {
 
   /** Ends the back-off, because the exhausted resource may be available again. */
   retryNow(): void {
-    this.#wait = 0;
+    this.#waitCallsLeft = 0;
   }
 
-  #begin(): boolean {
-    if (this.#wait > 0) {
-      this.#wait -= 1;
+  #startNext(): boolean {
+    if (this.#waitCallsLeft > 0) {
+      this.#waitCallsLeft -= 1;
       return false;
     }
     const { levels, horizon } = this.#tree.state;
     const { options } = this.#tree;
-    const pick = pickCompaction({ levels, options, horizon, cursors: this.#cursors });
-    if (pick === undefined) return false;
-    const taken = pick.inputs.filter((table) => table.level === pick.fromLevel);
-    if (pick.fromLevel > 0) this.#cursors[pick.fromLevel] = computeKeyRange(taken).last;
-    return this.#runOrBackOff(() => (pick.isMove ? this.#move(pick) : this.#start(pick)));
+    const plan = pickCompaction({ levels, options, horizon, cursors: this.#cursors });
+    if (plan === undefined) return false;
+    const upperTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
+    if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(upperTables).last;
+    return this.#runOrBackOff(() => (plan.isMove ? this.#move(plan) : this.#start(plan)));
   }
 
   #move({ inputs, toLevel }: CompactionPlan): boolean {
@@ -123,29 +123,29 @@ export class CompactionScheduler {
     return true;
   }
 
-  #start(pick: CompactionPlan): boolean {
+  #start(plan: CompactionPlan): boolean {
     const tree = this.#tree;
     const { directory, options } = tree;
-    const count = computeMaxOutputs(pick, options.tableBytesMax);
+    const count = computeMaxOutputs(plan, options.tableBytesMax);
     const firstNumber = tree.reserve(count);
     const job: CompactionJob = {
       directory,
-      inputs: pick.inputs.map(({ meta }) => meta),
+      inputs: plan.inputs.map(({ meta }) => meta),
       firstNumber,
       lastNumber: firstNumber + count - 1,
       horizon: tree.state.horizon,
-      isDeepest: pick.isDeepest,
+      isDeepest: plan.isDeepest,
       freeBytesMin: readFreeBytes(tree.fs, directory) * FREE_RATIO_MIN,
       options,
     };
     if (this.#compactor === undefined) {
-      this.#running = { pick, job, slices: runCompaction(tree.fs, job), result: undefined };
+      this.#running = { pick: plan, job, slices: runCompaction(tree.fs, job), result: undefined };
       return true;
     }
     // The other thread may outlive this node. This empty edit makes the reserved file numbers durable, so that a restart does not
     // reuse them.
     tree.commit({ added: [], removed: [] });
-    const running: RunningCompaction = { pick, job, slices: undefined, result: undefined };
+    const running: RunningCompaction = { pick: plan, job, slices: undefined, result: undefined };
     this.#running = running;
     this.#compactor.run(job, (result) => {
       if (this.#running === running) running.result = result;
@@ -160,7 +160,7 @@ export class CompactionScheduler {
     if (result.kind !== 'done') this.#discard(job);
     switch (result.kind) {
       case 'done':
-        this.#runOrBackOff(() => this.#accept(pick, job, result));
+        this.#runOrBackOff(() => this.#commitResult(pick, job, result));
         return;
       case 'damaged':
         throw new DiskDamageError(`Cannot compact table ${result.table}: ${result.message}`);
@@ -175,18 +175,18 @@ export class CompactionScheduler {
     }
   }
 
-  #accept(
-    pick: CompactionPlan,
+  #commitResult(
+    plan: CompactionPlan,
     job: CompactionJob,
     result: CompactionResult & { readonly kind: 'done' },
   ): boolean {
     const horizon = job.isDeepest ? job.horizon : 0;
     this.#tree.commit({
-      added: result.outputs.map((meta) => ({ level: pick.toLevel, meta, horizon })),
+      added: result.outputs.map((meta) => ({ level: plan.toLevel, meta, horizon })),
       removed: job.inputs.map(({ number }) => number),
     });
     this.doneCount += 1;
-    this.#backoff = BACKOFF_MIN;
+    this.#backoffCalls = BACKOFF_MIN;
     return true;
   }
 
@@ -200,17 +200,17 @@ export class CompactionScheduler {
     try {
       return run();
     } catch (error) {
-      const shortage = error instanceof StorageError ? getExhaustedResource(error) : undefined;
-      if (shortage === undefined) throw error;
-      this.#backOff(shortage);
+      const resource = error instanceof StorageError ? getExhaustedResource(error) : undefined;
+      if (resource === undefined) throw error;
+      this.#backOff(resource);
       return false;
     }
   }
 
-  #backOff(shortage: ExhaustedResource): void {
-    this.#exhaustedResource = shortage;
-    this.#wait = this.#backoff;
-    this.#backoff = Math.min(2 * this.#backoff, BACKOFF_MAX);
+  #backOff(resource: ExhaustedResource): void {
+    this.#exhaustedResource = resource;
+    this.#waitCallsLeft = this.#backoffCalls;
+    this.#backoffCalls = Math.min(2 * this.#backoffCalls, BACKOFF_MAX);
   }
 }
 
@@ -218,12 +218,12 @@ export class CompactionScheduler {
 function computeMaxOutputs({ inputs }: CompactionPlan, tableBytesMax: number): number {
   let versions = 0;
   for (const { meta } of inputs) versions += meta.versions;
-  const contentBytes = Math.max(1, tableBytesMax - TABLE_FRAME_BYTES);
+  const contentBytes = Math.max(1, tableBytesMax - TABLE_OVERHEAD_BYTES);
   return Math.min(versions, 2 * Math.ceil(sumTableBytes(inputs) / contentBytes) + 2);
 }
 
 /** Describes a compaction by its levels and their numbers of input tables, such as "L0 4 + L1 6 → L1". */
-function describe({ fromLevel, toLevel, inputs }: CompactionPlan): string {
+function describeCompaction({ fromLevel, toLevel, inputs }: CompactionPlan): string {
   const count = inputs.filter((table) => table.level === fromLevel).length;
   const upper = `L${fromLevel} ${count}`;
   const lower = inputs.length > count ? ` + L${toLevel} ${inputs.length - count}` : '';

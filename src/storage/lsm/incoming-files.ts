@@ -11,7 +11,7 @@ import { readFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { PREFIX_BYTES, type StreamHeader, decodeHeader } from './checkpoint-stream.ts';
 import { getStatePath } from './file-names.ts';
-import { allTables } from './levels.ts';
+import { iterateTables } from './levels.ts';
 import { getTablePath } from './table-format.ts';
 import type { TreeState } from './tree-state.ts';
 
@@ -48,19 +48,19 @@ export function findIncomingFiles(
   directory: string,
   state: TreeState,
 ): readonly IncomingFiles[] {
-  const live = new Set<number>();
-  for (const { meta } of allTables(state.levels)) live.add(meta.number);
-  if (state.checkpoint !== undefined) live.add(state.checkpoint.number);
+  const usedNumbers = new Set<number>();
+  for (const { meta } of iterateTables(state.levels)) usedNumbers.add(meta.number);
+  if (state.checkpoint !== undefined) usedNumbers.add(state.checkpoint.number);
   const resumable: IncomingFiles[] = [];
   for (const name of fs.list(directory)) {
     const incoming = readIncomingHeader(fs, directory, name);
     if (incoming === undefined || incoming.identity.index <= (state.checkpoint?.index ?? -1)) continue;
-    let isFree = true;
+    let areNumbersFree = true;
     for (let number = incoming.firstNumber; number < incoming.nextNumber; number++) {
-      if (live.has(number)) isFree = false;
+      if (usedNumbers.has(number)) areNumbersFree = false;
     }
-    if (!isFree) continue;
-    for (let number = incoming.firstNumber; number < incoming.nextNumber; number++) live.add(number);
+    if (!areNumbersFree) continue;
+    for (let number = incoming.firstNumber; number < incoming.nextNumber; number++) usedNumbers.add(number);
     resumable.push(incoming);
   }
   return resumable;

@@ -31,7 +31,7 @@ import { Table } from './table.ts';
 import type { Tree } from './tree.ts';
 import type { StateFile } from './tree-state.ts';
 
-const NOTHING = new Uint8Array(0);
+const NO_BYTES = new Uint8Array(0);
 
 interface OutputFile {
   readonly file: File;
@@ -53,16 +53,16 @@ export class IncomingTables implements IncomingCheckpoint {
   received: number = 0;
   readonly #tree: Tree;
   /** The bytes received so far, while the header is incomplete. */
-  #headerSoFar: Uint8Array = NOTHING;
+  #headerSoFar: Uint8Array = NO_BYTES;
   #files: IncomingFiles | undefined;
   #rejection: HeaderRejection | undefined;
   /** The number of files that are complete and durable. */
-  #completeFiles = 0;
-  #writing: OutputFile | undefined;
+  #completeFileCount = 0;
+  #currentFile: OutputFile | undefined;
   #steps: Generator<undefined, VerifyResult> | undefined;
-  #verdict: VerifyResult = { kind: 'more' };
+  #verifyResult: VerifyResult = { kind: 'more' };
   #checkpoint: Checkpoint | undefined;
-  #isDone = false;
+  #isClosed = false;
   #isTaken = false;
 
   /** @param files an earlier attempt to resume, if there is one */
@@ -77,24 +77,24 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 
   write(offset: number, bytes: Uint8Array): void {
-    assert(!this.#isDone, 'Cannot write to a closed checkpoint');
-    let added = sliceNewBytes(this, offset, bytes);
-    if (added.length > 0 && this.#files === undefined) added = this.#writeHeader(added);
-    while (added.length > 0) added = this.#writeFile(added);
+    assert(!this.#isClosed, 'Cannot write to a closed checkpoint');
+    let newBytes = sliceNewBytes(this, offset, bytes);
+    if (newBytes.length > 0 && this.#files === undefined) newBytes = this.#writeHeader(newBytes);
+    while (newBytes.length > 0) newBytes = this.#writeFile(newBytes);
   }
 
   verify(): VerifyResult {
     assert(this.isComplete, 'Only a complete checkpoint can be verified');
-    if (this.#verdict.kind !== 'more') return this.#verdict;
+    if (this.#verifyResult.kind !== 'more') return this.#verifyResult;
     this.#steps ??= this.#verifyInSteps();
     try {
       const step = this.#steps.next();
-      if (step.done === true) this.#verdict = step.value;
+      if (step.done === true) this.#verifyResult = step.value;
     } catch (error) {
       if (!(error instanceof DiskDamageError)) throw error;
-      this.#verdict = { kind: 'damaged', why: error.message };
+      this.#verifyResult = { kind: 'damaged', why: error.message };
     }
-    return this.#verdict;
+    return this.#verifyResult;
   }
 
   get meta(): SnapshotFields {
@@ -109,8 +109,8 @@ export class IncomingTables implements IncomingCheckpoint {
    * Hands the files over to the tree, and returns what it needs to install them. It may be called again to retry an installation.
    */
   take(): VerifiedTables {
-    const isReady = this.#isTaken || !this.#isDone;
-    assert(isReady && this.#verdict.kind === 'whole', 'Cannot install an unverified checkpoint');
+    const isReady = this.#isTaken || !this.#isClosed;
+    assert(isReady && this.#verifyResult.kind === 'whole', 'Cannot install an unverified checkpoint');
     this.#isTaken = true;
     const files = defined(this.#files, 'the header of a whole checkpoint');
     this.close();
@@ -124,15 +124,15 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 
   close(): void {
-    if (this.#isDone) return;
-    this.#isDone = true;
-    this.#steps?.return(this.#verdict);
-    this.#writing?.file.close();
-    this.#headerSoFar = NOTHING;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#steps?.return(this.#verifyResult);
+    this.#currentFile?.file.close();
+    this.#headerSoFar = NO_BYTES;
   }
 
   discard(): void {
-    if (this.#isDone) return;
+    if (this.#isClosed) return;
     this.close();
     if (this.#files !== undefined) discardIncomingFiles(this.#tree, this.#files);
   }
@@ -144,38 +144,38 @@ export class IncomingTables implements IncomingCheckpoint {
   #resume(files: IncomingFiles): void {
     const { fs, directory } = this.#tree;
     const paths = listIncomingPaths(directory, files);
-    const missing = paths.findIndex((path) => !fs.exists(path));
-    this.#completeFiles = Math.max(0, (missing === -1 ? paths.length : missing) - 1);
+    const firstMissingIndex = paths.findIndex((path) => !fs.exists(path));
+    this.#completeFileCount = Math.max(0, (firstMissingIndex === -1 ? paths.length : firstMissingIndex) - 1);
     this.#files = files;
     this.received = files.headerBytes;
-    for (const { bytes } of listStreamFiles(files.header).slice(0, this.#completeFiles))
+    for (const { bytes } of listStreamFiles(files.header).slice(0, this.#completeFileCount))
       this.received += bytes;
   }
 
   /** Adds bytes to an incomplete header, and returns the bytes that follow the header. */
   #writeHeader(bytes: Uint8Array): Uint8Array {
     const { totalBytes } = this.identity;
-    const known = concatBytes([this.#headerSoFar, bytes]);
-    const isLengthKnown = known.length >= PREFIX_BYTES;
-    const jsonBytes = isLengthKnown ? readJsonLength(known.subarray(0, PREFIX_BYTES), totalBytes) : 0;
+    const receivedBytes = concatBytes([this.#headerSoFar, bytes]);
+    const isLengthKnown = receivedBytes.length >= PREFIX_BYTES;
+    const jsonBytes = isLengthKnown ? readJsonLength(receivedBytes.subarray(0, PREFIX_BYTES), totalBytes) : 0;
     const headerBytes = PREFIX_BYTES + jsonBytes;
-    if (known.length < headerBytes) {
-      this.#headerSoFar = known;
-      this.received = known.length;
-      return NOTHING;
+    if (receivedBytes.length < headerBytes) {
+      this.#headerSoFar = receivedBytes;
+      this.received = receivedBytes.length;
+      return NO_BYTES;
     }
-    this.#headerSoFar = NOTHING;
-    const whole = known.subarray(0, headerBytes);
-    const decoded = decodeHeader(whole, this.identity);
+    this.#headerSoFar = NO_BYTES;
+    const encodedHeader = receivedBytes.subarray(0, headerBytes);
+    const decoded = decodeHeader(encodedHeader, this.identity);
     if (decoded.kind !== 'header') {
       // No more bytes are needed. The transfer counts as complete, and its verification will fail.
       this.#rejection = decoded;
       this.received = totalBytes;
-      return NOTHING;
+      return NO_BYTES;
     }
-    this.#files = this.#saveHeader(decoded.header, whole);
+    this.#files = this.#saveHeader(decoded.header, encodedHeader);
     this.received = headerBytes;
-    return known.subarray(headerBytes);
+    return receivedBytes.subarray(headerBytes);
   }
 
   /**
@@ -184,27 +184,27 @@ export class IncomingTables implements IncomingCheckpoint {
    */
   #writeFile(bytes: Uint8Array): Uint8Array {
     const { fs, directory } = this.#tree;
-    const writing = (this.#writing ??= this.#beginFile());
-    const taken = bytes.subarray(0, writing.bytesMax - writing.bytes);
-    writing.file.write(taken, writing.bytes);
-    writing.bytes += taken.length;
-    this.received += taken.length;
-    if (writing.bytes === writing.bytesMax) {
-      writing.file.sync();
-      writing.file.close();
-      this.#writing = undefined;
-      this.#completeFiles += 1;
+    const currentFile = (this.#currentFile ??= this.#beginFile());
+    const chunk = bytes.subarray(0, currentFile.bytesMax - currentFile.bytes);
+    currentFile.file.write(chunk, currentFile.bytes);
+    currentFile.bytes += chunk.length;
+    this.received += chunk.length;
+    if (currentFile.bytes === currentFile.bytesMax) {
+      currentFile.file.sync();
+      currentFile.file.close();
+      this.#currentFile = undefined;
+      this.#completeFileCount += 1;
       if (this.isComplete) fs.syncDirectory(directory);
     }
-    return bytes.subarray(taken.length);
+    return bytes.subarray(chunk.length);
   }
 
   #beginFile(): OutputFile {
     const { fs, directory } = this.#tree;
     const files = defined(this.#files, 'the header of the incoming checkpoint');
-    const path = at(listIncomingPaths(directory, files), this.#completeFiles);
+    const path = at(listIncomingPaths(directory, files), this.#completeFileCount);
     removeQuietly(fs, path);
-    const bytesMax = at(listStreamFiles(files.header), this.#completeFiles).bytes;
+    const bytesMax = at(listStreamFiles(files.header), this.#completeFileCount).bytes;
     return { file: fs.open(path, 'create'), bytesMax, bytes: 0 };
   }
 

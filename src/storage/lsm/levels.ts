@@ -29,17 +29,17 @@ export const EMPTY_LEVELS: Levels = Array.from({ length: LEVELS_MAX }, () => [])
 export function editLevels(levels: Levels, edit: LevelsEdit): Levels | string {
   const removed = new Set(edit.removed);
   if (removed.size < edit.removed.length) return 'it removes a table twice';
-  const present = new Set<number>();
-  for (const table of allTables(levels)) present.add(table.meta.number);
+  const presentNumbers = new Set<number>();
+  for (const table of iterateTables(levels)) presentNumbers.add(table.meta.number);
   for (const number of removed) {
-    if (!present.delete(number)) return `it removes table ${number}, which is not there`;
+    if (!presentNumbers.delete(number)) return `it removes table ${number}, which is not there`;
   }
   for (const { level, meta } of edit.added) {
     if (level >= LEVELS_MAX) return `it puts table ${meta.number} into level ${level}`;
-    if (present.has(meta.number)) return `it adds table ${meta.number} twice`;
-    present.add(meta.number);
+    if (presentNumbers.has(meta.number)) return `it adds table ${meta.number} twice`;
+    presentNumbers.add(meta.number);
   }
-  const after: (readonly LevelTable[])[] = [];
+  const newLevels: (readonly LevelTable[])[] = [];
   for (const [level, tables] of levels.entries()) {
     const kept = tables.filter((table) => !removed.has(table.meta.number));
     const added = edit.added.filter((table) => table.level === level);
@@ -47,13 +47,13 @@ export function editLevels(levels: Levels, edit: LevelsEdit): Levels | string {
     const sorted = changed === tables ? tables : changed.toSorted(level === 0 ? compareByAge : compareByKey);
     const overlap = sorted === tables ? undefined : describeOverlap(level, sorted);
     if (overlap !== undefined) return overlap;
-    after.push(sorted);
+    newLevels.push(sorted);
   }
-  return after;
+  return newLevels;
 }
 
 /** Yields all tables, starting with level 0. */
-export function* allTables(levels: Levels): IterableIterator<LevelTable> {
+export function* iterateTables(levels: Levels): IterableIterator<LevelTable> {
   for (const tables of levels) yield* tables;
 }
 

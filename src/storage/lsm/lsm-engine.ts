@@ -15,7 +15,7 @@ import { OpenIterator } from '../open-iterator.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../version-engine.ts';
 import { CompactionScheduler } from './compaction-scheduler.ts';
 import { flush } from './flush.ts';
-import { type LevelTable, allTables, sumTableBytes, findTable, findTablesInRange } from './levels.ts';
+import { type LevelTable, iterateTables, sumTableBytes, findTable, findTablesInRange } from './levels.ts';
 import { filterByRevision, concatTables, mergeRuns, filterVisible } from './merge.ts';
 import { computeUrgentThreshold } from './pick.ts';
 import { buildSpooledHistory } from './spooled-history.ts';
@@ -35,13 +35,13 @@ export class LsmEngine implements VersionEngine {
   readonly #compactions: CompactionScheduler;
   #memtable = new MemoryEngine();
   /** These read-only memtables are being flushed, or wait for the next flush after a failed one. The newest comes first. */
-  #frozen: readonly MemoryEngine[] = [];
+  #frozenMemtables: readonly MemoryEngine[] = [];
   #flush: CheckpointSteps | undefined;
   #flushesDone = 0;
   #horizon: number;
   #lastRevision: number;
   #lastSub = -1;
-  readonly #open = new Set<OpenIterator<Version>>();
+  readonly #openIterators = new Set<OpenIterator<Version>>();
   #isClosed = false;
   /** Whether the tree is about to be replaced. */
   #isSuspended = false;
@@ -70,7 +70,7 @@ export class LsmEngine implements VersionEngine {
       kind: 'lsm',
       memtableBytes: this.#memtable.approximateBytes,
       memtableBytesMax: options.memtableBytesMax,
-      flushingBytes: this.#frozenBytes(),
+      flushingBytes: this.#sumFrozenBytes(),
       levels: state.levels.map((tables) => ({ tables: tables.length, bytes: sumTableBytes(tables) })),
       compacting: this.#compactions.text,
       compactionsDone: this.#compactions.doneCount,
@@ -81,15 +81,15 @@ export class LsmEngine implements VersionEngine {
 
   /** Whether the memtables should be flushed. */
   get isDue(): boolean {
-    const waiting = this.#flush === undefined ? this.#frozenBytes() : 0;
-    return this.#memtable.approximateBytes + waiting >= this.#tree.options.memtableBytesMax;
+    const waitingBytes = this.#flush === undefined ? this.#sumFrozenBytes() : 0;
+    return this.#memtable.approximateBytes + waitingBytes >= this.#tree.options.memtableBytesMax;
   }
 
   get(key: string, revision: number): Version | undefined {
     assert(!this.#isClosed, 'The engine is closed');
     const found = this.#memtable.get(key, revision);
     if (found !== undefined) return found;
-    for (const memtable of this.#frozen) {
+    for (const memtable of this.#frozenMemtables) {
       const version = memtable.get(key, revision);
       if (version !== undefined) return version;
     }
@@ -109,8 +109,9 @@ export class LsmEngine implements VersionEngine {
   put(version: Version): void {
     assert(!this.#isClosed, 'The engine is closed');
     const { revision, sub } = version;
-    const isAbove = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
-    assert(isAbove, 'Versions come in the order of their revisions');
+    const isInOrder =
+      revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
+    assert(isInOrder, 'Versions come in the order of their revisions');
     this.#memtable.put(version);
     this.#lastRevision = revision;
     this.#lastSub = sub;
@@ -155,7 +156,7 @@ export class LsmEngine implements VersionEngine {
   beginFlush(checkpoint: Checkpoint, onDurable: () => void): CheckpointSteps {
     assert(!this.#isClosed, 'The engine is closed');
     assert(this.#flush === undefined && !this.#isSuspended, 'One checkpoint is written at a time');
-    if (this.#memtable.versions > 0) this.#frozen = [this.#memtable, ...this.#frozen];
+    if (this.#memtable.versions > 0) this.#frozenMemtables = [this.#memtable, ...this.#frozenMemtables];
     this.#memtable = new MemoryEngine();
     this.#flush = new CheckpointSteps(this.#flushFrozen(checkpoint, onDurable));
     return this.#flush;
@@ -164,12 +165,12 @@ export class LsmEngine implements VersionEngine {
   *#flushFrozen(checkpoint: Checkpoint, onDurable: () => void): Generator<undefined, void> {
     try {
       // After a failure the frozen memtables stay readable, and become part of the next flush.
-      const memtables = this.#frozen;
+      const memtables = this.#frozenMemtables;
       yield* flush({ tree: this.#tree, memtables, horizon: this.#horizon, checkpoint });
     } finally {
       this.#flush = undefined;
     }
-    this.#frozen = [];
+    this.#frozenMemtables = [];
     this.#flushesDone += 1;
     this.#compactions.retryNow();
     onDurable();
@@ -187,7 +188,7 @@ export class LsmEngine implements VersionEngine {
     this.#isSuspended = false;
     this.#endRuns();
     this.#memtable = new MemoryEngine();
-    this.#frozen = [];
+    this.#frozenMemtables = [];
     this.#horizon = this.#tree.state.horizon;
     this.#lastRevision = findHighestRevision(this.#tree.state);
     this.#lastSub = -1;
@@ -211,13 +212,13 @@ export class LsmEngine implements VersionEngine {
   /** Opens a run for each memtable and table that may have wanted versions, newest first. */
   #openRuns(range: KeyRange, isWanted: (table: LevelTable) => boolean): Run[] {
     // An empty memtable is skipped, because any version that it gets later is too new for this reader.
-    const memtables = [this.#memtable, ...this.#frozen].filter(({ versions }) => versions > 0);
+    const memtables = [this.#memtable, ...this.#frozenMemtables].filter(({ versions }) => versions > 0);
     const runs = memtables.map((memtable): Run => memtable.changes(range, 0, Number.MAX_SAFE_INTEGER));
     const openRun = (table: LevelTable): Run => this.#tree.table(table.meta).scan(range);
     for (const [level, tables] of this.#tree.state.levels.entries()) {
-      const wanted = findTablesInRange(level, tables, range).filter(isWanted);
-      if (level === 0) for (const table of wanted) runs.push(openRun(table));
-      else if (wanted.length > 0) runs.push(concatTables(wanted, openRun));
+      const wantedTables = findTablesInRange(level, tables, range).filter(isWanted);
+      if (level === 0) for (const table of wantedTables) runs.push(openRun(table));
+      else if (wantedTables.length > 0) runs.push(concatTables(wantedTables, openRun));
     }
     return runs;
   }
@@ -225,21 +226,21 @@ export class LsmEngine implements VersionEngine {
   #trackRun(run: Run): Run {
     assert(!this.#isClosed, 'The engine is closed');
     const epoch = this.#tree.hold();
-    const opened = new OpenIterator(run, (ended) => {
-      this.#open.delete(ended);
+    const iterator = new OpenIterator(run, (ended) => {
+      this.#openIterators.delete(ended);
       this.#tree.release(epoch);
     });
-    this.#open.add(opened);
-    return opened;
+    this.#openIterators.add(iterator);
+    return iterator;
   }
 
   #endRuns(): void {
-    for (const run of this.#open) run.return();
+    for (const run of this.#openIterators) run.return();
   }
 
-  #frozenBytes(): number {
+  #sumFrozenBytes(): number {
     let bytes = 0;
-    for (const memtable of this.#frozen) bytes += memtable.approximateBytes;
+    for (const memtable of this.#frozenMemtables) bytes += memtable.approximateBytes;
     return bytes;
   }
 }
@@ -248,13 +249,13 @@ export class LsmEngine implements VersionEngine {
  * Maps `value` to a back-pressure between 0 and 100. The result is 0 up to the low threshold, and 100 only at or above the high
  * threshold. The curve is quadratic, so it rises slowly at first and steeply at the end.
  */
-function computePressure(value: number, none: number, all: number): number {
-  const part = Math.min(1, Math.max(0, (value - none) / (all - none)));
-  return Math.floor(100 * part * part);
+function computePressure(value: number, lowThreshold: number, highThreshold: number): number {
+  const fraction = Math.min(1, Math.max(0, (value - lowThreshold) / (highThreshold - lowThreshold)));
+  return Math.floor(100 * fraction * fraction);
 }
 
 function findHighestRevision({ levels }: TreeState): number {
   let highest = 0;
-  for (const { meta } of allTables(levels)) highest = Math.max(highest, meta.revisionMax);
+  for (const { meta } of iterateTables(levels)) highest = Math.max(highest, meta.revisionMax);
   return highest;
 }

@@ -29,8 +29,8 @@ import {
   parseEdit,
 } from './tree-state.ts';
 
-const EDIT = 1;
-const MARK = 2;
+const EDIT_RECORD = 1;
+const MARK_RECORD = 2;
 
 /** A new manifest is begun when the edits have this size, and are larger than the state itself. */
 export const MANIFEST_EDIT_BYTES_MAX: number = 256 * 1024;
@@ -75,12 +75,12 @@ export class Manifest {
   #file: File | undefined;
   #end = 0;
   /** The file is durable up to this offset. */
-  #durable = 0;
+  #durableOffset = 0;
   #baseBytes = 0;
   /** Whether a write has failed, so that it is unknown which manifest on disk is current, or where it ends. */
   #isUncertain = false;
   /** The numbers of older manifests, which are removed once a newer one is current. */
-  #superseded: number[] = [];
+  #supersededNumbers: number[] = [];
 
   /**
    * Opens the manifest in an existing directory, or creates one for a new tree.
@@ -96,13 +96,13 @@ export class Manifest {
     this.wasTorn = found?.isTorn ?? false;
     this.#number = found?.number ?? 0;
     if (found === undefined || !found.isClean) {
-      this.#begin(found?.state ?? EMPTY_STATE);
+      this.#replaceOrClose(found?.state ?? EMPTY_STATE);
       return;
     }
     this.#state = found.state;
-    this.#file = this.#fs.open(this.#path(found.number), 'readWrite');
+    this.#file = this.#fs.open(this.#getPath(found.number), 'readWrite');
     this.#end = found.end;
-    this.#durable = found.durable;
+    this.#durableOffset = found.durable;
     this.#baseBytes = found.baseBytes;
   }
 
@@ -120,22 +120,24 @@ export class Manifest {
    * both states must be kept until another edit succeeds.
    */
   append(edit: TreeEdit): void {
-    const after = editState(this.#state, edit);
-    if (typeof after === 'string') assert(false, `Bad edit of the tree: ${after}`);
+    const newState = editState(this.#state, edit);
+    if (typeof newState === 'string') assert(false, `Bad edit of the tree: ${newState}`);
     const isLarge = this.#end - this.#baseBytes > Math.max(this.#editBytesMax, this.#baseBytes);
     if (this.#isUncertain || isLarge) {
-      this.replace(after);
+      this.replace(newState);
       return;
     }
     this.#isUncertain = true;
     const file = this.#file;
     assert(file !== undefined, 'The manifest is open');
-    const end = this.#end + this.#write(file, { type: EDIT, offset: this.#end, synced: this.#durable }, edit);
+    const end =
+      this.#end +
+      this.#write(file, { type: EDIT_RECORD, offset: this.#end, synced: this.#durableOffset }, edit);
     file.sync();
-    this.#durable = end;
+    this.#durableOffset = end;
     // The mark only becomes durable together with the next edit, so that edit must not claim that the mark is durable.
-    this.#end = end + this.#write(file, { type: MARK, offset: end, synced: end });
-    this.#state = after;
+    this.#end = end + this.#write(file, { type: MARK_RECORD, offset: end, synced: end });
+    this.#state = newState;
     this.#isUncertain = false;
   }
 
@@ -144,13 +146,13 @@ export class Manifest {
     this.#isUncertain = true;
     this.#file?.close();
     this.#file = undefined;
-    if (this.#number > 0) this.#superseded.push(this.#number);
+    if (this.#number > 0) this.#supersededNumbers.push(this.#number);
     const number = this.#number + 1;
     this.#number = number; // A retry needs a new name, because this manifest may be current already.
-    if (this.#fs.exists(this.#path(number))) this.#fs.remove(this.#path(number));
-    const file = this.#fs.open(this.#path(number), 'create');
+    if (this.#fs.exists(this.#getPath(number))) this.#fs.remove(this.#getPath(number));
+    const file = this.#fs.open(this.#getPath(number), 'create');
     this.#file = file;
-    const baseBytes = this.#write(file, { type: EDIT, offset: 0, synced: 0 }, createFullEdit(state));
+    const baseBytes = this.#write(file, { type: EDIT_RECORD, offset: 0, synced: 0 }, createFullEdit(state));
     file.sync();
     this.#fs.syncDirectory(this.#directory);
     const text = `${formatManifestName(number)} ${baseBytes}`;
@@ -158,11 +160,11 @@ export class Manifest {
     replaceFile(this.#fs, this.#directory, CURRENT, [encodeUtf8(line)]);
     this.#state = state;
     this.#end = baseBytes;
-    this.#durable = baseBytes;
+    this.#durableOffset = baseBytes;
     this.#baseBytes = baseBytes;
     this.#isUncertain = false;
-    for (const old of this.#superseded) removeQuietly(this.#fs, this.#path(old));
-    this.#superseded = [];
+    for (const old of this.#supersededNumbers) removeQuietly(this.#fs, this.#getPath(old));
+    this.#supersededNumbers = [];
   }
 
   close(): void {
@@ -171,7 +173,7 @@ export class Manifest {
   }
 
   /** Calls {@link replace} for the constructor. It closes the file after an error, because the caller has no object to close. */
-  #begin(state: TreeState): void {
+  #replaceOrClose(state: TreeState): void {
     try {
       this.replace(state);
     } catch (error) {
@@ -191,7 +193,7 @@ export class Manifest {
     return record.length;
   }
 
-  #path(number: number): string {
+  #getPath(number: number): string {
     return `${this.#directory}/${formatManifestName(number)}`;
   }
 }
@@ -215,11 +217,11 @@ export function findManifest({ fs, directory }: ManifestOptions): StoredManifest
   while (end < bytes.length) {
     const record = decodeRecord(bytes, { segment: current.number, offset: end });
     if (typeof record === 'string') {
-      checkTorn(path, bytes, { number: current.number, end, durable, why: record });
+      checkTailIsTorn(path, bytes, { number: current.number, end, durable, why: record });
       break;
     }
-    if (record.type === EDIT) state = applyEditRecord(path, end, state, record.payload);
-    else if (record.type !== MARK)
+    if (record.type === EDIT_RECORD) state = applyEditRecord(path, end, state, record.payload);
+    else if (record.type !== MARK_RECORD)
       throw createCorruptionError(path, `record at offset ${end} has type ${record.type}`);
     durable = Math.max(durable, record.synced);
     end += record.bytes;
@@ -243,8 +245,8 @@ function readCurrent(
       .list(directory)
       .every((name) => name.startsWith('.') || name === `${CURRENT}.tmp` || name === formatManifestName(1));
     if (!isNew) throw createCorruptionError(path, 'it is missing');
-    const left = `${directory}/${formatManifestName(1)}`;
-    if (fs.exists(left)) fs.remove(left);
+    const leftoverPath = `${directory}/${formatManifestName(1)}`;
+    if (fs.exists(leftoverPath)) fs.remove(leftoverPath);
     return undefined;
   }
   const line = decodeUtf8(readFile(fs, path)) ?? '';
@@ -257,14 +259,19 @@ function readCurrent(
 }
 
 /** Throws unless the invalid record at `end` may be a torn tail. */
-function checkTorn(
+function checkTailIsTorn(
   path: string,
   bytes: Uint8Array,
-  bad: { readonly number: number; readonly end: number; readonly durable: number; readonly why: string },
+  invalidRecord: {
+    readonly number: number;
+    readonly end: number;
+    readonly durable: number;
+    readonly why: string;
+  },
 ): void {
-  const where = `damaged at offset ${bad.end}: ${bad.why}`;
-  if (bad.end < bad.durable) throw createDamageError(path, where);
-  const verdict = classifyTail(bytes, bad.number, bad.end);
+  const where = `damaged at offset ${invalidRecord.end}: ${invalidRecord.why}`;
+  if (invalidRecord.end < invalidRecord.durable) throw createDamageError(path, where);
+  const verdict = classifyTail(bytes, invalidRecord.number, invalidRecord.end);
   if (verdict !== 'torn') throw createDamageError(path, `${where}; ${verdict.why}`);
 }
 
@@ -275,9 +282,10 @@ function applyEditRecord(path: string, offset: number, state: TreeState, payload
       `Cannot open manifest "${path}": ${describeNewerFormat(parsed.format, LSM_FORMAT)}`,
     );
   }
-  const after = parsed.kind === 'bad' ? 'it has invalid fields' : editState(state, parsed.edit);
-  if (typeof after === 'string') throw createCorruptionError(path, `edit at offset ${offset}: ${after}`);
-  return after;
+  const newState = parsed.kind === 'bad' ? 'it has invalid fields' : editState(state, parsed.edit);
+  if (typeof newState === 'string')
+    throw createCorruptionError(path, `edit at offset ${offset}: ${newState}`);
+  return newState;
 }
 
 function createCorruptionError(path: string, why: string): CorruptionError {

@@ -73,20 +73,20 @@ function advance(sources: Source[], first: Source): void {
     return;
   }
   first.head = value;
-  let place = 0;
+  let position = 0;
   let step = 1;
-  while (place + step < sources.length && compareSources(first, at(sources, place + step)) > 0) {
-    place += step;
+  while (position + step < sources.length && compareSources(first, at(sources, position + step)) > 0) {
+    position += step;
     step *= 2;
   }
-  let high = Math.min(place + step, sources.length);
-  while (high - place > 1) {
-    const middle = (place + high) >>> 1;
-    if (compareSources(first, at(sources, middle)) > 0) place = middle;
+  let high = Math.min(position + step, sources.length);
+  while (high - position > 1) {
+    const middle = (position + high) >>> 1;
+    if (compareSources(first, at(sources, middle)) > 0) position = middle;
     else high = middle;
   }
-  for (let i = 0; i < place; i++) sources[i] = at(sources, i + 1);
-  sources[place] = first;
+  for (let i = 0; i < position; i++) sources[i] = at(sources, i + 1);
+  sources[position] = first;
 }
 
 function compareSources(a: Source, b: Source): number {

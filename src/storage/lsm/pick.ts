@@ -57,7 +57,7 @@ export function pickCompaction(input: PickInput): CompactionPlan | undefined {
   const level0 = at(levels, 0);
   const isUrgent = level0.length >= computeUrgentThreshold(options.level0TablesMax);
   if (isUrgent) return planMergeDown(levels, 0, level0, 'level 0');
-  let due: number | undefined;
+  let dueLevel: number | undefined;
   let scoreMax = 0;
   for (let level = 0; level < LEVELS_MAX - 1; level++) {
     const tables = at(levels, level);
@@ -67,12 +67,12 @@ export function pickCompaction(input: PickInput): CompactionPlan | undefined {
         : sumTableBytes(tables) / computeLevelLimit(level, options);
     const isDue = level === 0 ? score >= 1 : score > 1;
     if (!isDue || score <= scoreMax) continue;
-    due = level;
+    dueLevel = level;
     scoreMax = score;
   }
-  if (due === 0) return planMergeDown(levels, 0, level0, 'level 0');
-  if (due !== undefined) return planMergeDown(levels, due, pickNextTables(input, due), 'size');
-  return pickHistory(input);
+  if (dueLevel === 0) return planMergeDown(levels, 0, level0, 'level 0');
+  if (dueLevel !== undefined) return planMergeDown(levels, dueLevel, pickNextTables(input, dueLevel), 'size');
+  return pickHistoryCompaction(input);
 }
 
 /** Merges `tables` of a level with the tables of the next level that they overlap. */
@@ -94,21 +94,23 @@ function planMergeDown(
  */
 function pickNextTables({ levels, options, cursors }: PickInput, level: number): readonly LevelTable[] {
   const tables = at(levels, level);
-  const below = at(levels, level + 1);
+  const nextLevelTables = at(levels, level + 1);
   const cursor = cursors[level];
   const next = cursor === undefined ? 0 : tables.findIndex((table) => table.meta.first > cursor);
   const start = Math.max(0, next);
   let excessBytes = sumTableBytes(tables) - computeLevelLimit(level, options);
   let end = start;
   for (const table of tables.slice(start)) {
-    const taken = tables.slice(start, end + 1);
+    const pickedTables = tables.slice(start, end + 1);
     // A table without an overlap is moved alone, and not rewritten.
-    const isAlone = findOverlapping(below, table.meta).length === 0;
-    const mergedBytes = sumTableBytes(taken) + sumTableBytes(findOverlapping(below, computeKeyRange(taken)));
-    if (end > start && (isAlone || mergedBytes > MERGED_TABLES_MAX * options.tableBytesMax)) break;
+    const hasNoOverlap = findOverlapping(nextLevelTables, table.meta).length === 0;
+    const mergedBytes =
+      sumTableBytes(pickedTables) +
+      sumTableBytes(findOverlapping(nextLevelTables, computeKeyRange(pickedTables)));
+    if (end > start && (hasNoOverlap || mergedBytes > MERGED_TABLES_MAX * options.tableBytesMax)) break;
     end += 1;
     excessBytes -= table.meta.bytes;
-    if (isAlone || excessBytes <= 0) break;
+    if (hasNoOverlap || excessBytes <= 0) break;
   }
   return tables.slice(start, end);
 }
@@ -117,7 +119,7 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
  * Picks the table with the largest fraction of history to drop. While deeper levels have its keys, the table moves down with its
  * tombstones. Once no deeper level has them, it is rewritten without the history.
  */
-function pickHistory({ levels, horizon }: PickInput): CompactionPlan | undefined {
+function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan | undefined {
   let best: LevelTable | undefined;
   let ratioMax = 0;
   for (const tables of levels) {
@@ -147,8 +149,8 @@ function pickHistory({ levels, horizon }: PickInput): CompactionPlan | undefined
  * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The candidates lie between the
  * horizon at which the table was written and the current horizon. Revisions are assumed to be spread evenly.
  */
-function estimateDroppable({ meta, horizon: written }: LevelTable, horizon: number): number {
-  const from = Math.max(written, meta.revisionMin - 1);
+function estimateDroppable({ meta, horizon: writtenHorizon }: LevelTable, horizon: number): number {
+  const from = Math.max(writtenHorizon, meta.revisionMin - 1);
   const to = Math.min(horizon, meta.revisionMax);
   if (meta.obsolete === 0 || to <= from) return 0;
   if (to === meta.revisionMax) return meta.obsolete;

@@ -19,38 +19,38 @@ interface RetiredFile extends UnusedFile {
 export class Retention {
   epoch: number = 0;
   /** The number of readers in each epoch. */
-  readonly #held = new Map<number, number>();
-  #retired: RetiredFile[] = [];
+  readonly #readerCounts = new Map<number, number>();
+  #retiredFiles: RetiredFile[] = [];
 
   /** Registers a reader, and returns the epoch that it must pass to {@link release}. */
   hold(): number {
-    this.#held.set(this.epoch, (this.#held.get(this.epoch) ?? 0) + 1);
+    this.#readerCounts.set(this.epoch, (this.#readerCounts.get(this.epoch) ?? 0) + 1);
     return this.epoch;
   }
 
   /** Unregisters a reader. The next {@link sweep} deletes the files that only this reader kept. */
   release(epoch: number): void {
-    const count = this.#held.get(epoch);
+    const count = this.#readerCounts.get(epoch);
     assert(count !== undefined, 'Cannot release an epoch that is not held');
-    if (count === 1) this.#held.delete(epoch);
-    else this.#held.set(epoch, count - 1);
+    if (count === 1) this.#readerCounts.delete(epoch);
+    else this.#readerCounts.set(epoch, count - 1);
   }
 
   /** Begins a new epoch, in which these files are no longer part of the tree. */
   retire(files: readonly UnusedFile[]): void {
     this.epoch += 1;
-    for (const file of files) this.#retired.push({ ...file, until: this.epoch });
+    for (const file of files) this.#retiredFiles.push({ ...file, until: this.epoch });
   }
 
   /** Deletes the files that no reader uses. A reader that began before a file was added does not keep it. */
   sweep(): void {
-    if (this.#retired.length === 0) return;
-    const held = [...this.#held.keys()];
+    if (this.#retiredFiles.length === 0) return;
+    const heldEpochs = [...this.#readerCounts.keys()];
     const isHeld = ({ since, until }: RetiredFile): boolean =>
-      held.some((epoch) => epoch >= since && epoch < until);
-    const unused = this.#retired.filter((file) => !isHeld(file));
+      heldEpochs.some((epoch) => epoch >= since && epoch < until);
+    const unused = this.#retiredFiles.filter((file) => !isHeld(file));
     if (unused.length === 0) return;
-    this.#retired = this.#retired.filter((file) => isHeld(file));
+    this.#retiredFiles = this.#retiredFiles.filter((file) => isHeld(file));
     for (const { remove } of unused) remove();
   }
 }

@@ -15,7 +15,7 @@ import { Table } from './table.ts';
 import type { Tree } from './tree.ts';
 
 /** The size of a run, as a fraction of the memtable size. The last run stays in memory, so that a small store needs no files. */
-const RUN_MEMTABLES = 1 / 4;
+const RUN_SIZE_RATIO = 1 / 4;
 /** The approximate memory that a version takes besides its key and value. */
 const VERSION_BYTES = 256;
 /** Examining this many versions takes about a millisecond. */
@@ -38,7 +38,7 @@ export function* buildSpooledHistory(
   run: Run,
   { horizon, upTo }: { readonly horizon: number; readonly upTo: number },
 ): Generator<undefined, History> {
-  const runBytes = RUN_MEMTABLES * tree.options.memtableBytesMax;
+  const runBytes = RUN_SIZE_RATIO * tree.options.memtableBytesMax;
   const filter = new CompactionFilter(horizon);
   const tables: Table[] = [];
   const close = (): void => {
@@ -51,15 +51,15 @@ export function* buildSpooledHistory(
   try {
     let kept: Version[] = [];
     let bytes = 0;
-    let visited = 0;
+    let visitedCount = 0;
     for (const version of run) {
-      visited += 1;
-      if (visited % VERSIONS_PER_STEP === 0) yield undefined;
+      visitedCount += 1;
+      if (visitedCount % VERSIONS_PER_STEP === 0) yield undefined;
       if (version.revision > upTo || !filter.shouldKeep(version)) continue;
       kept.push(version);
       bytes += estimateBytes(version);
       if (bytes < runBytes) continue;
-      tables.push(yield* spool(tree, yield* sortInSteps(kept, compareRevisions)));
+      tables.push(yield* writeTemporaryTable(tree, yield* sortInSteps(kept, compareRevisions)));
       kept = [];
       bytes = 0;
     }
@@ -75,7 +75,7 @@ export function* buildSpooledHistory(
   }
 }
 
-function* spool(tree: Tree, versions: readonly Version[]): Generator<undefined, Table> {
+function* writeTemporaryTable(tree: Tree, versions: readonly Version[]): Generator<undefined, Table> {
   const { fs, directory, blocks } = tree;
   const number = tree.reserve(1);
   const [meta] = yield* writeTables(fs, addRevisionPrefix(versions), {
@@ -114,12 +114,12 @@ function* stripRevisionPrefix(run: Run): Run {
 function encodeRevisionPrefix({ revision, sub }: Version): string {
   const high = Math.floor(revision / 2 ** 32);
   let prefix = '';
-  for (const half of [high, revision, sub])
+  for (const word of [high, revision, sub])
     prefix += String.fromCharCode(
-      (half >>> 24) & 0xff,
-      (half >>> 16) & 0xff,
-      (half >>> 8) & 0xff,
-      half & 0xff,
+      (word >>> 24) & 0xff,
+      (word >>> 16) & 0xff,
+      (word >>> 8) & 0xff,
+      word & 0xff,
     );
   return prefix;
 }

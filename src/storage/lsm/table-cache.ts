@@ -23,17 +23,17 @@ export class TableCache {
   readonly #options: TableCacheOptions;
   readonly #tables = new Map<number, Table>();
   /** The tables whose files are open, in eviction order. A table that was used recently gets a second chance. */
-  readonly #open = new Set<Table>();
+  readonly #openTables = new Set<Table>();
   /**
    * This file only reserves a descriptor. It is closed when no descriptor is free and no table is open, because applying an entry
    * must not fail for lack of a descriptor.
    */
-  #reserve: File | undefined;
+  #reserveFile: File | undefined;
 
   constructor(options: TableCacheOptions) {
     assert(options.openTablesMax >= 1, 'openTablesMax must be at least 1');
     this.#options = options;
-    this.#keepReserve();
+    this.#ensureReserveOpen();
   }
 
   /** Adds a table, without opening it. */
@@ -46,7 +46,7 @@ export class TableCache {
       cache: blocks,
       onOpen: () => {
         this.#evictToLimit();
-        this.#open.add(table);
+        this.#openTables.add(table);
       },
       freeDescriptor: () => this.#freeDescriptor(table),
     });
@@ -65,25 +65,25 @@ export class TableCache {
   remove(number: number): void {
     const table = this.get(number);
     this.#tables.delete(number);
-    this.#open.delete(table);
+    this.#openTables.delete(table);
     table.close();
-    this.#keepReserve();
+    this.#ensureReserveOpen();
     this.#options.fs.remove(getTablePath(this.#options.directory, number));
   }
 
   /** Closes all files. No table can be used afterwards. */
   close(): void {
     for (const table of this.#tables.values()) table.close();
-    this.#reserve?.close();
-    this.#reserve = undefined;
+    this.#reserveFile?.close();
+    this.#reserveFile = undefined;
     this.#tables.clear();
-    this.#open.clear();
+    this.#openTables.clear();
   }
 
-  #keepReserve(): void {
-    if (this.#reserve !== undefined || this.#open.size > 0) return;
+  #ensureReserveOpen(): void {
+    if (this.#reserveFile !== undefined || this.#openTables.size > 0) return;
     try {
-      this.#reserve = this.#options.openReserve();
+      this.#reserveFile = this.#options.openReserve();
     } catch (error) {
       // No descriptor is free. The next table to be opened serves as the reserve.
       if (!(error instanceof StorageError)) throw error;
@@ -91,14 +91,14 @@ export class TableCache {
   }
 
   /** Frees a descriptor by closing the file of another table, or else the reserved file. */
-  #freeDescriptor(wanted: Table): boolean {
-    for (const table of this.#open) {
-      if (table === wanted) continue;
-      this.#open.delete(table);
+  #freeDescriptor(requestingTable: Table): boolean {
+    for (const table of this.#openTables) {
+      if (table === requestingTable) continue;
+      this.#openTables.delete(table);
       if (table.unload()) return true;
     }
-    const reserve = this.#reserve;
-    this.#reserve = undefined;
+    const reserve = this.#reserveFile;
+    this.#reserveFile = undefined;
     reserve?.close();
     return reserve !== undefined;
   }
@@ -106,10 +106,10 @@ export class TableCache {
   /** Closes files until one more may be opened. */
   #evictToLimit(): void {
     // A recently used table is moved to the end at most once, so the second pass always finds a table to close.
-    for (const table of this.#open) {
-      if (this.#open.size < this.#options.openTablesMax) return;
-      this.#open.delete(table);
-      if (table.takeUsedFlag()) this.#open.add(table);
+    for (const table of this.#openTables) {
+      if (this.#openTables.size < this.#options.openTablesMax) return;
+      this.#openTables.delete(table);
+      if (table.takeUsedFlag()) this.#openTables.add(table);
       else table.unload();
     }
   }

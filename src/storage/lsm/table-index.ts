@@ -36,17 +36,17 @@ export class TableIndex {
     if (key > this.#last) return this.handles.length;
     // `key` lies between the first and the last key, so it has their common prefix too.
     const digests = this.#digests;
-    const sought = packKeyBytes(key, this.prefixLength);
+    const keyDigest = packKeyBytes(key, this.prefixLength);
     let low = 0;
     let high = digests.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if ((digests[middle] ?? 0) < sought) low = middle + 1;
+      if ((digests[middle] ?? 0) < keyDigest) low = middle + 1;
       else high = middle;
     }
-    if (low === digests.length || digests[low] !== sought) return low;
+    if (low === digests.length || digests[low] !== keyDigest) return low;
     let end = low + 1;
-    for (let reach = 1; end < digests.length && digests[end] === sought; reach *= 2) end += reach;
+    for (let stride = 1; end < digests.length && digests[end] === keyDigest; stride *= 2) end += stride;
     return this.#block.lowerBound(key, revision, this.prefixLength, low, Math.min(end, digests.length));
   }
 }
@@ -60,8 +60,8 @@ function packKeyBytes(key: string, skip: number): number {
 }
 
 function measureCommonPrefix(a: string, b: string): number {
-  const most = Math.min(a.length, b.length);
+  const lengthMax = Math.min(a.length, b.length);
   let i = 0;
-  while (i < most && a.charCodeAt(i) === b.charCodeAt(i)) i++;
+  while (i < lengthMax && a.charCodeAt(i) === b.charCodeAt(i)) i++;
   return i;
 }

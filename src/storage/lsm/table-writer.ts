@@ -63,13 +63,13 @@ const BYTES_PER_STEP = 256 * 1024;
  * Writes a run to tables, in slices. A table may slightly exceed `tableBytesMax`. If it fails or is aborted, the generator
  * removes its files.
  *
- * @param into the settings, and the range of reserved file numbers
+ * @param settings the settings, and the range of reserved file numbers
  * @returns the tables. The files are synced; the caller must still sync the directory
  */
 export function* writeTables(
   fs: FileSystem,
   run: Run,
-  into: Omit<TableWriterOptions, 'fs' | 'number'> & {
+  settings: Omit<TableWriterOptions, 'fs' | 'number'> & {
     readonly firstNumber: number;
     readonly lastNumber: number;
     readonly tableBytesMax: number;
@@ -77,7 +77,7 @@ export function* writeTables(
     readonly freeBytesMin?: number;
   },
 ): Generator<undefined, readonly TableMeta[]> {
-  const { firstNumber, lastNumber, tableBytesMax, freeBytesMin = 0, ...options } = into;
+  const { firstNumber, lastNumber, tableBytesMax, freeBytesMin = 0, ...options } = settings;
   const { directory } = options;
   const metas: TableMeta[] = [];
   let writer: TableFileWriter | undefined;
@@ -139,12 +139,12 @@ export interface TableWriterOptions {
 export class TableFileWriter {
   readonly #options: TableWriterOptions;
   readonly #path: string;
-  readonly #output: Output;
+  readonly #output: BufferedOutput;
   readonly #block: BlockBuilder;
   readonly #index = new BlockBuilder(4096, 1);
   readonly #bloom: BloomBuilder;
   readonly #collector = new PropertiesCollector();
-  #blocks = 0;
+  #blockCount = 0;
   #isOpen = true;
 
   /** Creates the file. Throws {@link StorageError}. */
@@ -154,7 +154,7 @@ export class TableFileWriter {
     this.#path = getTablePath(options.directory, options.number);
     this.#block = new BlockBuilder(options.blockBytes + 4096);
     this.#bloom = new BloomBuilder(options.bloomBitsPerKey);
-    this.#output = new Output(options.fs.open(this.#path, 'create'), options.isTemporary !== true);
+    this.#output = new BufferedOutput(options.fs.open(this.#path, 'create'), options.isTemporary !== true);
   }
 
   /** The estimated size of the table so far. */
@@ -194,7 +194,7 @@ export class TableFileWriter {
     output.append(this.#index.seal(BLOCK_KINDS.index, indexAt));
     const propertiesAt = output.length;
     const properties = this.#collector.properties();
-    const content = PROPERTIES.encode({ blocks: this.#blocks, ...properties });
+    const content = PROPERTIES.encode({ blocks: this.#blockCount, ...properties });
     output.append(sealBlock(content, BLOCK_KINDS.properties, propertiesAt));
     output.append(encodeFooter(filterAt, indexAt, propertiesAt, output.length));
     const crc = output.finish();
@@ -217,20 +217,20 @@ export class TableFileWriter {
     const offset = this.#output.length;
     const bytes = this.#block.seal(BLOCK_KINDS.data, offset);
     this.#index.addHandle(last.key, last.revision, offset, bytes.length);
-    this.#blocks++;
+    this.#blockCount++;
     this.#output.append(bytes);
   }
 }
 
 /** Writes the file sequentially, in large pieces. */
-class Output {
+class BufferedOutput {
   readonly #file: File;
   readonly #isDurable: boolean;
   /** The buffer is not zeroed, since most tables use little of it. */
   readonly #chunk: Uint8Array = Buffer.allocUnsafeSlow(CHUNK_BYTES);
   #chunkLength = 0;
-  #written = 0;
-  #synced = 0;
+  #writtenBytes = 0;
+  #syncedBytes = 0;
   #crc32 = 0;
 
   constructor(file: File, isDurable: boolean) {
@@ -239,7 +239,7 @@ class Output {
   }
 
   get length(): number {
-    return this.#written + this.#chunkLength;
+    return this.#writtenBytes + this.#chunkLength;
   }
 
   append(bytes: Uint8Array): void {
@@ -271,11 +271,11 @@ class Output {
 
   #write(bytes: Uint8Array): void {
     this.#crc32 = crc32(bytes, 0, bytes.length, this.#crc32);
-    this.#file.write(bytes, this.#written);
-    this.#written += bytes.length;
-    if (!this.#isDurable || this.#written - this.#synced < SYNC_EVERY_BYTES) return;
+    this.#file.write(bytes, this.#writtenBytes);
+    this.#writtenBytes += bytes.length;
+    if (!this.#isDurable || this.#writtenBytes - this.#syncedBytes < SYNC_EVERY_BYTES) return;
     this.#file.sync();
-    this.#synced = this.#written;
+    this.#syncedBytes = this.#writtenBytes;
   }
 }
 

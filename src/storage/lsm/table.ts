@@ -62,7 +62,7 @@ export class Table {
   readonly #freeDescriptor: () => boolean;
   readonly #cache: BlockCache;
   readonly #slots: CacheSlots;
-  #opened: OpenTable | undefined;
+  #openTable: OpenTable | undefined;
   #isClosed = false;
   #isUsed = false;
 
@@ -80,7 +80,7 @@ export class Table {
   get(key: string, revision: number): Version | undefined {
     const { meta } = this;
     if (revision < meta.revisionMin || key < meta.first || key > meta.last) return undefined;
-    const { filter, index } = this.#open();
+    const { filter, index } = this.#ensureOpen();
     if (!mayContain(filter, key)) return undefined;
     const ordinal = index.find(key, revision);
     if (ordinal === index.handles.length) return undefined;
@@ -98,9 +98,9 @@ export class Table {
   }
 
   *#scanBatches({ start, end }: KeyRange): Iterator<readonly Version[]> {
-    let ordinal = this.#open().index.find(start, Number.MAX_SAFE_INTEGER);
+    let ordinal = this.#ensureOpen().index.find(start, Number.MAX_SAFE_INTEGER);
     let interval: number | undefined;
-    for (let reads = 1; ordinal < this.#open().index.handles.length; reads++) {
+    for (let reads = 1; ordinal < this.#ensureOpen().index.handles.length; reads++) {
       const block = reads > CACHED_READS_MAX ? this.#loadBlockUncached(ordinal) : this.#loadBlock(ordinal);
       const isFirst = interval === undefined;
       interval ??= block.findInterval(start);
@@ -117,14 +117,14 @@ export class Table {
   }
 
   *#scanUncachedBatches(): Iterator<readonly Version[]> {
-    const { file, index } = this.#open();
+    const { file, index } = this.#ensureOpen();
     for (const { block } of this.#readBlocks(file, index)) yield block.decodeVersions();
   }
 
   #loadBlock(ordinal: number): Block {
     const cached = this.#slots.get(ordinal);
     if (cached !== undefined) return cached;
-    const { file, index } = this.#open();
+    const { file, index } = this.#ensureOpen();
     const handle = at(index.handles, ordinal);
     const memory = this.#cache.allocate(handle.bytes);
     const block = this.#readBlock(file, handle, memory);
@@ -134,7 +134,7 @@ export class Table {
 
   /** Works like `#loadBlock`, but does not add the block to the cache. */
   #loadBlockUncached(ordinal: number): Block {
-    const { file, index } = this.#open();
+    const { file, index } = this.#ensureOpen();
     return this.#slots.get(ordinal) ?? this.#readBlock(file, at(index.handles, ordinal));
   }
 
@@ -174,8 +174,8 @@ export class Table {
       stepEnd = offset + STEP_BYTES;
       yield undefined;
     }
-    const trailing = this.#read(file, end, this.meta.bytes - end);
-    checksum = crc32(trailing, 0, trailing.length, checksum);
+    const trailingBytes = this.#read(file, end, this.meta.bytes - end);
+    checksum = crc32(trailingBytes, 0, trailingBytes.length, checksum);
     if (checksum !== this.meta.crc32) {
       const reason = `checksum of the file is ${hex32(checksum)}, expected ${hex32(this.meta.crc32)}`;
       throw createDamageError(this.#path, 0, reason);
@@ -189,9 +189,9 @@ export class Table {
     file: File,
     { handles }: TableIndex,
   ): Generator<{ readonly raw: Uint8Array; readonly block: Block; readonly offset: number }> {
-    const ahead = new ReadAhead(file, getDataEnd(handles));
+    const readAhead = new ReadAhead(file, getDataEnd(handles));
     for (const { offset, bytes } of handles) {
-      const raw = this.#checkLength(ahead.read(offset, bytes), offset, bytes);
+      const raw = this.#checkLength(readAhead.read(offset, bytes), offset, bytes);
       yield { raw, block: this.#decodeBlock(raw, offset), offset };
     }
   }
@@ -204,8 +204,8 @@ export class Table {
 
   /** Closes the file and releases all memory except cached blocks, until the next use. Returns whether the file was open. */
   unload(): boolean {
-    const opened = this.#opened;
-    this.#opened = undefined;
+    const opened = this.#openTable;
+    this.#openTable = undefined;
     opened?.file.close();
     return opened !== undefined;
   }
@@ -217,9 +217,9 @@ export class Table {
     return isUsed;
   }
 
-  #open(): OpenTable {
+  #ensureOpen(): OpenTable {
     this.#isUsed = true;
-    return this.#opened ?? this.#openFile();
+    return this.#openTable ?? this.#openFile();
   }
 
   #openFile(): OpenTable {
@@ -228,7 +228,7 @@ export class Table {
     const file = this.#openForReading();
     try {
       const opened = this.#load(file);
-      this.#opened = opened;
+      this.#openTable = opened;
       return opened;
     } catch (error) {
       file.close();
@@ -345,15 +345,15 @@ class ReadAhead {
 
   /** Reads `length` bytes at `offset`, or fewer at the end of the file. The result is valid until the next call. */
   read(offset: number, length: number): Uint8Array {
-    const isHere = offset >= this.#offset && offset + length <= this.#offset + this.#piece.length;
-    if (!isHere) this.#next(offset, length);
+    const isBuffered = offset >= this.#offset && offset + length <= this.#offset + this.#piece.length;
+    if (!isBuffered) this.#fill(offset, length);
     return this.#piece.subarray(offset - this.#offset, offset - this.#offset + length);
   }
 
-  #next(offset: number, length: number): void {
-    const wanted = Math.max(length, Math.min(READ_AHEAD_BYTES, this.#end - offset));
-    if (this.#memory.length < wanted) this.#memory = new Uint8Array(Math.max(wanted, READ_AHEAD_BYTES));
-    this.#piece = this.#file.read(offset, wanted, this.#memory.subarray(0, wanted));
+  #fill(offset: number, length: number): void {
+    const readBytes = Math.max(length, Math.min(READ_AHEAD_BYTES, this.#end - offset));
+    if (this.#memory.length < readBytes) this.#memory = new Uint8Array(Math.max(readBytes, READ_AHEAD_BYTES));
+    this.#piece = this.#file.read(offset, readBytes, this.#memory.subarray(0, readBytes));
     this.#offset = offset;
   }
 }

@@ -24,7 +24,7 @@ import type { Tree } from './tree.ts';
  * Files up to this size stay in memory after verification; larger ones are read again for sending. Most tables are half this
  * size.
  */
-const HELD_BYTES_MAX = 16 * 2 ** 20;
+const CACHED_FILE_BYTES_MAX = 16 * 2 ** 20;
 
 interface StreamedFile {
   readonly path: string;
@@ -43,9 +43,9 @@ export class TablesSource implements SnapshotSource {
   readonly #header: Uint8Array;
   readonly #parts: readonly StreamedFile[];
   /** The open file of the part that was read last. */
-  #open: { readonly part: StreamedFile; readonly file: File } | undefined;
+  #currentFile: { readonly part: StreamedFile; readonly file: File } | undefined;
   /** The verified bytes of the current file, if it is small enough. */
-  #held: { readonly part: StreamedFile; readonly bytes: Uint8Array } | undefined;
+  #cachedFile: { readonly part: StreamedFile; readonly bytes: Uint8Array } | undefined;
   #isClosed = false;
 
   /** @param tree must have a checkpoint */
@@ -88,7 +88,8 @@ export class TablesSource implements SnapshotSource {
     const file = this.#openFile(part);
     this.#verifyFile(part, file);
     const from = offset - part.start;
-    if (this.#held?.part === part) return this.#held.bytes.slice(from, from + SNAPSHOT_SLICE_BYTES);
+    if (this.#cachedFile?.part === part)
+      return this.#cachedFile.bytes.slice(from, from + SNAPSHOT_SLICE_BYTES);
     const slice = Math.floor(from / SNAPSHOT_SLICE_BYTES);
     const bytes = readSlice(part, file, slice);
     const sum = crc32(bytes, 0, bytes.length, at(part.checksums, slice));
@@ -103,17 +104,17 @@ export class TablesSource implements SnapshotSource {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#open?.file.close();
-    this.#held = undefined;
+    this.#currentFile?.file.close();
+    this.#cachedFile = undefined;
     this.#tree.release(this.#epoch);
   }
 
   #openFile(part: StreamedFile): File {
-    if (this.#open?.part === part) return this.#open.file;
-    this.#open?.file.close();
-    this.#open = undefined;
+    if (this.#currentFile?.part === part) return this.#currentFile.file;
+    this.#currentFile?.file.close();
+    this.#currentFile = undefined;
     const file = this.#tree.fs.open(part.path, 'read');
-    this.#open = { part, file };
+    this.#currentFile = { part, file };
     return file;
   }
 
@@ -122,8 +123,8 @@ export class TablesSource implements SnapshotSource {
     const fileBytes = part.file.bytes;
     const slices = Math.ceil(fileBytes / SNAPSHOT_SLICE_BYTES);
     if (part.checksums.length > slices) return;
-    this.#held = undefined;
-    const memory = fileBytes <= HELD_BYTES_MAX ? new Uint8Array(fileBytes) : undefined;
+    this.#cachedFile = undefined;
+    const memory = fileBytes <= CACHED_FILE_BYTES_MAX ? new Uint8Array(fileBytes) : undefined;
     const checksums = [0];
     for (let slice = 0; slice < slices; slice++) {
       const into = memory?.subarray(slice * SNAPSHOT_SLICE_BYTES);
@@ -138,7 +139,7 @@ export class TablesSource implements SnapshotSource {
         `checksum of the file is ${hex32(sum)}, expected ${hex32(part.file.crc32)}`,
       );
     for (const next of checksums.slice(1)) part.checksums.push(next);
-    if (memory !== undefined) this.#held = { part, bytes: memory };
+    if (memory !== undefined) this.#cachedFile = { part, bytes: memory };
   }
 }
 

@@ -15,7 +15,7 @@ import {
   expectText,
   mapValidator,
 } from '../../lib/validate.ts';
-import { EMPTY_LEVELS, type Levels, type LevelTable, allTables, editLevels } from './levels.ts';
+import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, editLevels } from './levels.ts';
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
 
 /** The format of manifest and tables that this program writes, and the latest that it reads. */
@@ -74,11 +74,11 @@ const table: Validator<TableMeta> = mapValidator(
     return first <= last && revisionMin <= revisionMax && obsolete <= versions ? meta : undefined;
   },
 );
-export const TABLES: Validator<readonly LevelTable[]> = expectList(
+export const TABLES_VALIDATOR: Validator<readonly LevelTable[]> = expectList(
   expectFields({ level: expectNatural(0, LEVELS_MAX - 1), meta: table, horizon: expectNatural() }),
 );
-const EDIT: Validator<TreeEdit> = expectFields({
-  added: TABLES,
+const EDIT_VALIDATOR: Validator<TreeEdit> = expectFields({
+  added: TABLES_VALIDATOR,
   removed: expectList(expectNatural()),
   checkpoint: allowMissing(
     expectFields({
@@ -109,15 +109,16 @@ export function editState(state: TreeState, edit: TreeEdit): TreeState | string 
   if (nextNumber < state.nextNumber) return `it moves the next number back to ${nextNumber}`;
   const numbers = edit.added.map(({ meta }) => meta.number);
   if (edit.checkpoint !== undefined) numbers.push(edit.checkpoint.number);
-  const high = numbers.find((number) => number >= nextNumber);
-  if (high !== undefined) return `it names file ${high}, but the next free file number is ${nextNumber}`;
+  const unreservedNumber = numbers.find((number) => number >= nextNumber);
+  if (unreservedNumber !== undefined)
+    return `it names file ${unreservedNumber}, but the next free file number is ${nextNumber}`;
   return { levels, checkpoint, horizon, nextNumber };
 }
 
 /** Returns the edit that turns the empty state into `state`. */
 export function createFullEdit(state: TreeState): TreeEdit {
   const { levels, checkpoint, horizon, nextNumber } = state;
-  const added = [...allTables(levels)];
+  const added = [...iterateTables(levels)];
   return { added, removed: [], ...(checkpoint !== undefined && { checkpoint }), horizon, nextNumber };
 }
 
@@ -134,6 +135,6 @@ export function parseEdit(
   | { readonly kind: 'bad' } {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format > LSM_FORMAT) return { kind: 'newer', format };
-  const edit = format === LSM_FORMAT ? tryValidate(EDIT, fields) : undefined;
+  const edit = format === LSM_FORMAT ? tryValidate(EDIT_VALIDATOR, fields) : undefined;
   return edit === undefined ? { kind: 'bad' } : { kind: 'edit', edit };
 }

@@ -9,7 +9,7 @@ import type { File, FileSystem } from '../fs.ts';
 import { listIncomingPaths, findIncomingFiles } from './incoming-files.ts';
 import { BlockCache } from './block-cache.ts';
 import { isTreeFile, getStatePath } from './file-names.ts';
-import { allTables } from './levels.ts';
+import { iterateTables } from './levels.ts';
 import { CURRENT, type StoredManifest, Manifest } from './manifest.ts';
 import { Retention, type UnusedFile } from './retention.ts';
 import { TableCache } from './table-cache.ts';
@@ -35,7 +35,7 @@ export class Tree {
   readonly #tables: TableCache;
   readonly #retention = new Retention();
   /** Maps each file number to the epoch in which the file became part of the tree. */
-  readonly #since = new Map<number, number>();
+  readonly #addedEpochs = new Map<number, number>();
   #nextNumber: number;
   /** Files that the manifest did not name when the tree was opened, and that still exist. */
   #orphans: readonly string[] = [];
@@ -69,7 +69,7 @@ export class Tree {
       this.#manifest.close();
       throw error;
     }
-    this.#open(this.state);
+    this.#registerFiles(this.state);
   }
 
   /** Whether the end of the manifest failed its checksum, and was dropped when the tree was opened. */
@@ -123,7 +123,7 @@ export class Tree {
   commit(edit: Omit<TreeEdit, 'nextNumber'>): void {
     this.removeOrphans();
     const before = this.state;
-    this.#attempt(edit, () => this.#manifest.append({ ...edit, nextNumber: this.#nextNumber }));
+    this.#writeEdit(edit, () => this.#manifest.append({ ...edit, nextNumber: this.#nextNumber }));
     this.#reconcileFiles(before);
   }
 
@@ -132,8 +132,8 @@ export class Tree {
     this.removeOrphans();
     const before = this.state;
     const { checkpoint } = state;
-    const edit = { added: [...allTables(state.levels)], ...(checkpoint !== undefined && { checkpoint }) };
-    this.#attempt(edit, () => this.#manifest.replace({ ...state, nextNumber: this.#nextNumber }));
+    const edit = { added: [...iterateTables(state.levels)], ...(checkpoint !== undefined && { checkpoint }) };
+    this.#writeEdit(edit, () => this.#manifest.replace({ ...state, nextNumber: this.#nextNumber }));
     this.#reconcileFiles(before);
   }
 
@@ -154,7 +154,7 @@ export class Tree {
     this.#manifest.close();
   }
 
-  #attempt(edit: Pick<TreeEdit, 'added' | 'checkpoint'>, write: () => void): void {
+  #writeEdit(edit: Pick<TreeEdit, 'added' | 'checkpoint'>, write: () => void): void {
     try {
       write();
     } catch (error) {
@@ -168,40 +168,40 @@ export class Tree {
   /** Brings the files and the table cache in line with the manifest after its state has changed. */
   #reconcileFiles(before: TreeState): void {
     const after = this.state;
-    const live = listLivePaths(this.directory, after);
-    for (const path of this.#uncertainFiles) if (!live.has(path)) removeQuietly(this.fs, path);
+    const livePaths = listLivePaths(this.directory, after);
+    for (const path of this.#uncertainFiles) if (!livePaths.has(path)) removeQuietly(this.fs, path);
     this.#uncertainFiles = [];
     const unused: UnusedFile[] = [];
-    for (const { number } of allMetas(before)) {
-      if (live.has(getTablePath(this.directory, number))) continue;
-      unused.push({ since: this.#takeSince(number), remove: () => this.#removeTable(number) });
+    for (const { number } of iterateTableMetas(before)) {
+      if (livePaths.has(getTablePath(this.directory, number))) continue;
+      unused.push({ since: this.#takeAddedEpoch(number), remove: () => this.#removeTable(number) });
     }
-    const old = before.checkpoint?.number;
-    if (old !== undefined && old !== after.checkpoint?.number) {
-      const remove = (): void => removeQuietly(this.fs, getStatePath(this.directory, old));
-      unused.push({ since: this.#takeSince(old), remove });
+    const oldStateNumber = before.checkpoint?.number;
+    if (oldStateNumber !== undefined && oldStateNumber !== after.checkpoint?.number) {
+      const remove = (): void => removeQuietly(this.fs, getStatePath(this.directory, oldStateNumber));
+      unused.push({ since: this.#takeAddedEpoch(oldStateNumber), remove });
     }
     this.#retention.retire(unused);
-    this.#open(after);
+    this.#registerFiles(after);
     this.#retention.sweep();
   }
 
-  #open(state: TreeState): void {
+  #registerFiles(state: TreeState): void {
     const { epoch } = this.#retention;
-    for (const meta of allMetas(state)) {
+    for (const meta of iterateTableMetas(state)) {
       if (this.#tables.has(meta.number)) continue;
       this.#tables.add(meta);
-      this.#since.set(meta.number, epoch);
+      this.#addedEpochs.set(meta.number, epoch);
     }
     const { checkpoint } = state;
-    if (checkpoint !== undefined && !this.#since.has(checkpoint.number))
-      this.#since.set(checkpoint.number, epoch);
+    if (checkpoint !== undefined && !this.#addedEpochs.has(checkpoint.number))
+      this.#addedEpochs.set(checkpoint.number, epoch);
   }
 
   /** Returns and forgets the epoch in which a file became part of the tree. */
-  #takeSince(number: number): number {
-    const since = defined(this.#since.get(number), 'epoch of a file');
-    this.#since.delete(number);
+  #takeAddedEpoch(number: number): number {
+    const since = defined(this.#addedEpochs.get(number), 'epoch of a file');
+    this.#addedEpochs.delete(number);
     return since;
   }
 
@@ -217,33 +217,35 @@ export class Tree {
   /** Checks that all files belong to a tree, and finds the orphans. Returns the lowest number that is free for new files. */
   #checkFiles(): number {
     const { fs, directory, state } = this;
-    const live = listLivePaths(directory, state);
+    const livePaths = listLivePaths(directory, state);
     const names = fs.list(directory).filter((name) => !name.startsWith('.'));
-    const present = new Set(names.map((name) => `${directory}/${name}`));
+    const presentPaths = new Set(names.map((name) => `${directory}/${name}`));
     const incoming = findIncomingFiles(fs, directory, state);
     const headers = [CURRENT, this.#manifest.name, ...incoming.map(({ name }) => name)];
-    const named = new Set([
-      ...live,
+    const referencedPaths = new Set([
+      ...livePaths,
       ...headers.map((name) => `${directory}/${name}`),
       ...incoming.flatMap((files) => listIncomingPaths(directory, files)),
     ]);
-    const foreign = names.find((name) => !named.has(`${directory}/${name}`) && !isTreeFile(name));
-    if (foreign !== undefined)
+    const foreignName = names.find(
+      (name) => !referencedPaths.has(`${directory}/${name}`) && !isTreeFile(name),
+    );
+    if (foreignName !== undefined)
       throw new StorageError(
-        `Cannot open tree "${directory}": "${foreign}" does not belong there; move it away`,
+        `Cannot open tree "${directory}": "${foreignName}" does not belong there; move it away`,
       );
-    this.#orphans = [...present].filter((path) => !named.has(path));
+    this.#orphans = [...presentPaths].filter((path) => !referencedPaths.has(path));
     return Math.max(state.nextNumber, ...incoming.map(({ nextNumber }) => nextNumber));
   }
 }
 
-function* allMetas(state: TreeState): IterableIterator<TableMeta> {
-  for (const { meta } of allTables(state.levels)) yield meta;
+function* iterateTableMetas(state: TreeState): IterableIterator<TableMeta> {
+  for (const { meta } of iterateTables(state.levels)) yield meta;
 }
 
 function listLivePaths(directory: string, state: TreeState): ReadonlySet<string> {
   const paths = new Set<string>();
-  for (const { number } of allMetas(state)) paths.add(getTablePath(directory, number));
+  for (const { number } of iterateTableMetas(state)) paths.add(getTablePath(directory, number));
   if (state.checkpoint !== undefined) paths.add(getStatePath(directory, state.checkpoint.number));
   return paths;
 }
@@ -253,9 +255,9 @@ function listLivePaths(directory: string, state: TreeState): ReadonlySet<string>
  * damage and not an interrupted write.
  */
 function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: StoredManifest): void {
-  const present = new Set(fs.list(directory).map((name) => `${directory}/${name}`));
+  const presentPaths = new Set(fs.list(directory).map((name) => `${directory}/${name}`));
   for (const path of listLivePaths(directory, state)) {
-    if (present.has(path)) continue;
+    if (presentPaths.has(path)) continue;
     const message = `Cannot open "${path}": it is missing`;
     if (isTorn) throw new DiskDamageError(`${message}, and the end of the manifest is damaged`);
     throw new CorruptionError(message);

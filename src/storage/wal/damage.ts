@@ -71,12 +71,12 @@ export function quarantineDamage(
   fs.syncDirectory(getParentPath(aside));
   const name = formatSegmentName(place.segment);
   const path = `${directory}/${name}`;
-  if (place.offset > 0) copyIfLonger(fs, log);
+  if (place.offset > 0) copyDamagedSegment(fs, log);
   // The segments are moved newest first, and each move is made durable before the next, so that a crash leaves no gap.
-  const later = listSegmentNumbers(fs, directory).filter((number) =>
+  const laterSegments = listSegmentNumbers(fs, directory).filter((number) =>
     place.offset > 0 ? number > place.segment : number >= place.segment,
   );
-  for (const number of later.toReversed()) {
+  for (const number of laterSegments.toReversed()) {
     fs.rename(`${directory}/${formatSegmentName(number)}`, `${aside}/${formatSegmentName(number)}`);
     fs.syncDirectory(aside);
     fs.syncDirectory(directory);
@@ -87,7 +87,7 @@ export function quarantineDamage(
 }
 
 /** Copies the segment that is about to be truncated, for manual inspection. */
-function copyIfLonger(
+function copyDamagedSegment(
   fs: FileSystem,
   log: { readonly directory: string; readonly aside: string; readonly place: TruncationPoint },
 ): void {

@@ -72,10 +72,10 @@ export class RecordEncoder {
     buffer[8] = fields.type;
     view.setUint16(9, fields.shard, true);
     view.setUint32(11, fields.synced, true);
-    let at = RECORD_HEADER_BYTES;
+    let position = RECORD_HEADER_BYTES;
     for (const part of parts) {
-      buffer.set(part, at);
-      at += part.length;
+      buffer.set(part, position);
+      position += part.length;
     }
     view.setUint32(4, computeChecksum(fields, length, buffer, 0, total), true);
     return buffer.subarray(0, total);
@@ -92,12 +92,12 @@ export class RecordEncoder {
 /** Decodes the record at `location.offset` of a segment, or returns the reason why there is no valid record. */
 export function decodeRecord(bytes: Uint8Array, location: RecordLocation): DecodedRecord | string {
   const { offset } = location;
-  const left = bytes.length - offset;
-  if (left < RECORD_HEADER_BYTES) return `only ${left} bytes are left`;
-  const view = new DataView(bytes.buffer, bytes.byteOffset + offset, left);
+  const bytesLeft = bytes.length - offset;
+  if (bytesLeft < RECORD_HEADER_BYTES) return `only ${bytesLeft} bytes are left`;
+  const view = new DataView(bytes.buffer, bytes.byteOffset + offset, bytesLeft);
   const length = view.getUint32(0, true);
-  if (length > RECORD_PAYLOAD_BYTES_MAX || length > left - RECORD_HEADER_BYTES) {
-    return `length ${length} is more than the ${left - RECORD_HEADER_BYTES} bytes left`;
+  if (length > RECORD_PAYLOAD_BYTES_MAX || length > bytesLeft - RECORD_HEADER_BYTES) {
+    return `length ${length} is more than the ${bytesLeft - RECORD_HEADER_BYTES} bytes left`;
   }
   const total = RECORD_HEADER_BYTES + length;
   const expected = view.getUint32(4, true);

@@ -158,17 +158,17 @@ export interface ReadSegmentResult {
 /**
  * Reads a segment, and distinguishes a torn tail from damage. Only the last segment may have a torn tail.
  *
- * @param place.previous the segment before it, if there is one
+ * @param context.previous the segment before it, if there is one
  */
 export function readSegment(
   bytes: Uint8Array,
   number: number,
-  place: {
+  context: {
     readonly previous: { readonly number: number; readonly bytes: number } | undefined;
     readonly isLast: boolean;
   },
 ): ReadSegmentResult {
-  const { previous, isLast } = place;
+  const { previous, isLast } = context;
   const faults: LogFault[] = [];
   const addFault = (segment: number, offset: number, why: string, isNewerFormat = false): void => {
     faults.push({ segment, offset, why, isNewerFormat });
@@ -177,8 +177,8 @@ export function readSegment(
   if ('reason' in header) {
     // A header is durable before the first record is written, so only a segment without records can have a torn header. The
     // previous segment is never removed before that, so it must still exist.
-    const isBare = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
-    const isTorn = isLast && header.damaged && isBare;
+    const isHeaderOnly = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
+    const isTorn = isLast && header.damaged && isHeaderOnly;
     if (!isTorn) addFault(number, 0, header.reason, header.isNewerFormat);
     return { records: [], end: 0, proven: 0, bytes: bytes.length, isTorn, faults };
   }
@@ -197,21 +197,25 @@ export function readSegment(
 }
 
 /**
- * Decides whether the invalid bytes at `bad` of the last segment are a torn tail or damage. A power cut may lose, tear or
+ * Decides whether the invalid bytes at `invalidOffset` of the last segment are a torn tail or damage. A power cut may lose, tear or
  * reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not), so a later valid
- * record is no proof of damage, unless it was written when the bytes at `bad` were known durable (`synced`).
+ * record is no proof of damage, unless it was written when the bytes at `invalidOffset` were known durable (`synced`).
  *
  * @returns `torn`, or why it counts as damage. `isProven` is false if the search for a proof took too long
  */
 export function classifyTail(
   bytes: Uint8Array,
   number: number,
-  bad: number,
+  invalidOffset: number,
 ): 'torn' | { readonly isProven: boolean; readonly why: string } {
   const budget = { bytesLeft: SEARCH_BYTES_MAX };
-  const proof = findRecord(bytes, { segment: number, offset: bad + 1, syncedMin: bad + 1 }, budget);
-  if (proof !== undefined)
-    return { isProven: true, why: `the record at offset ${proof} shows that it was durable` };
+  const proofOffset = findRecord(
+    bytes,
+    { segment: number, offset: invalidOffset + 1, syncedMin: invalidOffset + 1 },
+    budget,
+  );
+  if (proofOffset !== undefined)
+    return { isProven: true, why: `the record at offset ${proofOffset} shows that it was durable` };
   if (budget.bytesLeft >= 0) return 'torn';
   return { isProven: false, why: 'it is unknown whether it was ever durable' };
 }

@@ -60,22 +60,22 @@ export class Wal {
   readonly #segmentBytesMax: number;
   readonly #encoder = new RecordEncoder();
   /** The segments before the current one, oldest first. */
-  #finished: readonly SegmentFile[];
+  #finishedSegments: readonly SegmentFile[];
   #file: File;
   /** The offset at which the last record of the current segment ends. */
   #size: number;
   /** The offset of the current segment's last record. Before the first record it is 0, the offset of the header. */
-  #lastRecord: number;
+  #lastRecordOffset: number;
   /** An upper bound for the size of the current segment's file, which is extended in advance. */
   #fileBytes: number;
   /** The current segment is durable up to this offset. */
-  #synced: number;
+  #syncedOffset: number;
   #failure: unknown;
   #isClosed = false;
   /** A failed {@link append} may have left a part of its record, which must be cut off before anything else is written. */
   #isTorn = false;
   /** A failed {@link roll} may have left the next segment, which must be removed durably before anything is appended. */
-  #hasLeftover = false;
+  #hasLeftoverSegment = false;
 
   /**
    * Opens the log in a directory, and creates segment 1 in an empty one. On return all records are durable.
@@ -101,25 +101,25 @@ export class Wal {
 
   private constructor(
     options: WalOptions,
-    finished: readonly SegmentFile[],
+    finishedSegments: readonly SegmentFile[],
     current: SegmentFile & { readonly lastRecord: number },
     file: File,
   ) {
     this.#fs = options.fs;
     this.#directory = options.directory;
     this.#segmentBytesMax = options.segmentBytesMax ?? SEGMENT_BYTES_MAX;
-    this.#finished = finished;
+    this.#finishedSegments = finishedSegments;
     this.segment = current.number;
     this.#file = file;
     this.#size = current.bytes;
-    this.#lastRecord = current.lastRecord;
+    this.#lastRecordOffset = current.lastRecord;
     this.#fileBytes = current.bytes;
-    this.#synced = current.bytes;
+    this.#syncedOffset = current.bytes;
   }
 
   /** The number of the oldest segment on disk. */
   get firstSegment(): number {
-    return this.#finished[0]?.number ?? this.segment;
+    return this.#finishedSegments[0]?.number ?? this.segment;
   }
 
   /** Whether the log has failed permanently, so that every later call throws. */
@@ -130,7 +130,7 @@ export class Wal {
   /** The total size of all segments, without the trailing zeros of the last one. */
   get bytes(): number {
     let total = this.#size;
-    for (const segment of this.#finished) total += segment.bytes;
+    for (const segment of this.#finishedSegments) total += segment.bytes;
     return total;
   }
 
@@ -144,14 +144,14 @@ export class Wal {
    * the same size because files are extended in advance. A {@link StorageError} from here does not mark the log as failed.
    */
   get isInPlace(): boolean {
-    const last = (file: File): Uint8Array => file.read(this.#lastRecord, RECORD_HEADER_BYTES);
+    const last = (file: File): Uint8Array => file.read(this.#lastRecordOffset, RECORD_HEADER_BYTES);
     const path = `${this.#directory}/${formatSegmentName(this.segment)}`;
     return equalBytes(withFile(this.#fs, path, 'read', last), last(this.#file));
   }
 
   /** Whether something was appended since the last sync. */
   get isDirty(): boolean {
-    return this.#synced < this.#size;
+    return this.#syncedOffset < this.#size;
   }
 
   /**
@@ -162,9 +162,9 @@ export class Wal {
    * @param shard 0..65535
    */
   append(type: number, shard: number, parts: readonly Uint8Array[]): void {
-    this.#run('append to', () => {
-      this.#undo();
-      const fields = { segment: this.segment, offset: this.#size, type, shard, synced: this.#synced };
+    this.#runGuarded('append to', () => {
+      this.#undoInterruptedWrite();
+      const fields = { segment: this.segment, offset: this.#size, type, shard, synced: this.#syncedOffset };
       const record = this.#encoder.encode(fields, parts);
       assert(this.#size + record.length <= OFFSET_MAX, 'The segment is too large for 32-bit offsets');
       this.#isTorn = true;
@@ -173,17 +173,17 @@ export class Wal {
           this.#preallocate(this.#size + record.length);
           this.#file.write(record, this.#size);
         },
-        () => this.#undo(),
+        () => this.#undoInterruptedWrite(),
       );
       this.#isTorn = false;
-      this.#lastRecord = this.#size;
+      this.#lastRecordOffset = this.#size;
       this.#size += record.length;
     });
   }
 
   /** Makes all records durable with one fdatasync. Does nothing if there are no new records. */
   sync(): void {
-    this.#run('sync', () => {
+    this.#runGuarded('sync', () => {
       if (this.isDirty) this.#syncFile();
     });
   }
@@ -193,23 +193,23 @@ export class Wal {
    * with the state that it still needs after {@link removeBefore}.
    */
   roll(): void {
-    this.#run('roll', () => {
-      this.#undo();
+    this.#runGuarded('roll', () => {
+      this.#undoInterruptedWrite();
       this.#finishFile();
-      this.#hasLeftover = true;
+      this.#hasLeftoverSegment = true;
       const next = runRetryable(
         () => createSegment(this.#fs, this.#directory, this.segment + 1, this.#size),
-        () => this.#undo(),
+        () => this.#undoInterruptedWrite(),
       );
-      this.#hasLeftover = false;
+      this.#hasLeftoverSegment = false;
       this.#file.close();
-      this.#finished = [...this.#finished, { number: this.segment, bytes: this.#size }];
+      this.#finishedSegments = [...this.#finishedSegments, { number: this.segment, bytes: this.#size }];
       this.segment += 1;
       this.#file = next;
       this.#size = SEGMENT_HEADER_BYTES;
-      this.#lastRecord = 0;
+      this.#lastRecordOffset = 0;
       this.#fileBytes = SEGMENT_HEADER_BYTES;
-      this.#synced = SEGMENT_HEADER_BYTES;
+      this.#syncedOffset = SEGMENT_HEADER_BYTES;
     });
   }
 
@@ -221,7 +221,7 @@ export class Wal {
   removeBefore(segment: number, countMax: number = Infinity): void {
     assert(segment <= this.segment, 'The current segment cannot be removed');
     let count = 0;
-    this.#run('remove segments of', () => {
+    this.#runGuarded('remove segments of', () => {
       assert(
         !this.isDirty || this.firstSegment >= segment,
         'The log must be synced before segments are removed',
@@ -229,13 +229,13 @@ export class Wal {
       // The directory is synced after each removal. A power cut may undo any of the removals since the last sync, and a gap
       // between segments counts as corruption.
       for (
-        let first = this.#finished[0];
+        let first = this.#finishedSegments[0];
         first !== undefined && first.number < segment && count < countMax;
-        first = this.#finished[0]
+        first = this.#finishedSegments[0]
       ) {
         count += 1;
         this.#remove(first.number);
-        this.#finished = this.#finished.slice(1);
+        this.#finishedSegments = this.#finishedSegments.slice(1);
       }
     });
   }
@@ -280,18 +280,18 @@ export class Wal {
 
   #syncFile(): void {
     this.#file.sync();
-    this.#synced = this.#size;
+    this.#syncedOffset = this.#size;
   }
 
   /** Undoes an append or a roll that resource exhaustion has interrupted. It may be retried if it fails for the same reason. */
-  #undo(): void {
+  #undoInterruptedWrite(): void {
     if (this.#isTorn) {
       runRetryable(() => this.#file.truncate(this.#size));
       this.#fileBytes = this.#size;
     }
     this.#isTorn = false;
-    if (this.#hasLeftover) this.#remove(this.segment + 1);
-    this.#hasLeftover = false;
+    if (this.#hasLeftoverSegment) this.#remove(this.segment + 1);
+    this.#hasLeftoverSegment = false;
   }
 
   /** Removes a segment durably. It may be retried after resource exhaustion. */
@@ -304,7 +304,7 @@ export class Wal {
     runRetryable(remove);
   }
 
-  #run(action: string, call: () => void): void {
+  #runGuarded(action: string, call: () => void): void {
     assert(!this.#isClosed, 'The log is closed');
     if (this.#failure !== undefined) {
       const first = getErrorMessage(this.#failure);

@@ -16,7 +16,7 @@ import {
 const { calmDown, cancelled, refused } = Http2Code;
 const { endHeaders, endStream } = Flag;
 const ping = frame(Frame.ping, 0, 0, Buffer.alloc(8));
-const widening = frame(Frame.windowUpdate, 0, 0, uint32(1));
+const windowUpdate = frame(Frame.windowUpdate, 0, 0, uint32(1));
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
 /** The number of frames that arrive at a time. */
@@ -44,7 +44,7 @@ describe('a flood closes the connection:', () => {
     ['settings (CVE-2019-9515)', 100, () => settings()],
     ['empty data (CVE-2019-9518)', 10_000, () => frame(Frame.data, 0, 1)],
     ['priorities (CVE-2019-9513)', 10_000, () => frame(Frame.priority, 0, 1, Buffer.alloc(5))],
-    ['windows that are widened by a byte', 10_000, () => widening],
+    ['windows that are widened by a byte', 10_000, () => windowUpdate],
     ['frames of unknown types', 10_000, () => frame(99, 0, 1)],
     [
       'resets (CVE-2023-44487)',
@@ -77,7 +77,7 @@ describe('a flood closes the connection:', () => {
     const conversation = openConversation();
     const [, code] = flood(conversation, 8000, (i) => {
       if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
-      return Buffer.concat([head(1 + 2 * i, endStream), ping, ping, widening]);
+      return Buffer.concat([head(1 + 2 * i, endStream), ping, ping, windowUpdate]);
     });
     expect(code).toBeUndefined();
   });

@@ -33,9 +33,9 @@ function createValidFrames(random: Random, role: 'server' | 'client'): Buffer[] 
 
 /** Creates a listener that makes random, but permitted, calls on its stream. */
 function createRandomListener(random: Random, stream: Http2Stream | undefined): StreamListener {
-  const act = (): void => {
+  const runRandomAction = (): void => {
     if (stream === undefined) return;
-    const acts = [
+    const actions = [
       () => stream.sendHeaders(RESPONSE),
       () => stream.write(Buffer.alloc(random.pick([1, 60, 70_000]))),
       () => stream.end(random.chance(0.5) ? RESPONSE : undefined),
@@ -44,13 +44,13 @@ function createRandomListener(random: Random, stream: Http2Stream | undefined): 
       () => stream.resume(),
       () => (stream.onDrained = () => stream.write(Buffer.alloc(10))),
     ];
-    random.pick(acts)();
+    random.pick(actions)();
   };
-  act();
+  runRandomAction();
   let isClosed = false;
   const hear = (): void => {
     assert(!isClosed, 'A closed stream is told something');
-    act();
+    runRandomAction();
   };
   const close = (): void => {
     hear();

@@ -60,7 +60,7 @@ afterEach(async () => {
 });
 
 /** @param settings the HTTP/2 settings that the client announces */
-function session(settings: Settings = {}): ClientHttp2Session {
+function openSession(settings: Settings = {}): ClientHttp2Session {
   // The limit is in megabytes, and it includes what the client sends.
   const client = connect(`http://127.0.0.1:${port}`, { settings, maxSessionMemory: 1000 });
   closers.push(() => client.destroy());
@@ -84,24 +84,24 @@ async function fetch(
 
 describe('node:http2', () => {
   test('receives a response with trailers', async () => {
-    const answer = await fetch(session(), Buffer.from('hello'));
-    expect(answer.body.toString()).toBe('hello');
-    expect(answer.head).toMatchObject({ ':status': 200, 'content-type': 'application/grpc' });
-    expect(answer.trailers).toMatchObject({ 'grpc-status': '0' });
+    const response = await fetch(openSession(), Buffer.from('hello'));
+    expect(response.body.toString()).toBe('hello');
+    expect(response.head).toMatchObject({ ':status': 200, 'content-type': 'application/grpc' });
+    expect(response.trailers).toMatchObject({ 'grpc-status': '0' });
   });
 
   test('works without a dynamic header table and with small windows', async () => {
-    const client = session({ headerTableSize: 0, initialWindowSize: 100, maxFrameSize: 20_000 });
+    const client = openSession({ headerTableSize: 0, initialWindowSize: 100, maxFrameSize: 20_000 });
     const body = Buffer.alloc(5000, 'x');
-    for (const answer of await Promise.all([fetch(client, body), fetch(client, body)]))
-      expect(answer.body.equals(body)).toBe(true);
+    for (const response of await Promise.all([fetch(client, body), fetch(client, body)]))
+      expect(response.body.equals(body)).toBe(true);
   });
 
   test('receives many large responses intact', async () => {
-    const client = session();
+    const client = openSession();
     const bodies = Array.from({ length: 8 }, (_, i) => Buffer.alloc(1_500_000 + i, i));
-    const answers = await Promise.all(bodies.map((body) => fetch(client, body)));
-    expect(answers.map(({ body }, i) => body.equals(bodies[i] ?? body.subarray(1)))).not.toContain(false);
+    const responses = await Promise.all(bodies.map((body) => fetch(client, body)));
+    expect(responses.map(({ body }, i) => body.equals(bodies[i] ?? body.subarray(1)))).not.toContain(false);
   });
 
   test('can receive a response before it has sent the whole request', async () => {
@@ -109,7 +109,7 @@ describe('node:http2', () => {
       stream.end(encodeFields([{ name: ':status', value: '413' }]));
       return collectBody(() => undefined);
     };
-    const client = session();
+    const client = openSession();
     const request = client.request({ ':method': 'POST', ':path': '/' });
     request.write(Buffer.alloc(100_000));
     const status = await new Promise((resolve) => request.on('response', (head) => resolve(head[':status'])));
@@ -121,27 +121,27 @@ describe('node:http2', () => {
   });
 
   test('is told when the server stops, and still receives its pending responses', async () => {
-    const client = session();
-    const asked = new Promise<Http2Stream>((resolve) => {
+    const client = openSession();
+    const serverStream = new Promise<Http2Stream>((resolve) => {
       open = (stream) => {
         resolve(stream);
         return collectBody(() => undefined);
       };
     });
-    const answer = fetch(client, Buffer.alloc(0));
-    const stream = await asked;
+    const response = fetch(client, Buffer.alloc(0));
+    const stream = await serverStream;
     const farewell = new Promise((resolve) => client.on('goaway', resolve));
     connections[0]?.finish();
     expect(await farewell).toBe(constants.NGHTTP2_NO_ERROR);
     stream.sendHeaders(HEAD);
     stream.end(TRAILERS);
-    expect((await answer).trailers).toMatchObject({ 'grpc-status': '0' });
+    expect((await response).trailers).toMatchObject({ 'grpc-status': '0' });
   });
 });
 
 const same = (bytes: Buffer): Buffer => bytes;
 
-function grpcClient(): Client {
+function createGrpcClient(): Client {
   const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure());
   closers.push(() => client.close());
   return client;
@@ -151,21 +151,23 @@ function grpcClient(): Client {
 function call(
   client: Client,
   message: Buffer,
-  done: (answer: Buffer | Error | undefined) => void,
+  done: (response: Buffer | Error | undefined) => void,
 ): ClientUnaryCall {
-  return client.makeUnaryRequest('/Echo/Once', same, same, message, (error, answer) => done(error ?? answer));
+  return client.makeUnaryRequest('/Echo/Once', same, same, message, (error, response) =>
+    done(error ?? response),
+  );
 }
 
 describe('@grpc/grpc-js', () => {
   test('makes unary calls, also concurrently', async () => {
-    const client = grpcClient();
+    const client = createGrpcClient();
     const messages = Array.from({ length: 300 }, (_, i) => Buffer.from(`message ${i}`));
-    const answers = messages.map((message) => new Promise((resolve) => call(client, message, resolve)));
-    expect(await Promise.all(answers)).toEqual(messages);
+    const responses = messages.map((message) => new Promise((resolve) => call(client, message, resolve)));
+    expect(await Promise.all(responses)).toEqual(messages);
   });
 
   test('streams in both directions', async () => {
-    const stream = grpcClient().makeBidiStreamRequest('/Echo/Stream', same, same);
+    const stream = createGrpcClient().makeBidiStreamRequest('/Echo/Stream', same, same);
     const heard: string[] = [];
     stream.on('data', (message: Buffer) => {
       heard.push(message.toString());
@@ -178,7 +180,7 @@ describe('@grpc/grpc-js', () => {
   });
 
   test('cancels a call, which notifies the server’s listener', async () => {
-    const client = grpcClient();
+    const client = createGrpcClient();
     let request: ClientUnaryCall | undefined;
     const closed = new Promise<void>((resolve) => {
       open = () => {
@@ -186,9 +188,9 @@ describe('@grpc/grpc-js', () => {
         return { ...collectBody(() => undefined), close: resolve };
       };
     });
-    const answer = new Promise((resolve) => (request = call(client, Buffer.alloc(1), resolve)));
+    const response = new Promise((resolve) => (request = call(client, Buffer.alloc(1), resolve)));
     await closed;
-    expect(await answer).toMatchObject({ code: 1 });
+    expect(await response).toMatchObject({ code: 1 });
   });
 });
 
@@ -197,8 +199,8 @@ describe('command-line clients', () => {
 
   test('curl', requirePrograms('curl'), async () => {
     const body = 'x'.repeat(100_000);
-    const place = `http://127.0.0.1:${port}/`;
-    const { stdout } = await run('curl', ['--silent', '--http2-prior-knowledge', '--data', body, place]);
+    const url = `http://127.0.0.1:${port}/`;
+    const { stdout } = await run('curl', ['--silent', '--http2-prior-knowledge', '--data', body, url]);
     expect(stdout).toBe(body);
   });
 
@@ -251,15 +253,15 @@ function sendRequest(client: Http2Connection, body: Buffer): Promise<readonly st
 }
 
 describe('our own client', () => {
-  const ANSWERED = [':status=200,content-type=application/grpc', 'grpc-status=0'];
+  const OK_HEADERS = [':status=200,content-type=application/grpc', 'grpc-status=0'];
 
   test('sends a request, and closes the stream after the response', async () => {
     const { client, socket } = await dial();
-    const answers = Promise.all([10, 10_000_000].map((bytes) => sendRequest(client, Buffer.alloc(bytes))));
+    const responses = Promise.all([10, 10_000_000].map((bytes) => sendRequest(client, Buffer.alloc(bytes))));
     client.finish();
-    expect(await answers).toEqual([
-      [...ANSWERED, '10 bytes', 'closed'],
-      [...ANSWERED, '10000000 bytes', 'closed'],
+    expect(await responses).toEqual([
+      [...OK_HEADERS, '10 bytes', 'closed'],
+      [...OK_HEADERS, '10000000 bytes', 'closed'],
     ]);
     await new Promise((resolve) => socket.on('close', resolve));
     expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
@@ -294,7 +296,7 @@ describe('our own client', () => {
       expect(await sendRequest(client, Buffer.alloc(1_000_000))).toContain('1000000 bytes');
     expect(bytes()).toBe(4_194_304);
     stream.resume();
-    expect(await slow).toEqual([ANSWERED[0], '0 bytes', 'closed']);
+    expect(await slow).toEqual([OK_HEADERS[0], '0 bytes', 'closed']);
     expect(bytes()).toBe(10_000_000);
   });
 });

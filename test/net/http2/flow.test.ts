@@ -13,7 +13,7 @@ const RESPONSE_BYTES = 5_000_000;
 const HEAD = encodeFields([{ name: ':status', value: '200' }]);
 
 /** Calls back after a few turns. */
-function soon(random: Random, then: () => void): void {
+function runSoon(random: Random, then: () => void): void {
   const wait = (turns: number): void => void (turns === 0 ? then() : setImmediate(wait, turns - 1));
   wait(random.int(0, 4));
 }
@@ -24,7 +24,7 @@ function createSocketPair(random: Random): readonly [Duplex, Duplex] {
     new Duplex({
       read: () => undefined,
       write: (chunk: Buffer, _encoding, done) =>
-        soon(random, () => {
+        runSoon(random, () => {
           const cut = random.int(0, chunk.length);
           for (const part of [chunk.subarray(0, cut), chunk.subarray(cut)])
             if (part.length > 0) other().push(part);
@@ -37,23 +37,23 @@ function createSocketPair(random: Random): readonly [Duplex, Duplex] {
 }
 
 /**
- * Creates a listener that pauses at random. `shouldRead` tells whether to keep reading, and `answer` is called at the end of the
+ * Creates a listener that pauses at random. `shouldRead` tells whether to keep reading, and `respond` is called at the end of the
  * input.
  */
 function createPausingReader(
   random: Random,
   stream: Http2Stream,
   shouldRead: () => boolean,
-  answer: () => void,
+  respond: () => void,
 ): StreamListener {
   return {
     data: () => {
       if (!shouldRead()) return stream.reset(Http2Code.cancelled);
       if (!random.chance(0.2)) return;
       stream.pause();
-      soon(random, () => stream.resume());
+      runSoon(random, () => stream.resume());
     },
-    end: answer,
+    end: respond,
     close: () => undefined,
   };
 }
@@ -62,7 +62,7 @@ function createPausingReader(
 function writeInPieces(random: Random, stream: Http2Stream, bytes: number): void {
   const piece = Math.min(bytes, random.int(1, 500_000));
   stream.write(Buffer.alloc(piece));
-  if (bytes > piece) soon(random, () => writeInPieces(random, stream, bytes - piece));
+  if (bytes > piece) runSoon(random, () => writeInPieces(random, stream, bytes - piece));
   else stream.end();
 }
 
@@ -89,19 +89,21 @@ test('all data arrives, even while other streams are paused or cancelled', async
       if (isTired) givenUpCount += 1;
       return !isTired;
     };
-    const answer = (stream: Http2Stream): void => {
+    const respond = (stream: Http2Stream): void => {
       stream.sendHeaders(HEAD);
       writeInPieces(random, stream, RESPONSE_BYTES);
     };
     void new Http2Connection(far, {
       role: 'server',
-      open: (stream) => createPausingReader(random, stream, shouldRead, () => answer(stream)),
+      open: (stream) => createPausingReader(random, stream, shouldRead, () => respond(stream)),
     });
     const client = new Http2Connection(near, { role: 'client' });
     // The requests begin before the server's settings have arrived.
-    const asked = Array.from({ length: 10 }, () => sendRequest(client, random, random.int(1, 6_000_000)));
-    const answers = await Promise.all(asked);
-    expect(answers.filter((bytes) => bytes === RESPONSE_BYTES)).toHaveLength(10 - givenUpCount);
+    const pendingResponses = Array.from({ length: 10 }, () =>
+      sendRequest(client, random, random.int(1, 6_000_000)),
+    );
+    const responses = await Promise.all(pendingResponses);
+    expect(responses.filter((bytes) => bytes === RESPONSE_BYTES)).toHaveLength(10 - givenUpCount);
   }
 });
 

@@ -56,7 +56,7 @@ function writeRound(engine: ConstructorParameters<typeof VersionWriter>[0], roun
 /**
  * The files of a store with a checkpoint at index 1. Some tables are compacted, and level 0 is one table short of a compaction.
  */
-const BASE: ReadonlyMap<string, string> = (() => {
+const BASE_FILES: ReadonlyMap<string, string> = (() => {
   const fs = newDisk();
   const store = openStore(fs, OPTIONS);
   for (let round = 0; round < 3; round++) {
@@ -68,12 +68,12 @@ const BASE: ReadonlyMap<string, string> = (() => {
   return captureImage(fs);
 })();
 
-/** Creates a disk with the files of {@link BASE}. */
+/** Creates a disk with the files of {@link BASE_FILES}. */
 function createBaseDisk(): CrashFileSystem {
   const fs = newDisk();
   fs.makeDirectory(DIRECTORY);
   fs.syncDirectory('data');
-  for (const [name, text] of BASE) fs.poke(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
+  for (const [name, text] of BASE_FILES) fs.poke(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
   return fs;
 }
 
@@ -125,7 +125,7 @@ const SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-const RECOVERED: Map<string, Contents> = new Map();
+const RECOVERY_CACHE: Map<string, Contents> = new Map();
 
 /**
  * Returns the contents that a restart finds. The result is cached under a hash of the files, since most calls leave the same
@@ -135,8 +135,8 @@ function recoverCached(fs: CrashFileSystem): Contents {
   const files = createHash('sha256')
     .update(JSON.stringify([...captureImage(fs)]))
     .digest('hex');
-  const contents = RECOVERED.get(files) ?? recover(fs);
-  RECOVERED.set(files, contents);
+  const contents = RECOVERY_CACHE.get(files) ?? recover(fs);
+  RECOVERY_CACHE.set(files, contents);
   return contents;
 }
 
@@ -147,9 +147,9 @@ function recover(fs: CrashFileSystem): Contents {
   store.close();
   expectFilesMatchManifest(fs);
   const image = captureImage(fs);
-  const again = openStore(fs, OPTIONS);
-  expect(JSON.stringify(readContents(again))).toBe(JSON.stringify(contents));
-  again.close();
+  const reopenedStore = openStore(fs, OPTIONS);
+  expect(JSON.stringify(readContents(reopenedStore))).toBe(JSON.stringify(contents));
+  reopenedStore.close();
   expect(captureImage(fs)).toEqual(image);
   expect(fs.openFiles).toBe(0);
   return contents;
@@ -160,7 +160,7 @@ function isSame(a: Contents, b: Contents): boolean {
 }
 
 describe.each(SCENARIOS)('$name', ({ run }) => {
-  const old = recoverCached(createBaseDisk());
+  const oldContents = recoverCached(createBaseDisk());
   const after = (() => {
     const fs = createBaseDisk();
     const store = openStore(fs, OPTIONS);
@@ -171,7 +171,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
   })();
 
   /** The state at the start of a flush, when all versions are put and none of them is durable. */
-  const put = (() => {
+  const unflushedContents = (() => {
     const store = openStore(createBaseDisk(), OPTIONS);
     writeRound([store.engine], 3);
     return readContents(store);
@@ -192,7 +192,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       const mode = n % 3 === 0 ? 'worst' : n % 3 === 1 ? 'best' : 'any';
       const contents = recoverCached(fs.crash(new Random(n), mode));
       const isNew = isSame(contents, after.contents);
-      if (!isNew && (isDone || !isSame(contents, old)))
+      if (!isNew && (isDone || !isSame(contents, oldContents)))
         expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
       seen[isNew ? 'new' : 'old'] += 1;
     }
@@ -229,9 +229,11 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       fs.intercept = undefined;
       if (store !== undefined) {
         // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
-        const answers = collectResults(store.engine).join();
-        const isRight = [old, put, after.contents].some((state) => state.answers.join() === answers);
-        if (!isRight || (isDone && answers !== after.contents.answers.join()))
+        const results = collectResults(store.engine).join();
+        const isLegalState = [oldContents, unflushedContents, after.contents].some(
+          (state) => state.answers.join() === results,
+        );
+        if (!isLegalState || (isDone && results !== after.contents.answers.join()))
           expect.fail(`call ${n}: wrong answers`);
       }
       if (random.chance(0.5)) {
@@ -242,7 +244,8 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
         random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),
       );
       const isNew = isSame(contents, after.contents);
-      if (!isNew && !isSame(contents, old)) expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
+      if (!isNew && !isSame(contents, oldContents))
+        expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
     }
     expect(failures).toBeGreaterThan(2);
   });
@@ -266,8 +269,9 @@ function runRandomOperations(seed: string): {
   const count = { restarts: 0, installs: 0, checks: 0 };
 
   const check = (): void => {
-    const mine = collectResults(store.engine).join('\n');
-    if (mine !== collectResults(model).join('\n')) expect(mine, seed).toBe(collectResults(model).join('\n'));
+    const actualResults = collectResults(store.engine).join('\n');
+    if (actualResults !== collectResults(model).join('\n'))
+      expect(actualResults, seed).toBe(collectResults(model).join('\n'));
     count.checks += 1;
   };
   const reopen = (disk: CrashFileSystem): void => {
@@ -324,11 +328,11 @@ test('a tree that is closed before it commits a background compaction leaves no 
 });
 
 test('a tree answers reads like the model throughout random operations', () => {
-  const fresh = Date.now() % 1_000_000;
+  const seedBase = Date.now() % 1_000_000;
   const total = { restarts: 0, installs: 0, checks: 0 };
-  const lives = scaleIterations(80);
-  for (let i = 0; i < lives; i++) {
-    const seed = i < 60 ? `life/${i}` : `fresh/${fresh + i}`;
+  const runCount = scaleIterations(80);
+  for (let i = 0; i < runCount; i++) {
+    const seed = i < 60 ? `life/${i}` : `fresh/${seedBase + i}`;
     try {
       const { restarts, installs, checks } = runRandomOperations(seed);
       total.restarts += restarts;
@@ -338,6 +342,6 @@ test('a tree answers reads like the model throughout random operations', () => {
       throw new Error(`In ${seed}`, { cause: error });
     }
   }
-  expect(total.restarts).toBeGreaterThan(lives);
-  expect(total.installs).toBeGreaterThan(lives / 8);
+  expect(total.restarts).toBeGreaterThan(runCount);
+  expect(total.installs).toBeGreaterThan(runCount / 8);
 });

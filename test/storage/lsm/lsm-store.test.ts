@@ -61,9 +61,9 @@ describe('LsmStore', () => {
     expectFilesMatchManifest(fs);
     const image = captureImage(fs);
     for (let i = 0; i < 3; i++) {
-      const again = openStore(fs);
-      expect(readContents(again)).toEqual(before);
-      again.close();
+      const reopenedStore = openStore(fs);
+      expect(readContents(reopenedStore)).toEqual(before);
+      reopenedStore.close();
       expect(captureImage(fs)).toEqual(image);
     }
     expect(fs.openFiles).toBe(0);
@@ -223,9 +223,9 @@ describe('history', () => {
   test('is kept until a checkpoint with the new horizon is durable, because a restart may read it again', () => {
     const { store, fs, before, versions } = createCompactedStore(false);
     expect(versions()).toBe(before);
-    const answers = collectResults(store.engine);
+    const results = collectResults(store.engine);
     store.close();
-    expect(collectResults(openStore(fs).engine)).toEqual(answers);
+    expect(collectResults(openStore(fs).engine)).toEqual(results);
   });
 
   test('is dropped from a memtable during its flush if it is below the horizon', () => {
@@ -285,7 +285,7 @@ describe('back-pressure', () => {
     const model = new ModelEngine();
     const writer = new VersionWriter([store.engine, model]);
     writeRandomVersions(writer, new Random('a'), { count: 100 });
-    const atBegin = collectResults(store.engine);
+    const resultsAtBegin = collectResults(store.engine);
     const checkpoint = store.begin({ index: 1, term: 1 }, ['x']);
     expect(getLsmStats(store).flushingBytes).toBeGreaterThan(0);
     expect(store.newest).toBeUndefined();
@@ -294,7 +294,7 @@ describe('back-pressure', () => {
     expect(store.newest?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
-    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(atBegin);
+    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(resultsAtBegin);
   });
 
   test('when a flush that a put forced fails, the put succeeds and the checkpoint writer throws the error', () => {
@@ -323,8 +323,8 @@ describe('back-pressure', () => {
       'order of their revisions',
     );
     store.close();
-    const again = openStore(fs);
-    expect(() => again.engine.put({ ...late, revision: writer.revision - 1 })).toThrow(
+    const reopenedStore = openStore(fs);
+    expect(() => reopenedStore.engine.put({ ...late, revision: writer.revision - 1 })).toThrow(
       'order of their revisions',
     );
   });
@@ -371,14 +371,14 @@ describe('compaction', () => {
     save(store, { index: index + 1, term: 1 });
     store.close();
     fs.poke(`${DIRECTORY}/${victim}`, bytes);
-    const again = openStore(fs, { ...TINY, level0Tables: 3 });
+    const reopenedStore = openStore(fs, { ...TINY, level0Tables: 3 });
     const before = fs.list(DIRECTORY);
     const broken = new RegExp(
       `Cannot compact table ${Number(victim.slice(0, 6))}: .*"${DIRECTORY}/${victim}" at offset 0`,
     );
     for (let i = 0; i < 2; i++) {
-      expect(() => finishWork(again.engine)).toThrow(CorruptionError);
-      expect(() => finishWork(again.engine)).toThrow(broken);
+      expect(() => finishWork(reopenedStore.engine)).toThrow(CorruptionError);
+      expect(() => finishWork(reopenedStore.engine)).toThrow(broken);
     }
     expect(fs.list(DIRECTORY)).toEqual(before);
   });
@@ -488,9 +488,9 @@ describe('compaction', () => {
     }
     const last = readContents(store);
     store.close();
-    const again = openStore(fs);
-    expect(readContents(again)).toEqual(last);
-    again.close();
+    const reopenedStore = openStore(fs);
+    expect(readContents(reopenedStore)).toEqual(last);
+    reopenedStore.close();
     expectFilesMatchManifest(fs);
   });
 });

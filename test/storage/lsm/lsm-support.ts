@@ -4,7 +4,7 @@ import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { compactNow } from '../../../src/storage/lsm/compaction.ts';
-import { allTables } from '../../../src/storage/lsm/levels.ts';
+import { iterateTables } from '../../../src/storage/lsm/levels.ts';
 import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import { Manifest } from '../../../src/storage/lsm/manifest.ts';
 import {
@@ -95,7 +95,7 @@ export function listExpectedFiles(fs: CrashFileSystem): readonly string[] {
   const manifest = new Manifest({ fs, directory: DIRECTORY });
   const { state, name } = manifest;
   manifest.close();
-  const numbers = Array.from(allTables(state.levels), ({ meta }) => `${pad(meta.number)}.sst`);
+  const numbers = Array.from(iterateTables(state.levels), ({ meta }) => `${pad(meta.number)}.sst`);
   const files = ['CURRENT', name, ...numbers];
   if (state.checkpoint !== undefined) files.push(`${pad(state.checkpoint.number)}.state`);
   return files.toSorted();

@@ -55,7 +55,7 @@ describe('sending and receiving', () => {
   test('a source reads nothing up front, and detects damage before it sends the bytes', () => {
     const { fs, store } = createFilledStore();
     const right = openSource(store);
-    const whole = Buffer.concat(readParts(right).map(([, bytes]) => bytes));
+    const streamBytes = Buffer.concat(readParts(right).map(([, bytes]) => bytes));
     right.close();
     const reads = { count: 0 };
     fs.intercept = ({ kind }) => {
@@ -74,7 +74,7 @@ describe('sending and receiving', () => {
     let sent = 0;
     try {
       for (const [offset, part] of readParts(source)) {
-        expect(Buffer.compare(part, whole.subarray(offset, offset + part.length))).toBe(0);
+        expect(Buffer.compare(part, streamBytes.subarray(offset, offset + part.length))).toBe(0);
         sent += part.length;
       }
     } catch (caught) {
@@ -82,7 +82,7 @@ describe('sending and receiving', () => {
     }
     expect(error).toBeInstanceOf(CorruptionError);
     expect(String(error)).toContain(`Cannot send "${DIRECTORY}/${victim}"`);
-    expect(sent).toBeLessThan(whole.length);
+    expect(sent).toBeLessThan(streamBytes.length);
   });
 
   test('a source reads each file once when sending in order, and returns the same bytes again from any offset', () => {
@@ -93,16 +93,16 @@ describe('sending and receiving', () => {
       if (kind === 'read') reads.push(path);
       return undefined;
     };
-    const whole = Buffer.concat(readParts(source).map(([, bytes]) => bytes));
+    const streamBytes = Buffer.concat(readParts(source).map(([, bytes]) => bytes));
     fs.intercept = undefined;
     expect(reads.length).toBeGreaterThan(5);
     expect(new Set(reads).size).toBe(reads.length);
     const random = new Random(2);
     for (let i = 0; i < 500; i++) {
-      const offset = random.int(0, whole.length - 1);
+      const offset = random.int(0, streamBytes.length - 1);
       const bytes = source.read(offset);
       expect(bytes.length).toBeGreaterThan(0);
-      expect(Buffer.compare(bytes, whole.subarray(offset, offset + bytes.length))).toBe(0);
+      expect(Buffer.compare(bytes, streamBytes.subarray(offset, offset + bytes.length))).toBe(0);
     }
     source.close();
     store.close();
@@ -199,11 +199,11 @@ describe('sending and receiving', () => {
     writeRandomVersions(new VersionWriter([store.engine]), new Random('own'), { count: 50 });
     save(store, { index: 1, term: 1 });
     expect(numbered()).toBe(arrived + 1);
-    const again = store.receive(identity);
-    expect(again.received).toBeGreaterThan(0.8 * identity.totalBytes);
-    for (const [offset, bytes] of readParts(source)) again.write(offset, bytes);
-    expect(verifyIncoming(again)).toBe('whole');
-    store.install(again);
+    const reopened = store.receive(identity);
+    expect(reopened.received).toBeGreaterThan(0.8 * identity.totalBytes);
+    for (const [offset, bytes] of readParts(source)) reopened.write(offset, bytes);
+    expect(verifyIncoming(reopened)).toBe('whole');
+    store.install(reopened);
     expect(readContents(store)).toEqual(readContents(from));
     store.close();
     expectFilesMatchManifest(fs);
@@ -251,9 +251,9 @@ describe('sending and receiving', () => {
     const held = fs.list(DIRECTORY);
     source.close();
     expect(fs.list(DIRECTORY)).toEqual(held);
-    const again = openStore(fs);
-    expect(readContents(again)).toEqual(last);
-    again.close();
+    const reopened = openStore(fs);
+    expect(readContents(reopened)).toEqual(last);
+    reopened.close();
     expect(fs.list(DIRECTORY).length).toBeLessThan(held.length);
     expectFilesMatchManifest(fs);
   });

@@ -192,9 +192,9 @@ describe('parseEdit()', () => {
   });
 
   test('rejects an edit in which any field is missing or has the wrong type', () => {
-    const whole: unknown = JSON.parse(formatEdit(edit(3)));
+    const validEdit: unknown = JSON.parse(formatEdit(edit(3)));
     const wrongs: readonly unknown[] = [undefined, null, -1, 0.5, 'x', '\u0100', {}, [], 2 ** 53, 2 ** 32, 7];
-    let refused = 0;
+    let rejectedCount = 0;
     const visit = (value: unknown, replace: (by: unknown) => unknown): void => {
       if (typeof value !== 'object' || value === null) return;
       for (const [key, inner] of Object.entries(value)) {
@@ -204,7 +204,7 @@ describe('parseEdit()', () => {
         };
         for (const wrong of wrongs) {
           const parsed = parseEdit(JSON.stringify(put(wrong)));
-          if (parsed.kind !== 'edit') refused += 1;
+          if (parsed.kind !== 'edit') rejectedCount += 1;
           else {
             // An edit that is accepted must survive a round trip unchanged.
             expect(parseEdit(formatEdit(parsed.edit))).toEqual(parsed);
@@ -213,8 +213,8 @@ describe('parseEdit()', () => {
         visit(inner, put);
       }
     };
-    visit(whole, (by) => by);
-    expect(refused).toBeGreaterThan(200);
+    visit(validEdit, (by) => by);
+    expect(rejectedCount).toBeGreaterThan(200);
   });
 });
 
@@ -322,17 +322,18 @@ describe('Manifest, power cuts and failures', () => {
             const isRestart = seed === 2 && fault.kind !== 'powerCut';
             const mode = seed === 0 ? 'worst' : seed === 1 ? 'best' : 'any';
             const after = isRestart ? fs : fs.crash(random, mode);
-            const at = countEdits(after);
-            if (at !== done && at !== done + 1) expect.fail(`call ${n}, seed ${seed}: ${at} after ${done}`);
+            const editCount = countEdits(after);
+            if (editCount !== done && editCount !== done + 1)
+              expect.fail(`call ${n}, seed ${seed}: ${editCount} after ${done}`);
             // The recovered state must be durable, and must accept further edits.
-            const again = after.crash(random, 'worst');
+            const secondCrashDisk = after.crash(random, 'worst');
             const kept = [
-              countEdits(again),
-              appendUntilFault(again, editBytesMax, at + 1),
-              countEdits(again.crash(random, 'worst')),
+              countEdits(secondCrashDisk),
+              appendUntilFault(secondCrashDisk, editBytesMax, editCount + 1),
+              countEdits(secondCrashDisk.crash(random, 'worst')),
             ];
-            if (kept.join(' ') !== `${at} 6 6`)
-              expect.fail(`call ${n}, seed ${seed}: ${kept.join(' ')} after ${at}`);
+            if (kept.join(' ') !== `${editCount} 6 6`)
+              expect.fail(`call ${n}, seed ${seed}: ${kept.join(' ')} after ${editCount}`);
           }
         }
       }

@@ -53,7 +53,7 @@ function generateRuns(random: Random): {
   return { all: all.toSorted(compareRunOrder), hands: hands.map((hand) => hand.toSorted(compareRunOrder)) };
 }
 
-function naiveVisible(all: readonly Version[], revision: number): readonly Version[] {
+function filterVisibleNaively(all: readonly Version[], revision: number): readonly Version[] {
   return all.filter(
     (one) =>
       !isTombstone(one) &&
@@ -64,7 +64,11 @@ function naiveVisible(all: readonly Version[], revision: number): readonly Versi
   );
 }
 
-function naiveKept(all: readonly Version[], horizon: number, isDeepest: boolean): readonly Version[] {
+function dropCompactedNaively(
+  all: readonly Version[],
+  horizon: number,
+  isDeepest: boolean,
+): readonly Version[] {
   return all.filter((one) => {
     if (one.revision > horizon) return true;
     const isShadowed = all.some(
@@ -129,7 +133,7 @@ describe('filterVisible()', () => {
       const random = new Random(seed);
       const { all } = generateRuns(random);
       const revision = randomBelow(random, 64);
-      const expected = naiveVisible(all, revision);
+      const expected = filterVisibleNaively(all, revision);
       expect([...filterVisible(all.values(), revision)], `seed ${seed}`).toEqual(expected);
     }
   });
@@ -151,7 +155,7 @@ describe('dropCompacted()', () => {
       const horizon = randomBelow(random, 64);
       for (const isDeepest of [false, true]) {
         const kept = [...dropCompacted(all.values(), horizon, isDeepest)];
-        expect(kept, `seed ${seed}`).toEqual(naiveKept(all, horizon, isDeepest));
+        expect(kept, `seed ${seed}`).toEqual(dropCompactedNaively(all, horizon, isDeepest));
       }
     }
   });
@@ -163,7 +167,9 @@ describe('dropCompacted()', () => {
       const horizon = randomBelow(random, 64);
       const kept = [...dropCompacted(all.values(), horizon, random.chance(0.5))];
       for (let revision = horizon; revision < 64; revision += 7) {
-        expect(naiveVisible(kept, revision), `seed ${seed}`).toEqual(naiveVisible(all, revision));
+        expect(filterVisibleNaively(kept, revision), `seed ${seed}`).toEqual(
+          filterVisibleNaively(all, revision),
+        );
       }
     }
   });

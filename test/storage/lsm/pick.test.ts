@@ -6,7 +6,7 @@ import {
   EMPTY_LEVELS,
   type Levels,
   type LevelTable,
-  allTables,
+  iterateTables,
   editLevels,
   computeKeyRange,
   findOverlapping,
@@ -353,7 +353,7 @@ describe('editLevels()', () => {
     const added = [{ level: 2, meta: createTableMeta(4), horizon: 0 }];
     const after = editLevels(levels, { added, removed: [1, 2, 3] });
     expect(
-      typeof after === 'string' ? after : Array.from(allTables(after), ({ meta }) => meta.number),
+      typeof after === 'string' ? after : Array.from(iterateTables(after), ({ meta }) => meta.number),
     ).toEqual([4]);
   });
 });
@@ -365,15 +365,16 @@ describe('finding tables', () => {
     for (let seed = 0; seed < 50; seed++) {
       for (const [level, tables] of randomLevels(new Random(`find/${seed}`)).entries()) {
         for (const key of letters) {
-          const having = tables.filter(({ meta }) => meta.first <= key && key <= meta.last);
-          if (level > 0 && findTable(tables, key) !== having[0]) wrong.push(`${seed}: tableWith ${key}`);
+          const tablesWithKey = tables.filter(({ meta }) => meta.first <= key && key <= meta.last);
+          if (level > 0 && findTable(tables, key) !== tablesWithKey[0])
+            wrong.push(`${seed}: tableWith ${key}`);
           const found = findOverlapping(tables, { first: key, last: key });
-          if (!isSame(found, having)) wrong.push(`${seed}: overlapping ${key}`);
+          if (!isSame(found, tablesWithKey)) wrong.push(`${seed}: overlapping ${key}`);
           for (const end of [...letters.filter((letter) => letter > key), undefined]) {
-            const within = tables.filter(
+            const tablesInRange = tables.filter(
               ({ meta }) => meta.last >= key && (end === undefined || meta.first < end),
             );
-            if (!isSame(findTablesInRange(level, tables, { start: key, end }), within))
+            if (!isSame(findTablesInRange(level, tables, { start: key, end }), tablesInRange))
               wrong.push(`${seed}: withinBounds ${key} to ${end}`);
           }
         }

@@ -3,35 +3,35 @@ import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { Retention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';
 
-function createFile(name: string, since: number, gone: string[]): UnusedFile {
-  return { since, remove: () => void gone.push(name) };
+function createFile(name: string, since: number, removedFiles: string[]): UnusedFile {
+  return { since, remove: () => void removedFiles.push(name) };
 }
 
 describe('Retention', () => {
   test('keeps a file for readers that began while it was part of the tree', () => {
     const retention = new Retention();
-    const gone: string[] = [];
+    const removedFiles: string[] = [];
     const held = retention.hold();
-    retention.retire([createFile('old', 0, gone)]);
+    retention.retire([createFile('old', 0, removedFiles)]);
     retention.sweep();
-    expect(gone).toEqual([]);
+    expect(removedFiles).toEqual([]);
     retention.release(held);
     retention.sweep();
-    expect(gone).toEqual(['old']);
+    expect(removedFiles).toEqual(['old']);
   });
 
   test('does not keep a file for a reader that began before the file was added', () => {
     const retention = new Retention();
-    const gone: string[] = [];
+    const removedFiles: string[] = [];
     const held = retention.hold();
-    retention.retire([createFile('old', 0, gone)]);
+    retention.retire([createFile('old', 0, removedFiles)]);
     const since = retention.epoch;
-    retention.retire([createFile('between', since, gone)]);
+    retention.retire([createFile('between', since, removedFiles)]);
     retention.sweep();
-    expect(gone).toEqual(['between']);
+    expect(removedFiles).toEqual(['between']);
     retention.release(held);
     retention.sweep();
-    expect(gone).toEqual(['between', 'old']);
+    expect(removedFiles).toEqual(['between', 'old']);
   });
 
   test('keeps exactly the files that some reader may use, in any order of holds and releases', () => {
@@ -47,11 +47,11 @@ describe('Retention', () => {
         const [ended] = readers.splice(random.int(0, readers.length - 1), 1);
         if (ended !== undefined) retention.release(ended.epoch);
       } else {
-        const leaving = [...tree].filter(() => random.chance(0.4));
+        const retiredFiles = [...tree].filter(() => random.chance(0.4));
         retention.retire(
-          leaving.map(([name, since]) => ({ since, remove: () => void present.delete(name) })),
+          retiredFiles.map(([name, since]) => ({ since, remove: () => void present.delete(name) })),
         );
-        tree = new Map([...tree].filter(([name]) => !leaving.some(([left]) => left === name)));
+        tree = new Map([...tree].filter(([name]) => !retiredFiles.some(([left]) => left === name)));
         tree.set(String(step), retention.epoch);
         present.add(String(step));
       }

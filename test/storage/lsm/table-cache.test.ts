@@ -88,9 +88,9 @@ describe('the block cache', () => {
     const { calls } = fs;
     for (let i = 0; i < 500; i++) {
       const which = randomBelow(random, 4);
-      const row = at(createVersions(50, String(which)), randomBelow(random, 50));
-      const found = at(open, which).get(row.key, 99);
-      expect(found === undefined ? [] : plain([found])).toEqual(plain([row]));
+      const expectedVersion = at(createVersions(50, String(which)), randomBelow(random, 50));
+      const found = at(open, which).get(expectedVersion.key, 99);
+      expect(found === undefined ? [] : plain([found])).toEqual(plain([expectedVersion]));
       expect(cache.bytes).toBeLessThanOrEqual(6000);
     }
     expect(fs.calls - calls).toBeGreaterThan(100);
@@ -139,8 +139,8 @@ describe('the block cache', () => {
     const forward = table.scan({ start: 'k00100', end: undefined });
     const seen: Version[] = [];
     for (let i = 0; i < 300; i++) {
-      const row = at(versions, randomBelow(random, 600));
-      const found = table.get(row.key, 9999);
+      const expectedVersion = at(versions, randomBelow(random, 600));
+      const found = table.get(expectedVersion.key, 9999);
       if (found !== undefined) kept.push(found);
       const next = forward.next();
       if (next.done !== true) seen.push(next.value);

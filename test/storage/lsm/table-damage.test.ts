@@ -113,18 +113,18 @@ describe('a damaged table', () => {
   });
 
   test('verify() detects any flipped bit, and reads never return a wrong result', () => {
-    const whole = createExample(7);
-    expect(whole.bytes.length).toBeGreaterThan(3000);
-    createTable(whole.bytes, whole.meta).verify();
-    const bytes = whole.bytes.slice();
+    const intactExample = createExample(7);
+    expect(intactExample.bytes.length).toBeGreaterThan(3000);
+    createTable(intactExample.bytes, intactExample.meta).verify();
+    const bytes = intactExample.bytes.slice();
     const missed: number[] = [];
     const lies: number[] = [];
     for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
       const byte = bytes[bit >> 3] ?? 0;
       bytes[bit >> 3] = byte ^ (1 << (bit & 7));
-      if (!(catchError(() => createTable(bytes, whole.meta).verify()) instanceof CorruptionError))
+      if (!(catchError(() => createTable(bytes, intactExample.meta).verify()) instanceof CorruptionError))
         missed.push(bit);
-      if (bit % 8 === (bit >> 3) % 8 && !isReadCorrectOrRejected(whole, bytes, bit)) lies.push(bit);
+      if (bit % 8 === (bit >> 3) % 8 && !isReadCorrectOrRejected(intactExample, bytes, bit)) lies.push(bit);
       bytes[bit >> 3] = byte;
     }
     expect(missed).toEqual([]);
@@ -148,16 +148,18 @@ describe('a damaged table', () => {
 
   test('is detected when blocks are swapped or bytes are overwritten', () => {
     const random = new Random(9);
-    const whole = createExample(9);
+    const intactExample = createExample(9);
     for (let i = 0; i < 300; i++) {
-      const bytes = whole.bytes.slice();
+      const bytes = intactExample.bytes.slice();
       const length = 1 + randomBelow(random, 600);
       const [from, to] = [randomBelow(random, bytes.length), randomBelow(random, bytes.length)];
       bytes.set(bytes.slice(from, Math.min(from + length, bytes.length - Math.max(0, to - from))), to);
-      if (Buffer.compare(bytes, whole.bytes) === 0) continue;
-      const thrown = catchError(() => createTable(bytes, whole.meta).verify());
+      if (Buffer.compare(bytes, intactExample.bytes) === 0) continue;
+      const thrown = catchError(() => createTable(bytes, intactExample.meta).verify());
       expect(thrown, `${length} bytes from ${from} to ${to}`).toBeInstanceOf(CorruptionError);
-      expect(isReadCorrectOrRejected(whole, bytes, i), `${length} bytes from ${from} to ${to}`).toBe(true);
+      expect(isReadCorrectOrRejected(intactExample, bytes, i), `${length} bytes from ${from} to ${to}`).toBe(
+        true,
+      );
     }
   });
 

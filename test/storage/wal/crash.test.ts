@@ -7,11 +7,11 @@ import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, Intercept } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { newDisk, openWal, put, recoverTexts, texts, crashWorstCase } from './support.ts';
+import { newDisk, openWal, put, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
 /** Runs `scenario` with the power cut at every call in turn, several times each, and hands each disk to `check`. */
-function cutEverywhere(
+function cutPowerAtEveryCall(
   setUp: () => CrashFileSystem,
   scenario: (fs: CrashFileSystem, reached: (step: string) => void) => void,
   check: (after: CrashFileSystem, step: string) => void,
@@ -35,7 +35,7 @@ function cutEverywhere(
 }
 
 /** Creates a log with one segment and two synced batches. */
-function twoBatches(): CrashFileSystem {
+function createTwoBatches(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
   put(wal, 'a');
@@ -46,7 +46,7 @@ function twoBatches(): CrashFileSystem {
 }
 
 /** Creates a log with five segments of one record each. */
-function fiveSegments(): CrashFileSystem {
+function createFiveSegments(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
   for (const text of ['1', '2', '3', '4']) {
@@ -60,7 +60,7 @@ function fiveSegments(): CrashFileSystem {
 
 describe('Wal, power cut at every call', () => {
   test('creating a log', () => {
-    const cuts = cutEverywhere(
+    const cuts = cutPowerAtEveryCall(
       newDisk,
       (fs) => {
         const { wal } = openWal(fs);
@@ -77,9 +77,9 @@ describe('Wal, power cut at every call', () => {
   });
 
   test('roll(), rewriting the state and removeBefore() never lose synced data', () => {
-    const whole = ['a', 'b', 'c', 'restated a+b+c'];
-    const cuts = cutEverywhere(
-      twoBatches,
+    const allTexts = ['a', 'b', 'c', 'restated a+b+c'];
+    const cuts = cutPowerAtEveryCall(
+      createTwoBatches,
       (fs, reached) => {
         const { wal } = openWal(fs);
         put(wal, 'c');
@@ -97,7 +97,7 @@ describe('Wal, power cut at every call', () => {
         if (step === 'removed') expect(found).toEqual(['restated a+b+c']);
         else if (found.length === 1) expect([found, step]).toEqual([['restated a+b+c'], 'restated']);
         else {
-          expect(found).toEqual(whole.slice(0, found.length));
+          expect(found).toEqual(allTexts.slice(0, found.length));
           expect(found.length).toBeGreaterThanOrEqual(leastCount);
         }
         expect(recoverTexts(crashWorstCase(after))).toEqual(found);
@@ -110,8 +110,8 @@ describe('Wal, power cut at every call', () => {
     'a record that a full disk tore after %i bytes does not reappear before a new segment',
     (bytes) => {
       for (const before of [[], ['c']]) {
-        cutEverywhere(
-          twoBatches,
+        cutPowerAtEveryCall(
+          createTwoBatches,
           (fs, reached) => {
             const { wal } = openWal(fs);
             for (const text of before) put(wal, text);
@@ -133,9 +133,11 @@ describe('Wal, power cut at every call', () => {
           },
           (after, step) => {
             // A power cut during the append itself may leave all of its record.
-            const whole = ['a', 'b', ...before, step === 'start' ? 'x'.repeat(100) : 'd'];
+            const allTexts = ['a', 'b', ...before, step === 'start' ? 'x'.repeat(100) : 'd'];
             const found = recoverTexts(after);
-            expect(found).toEqual(whole.slice(0, step === 'synced' ? Infinity : Math.max(2, found.length)));
+            expect(found).toEqual(
+              allTexts.slice(0, step === 'synced' ? Infinity : Math.max(2, found.length)),
+            );
           },
         );
       }
@@ -143,8 +145,8 @@ describe('Wal, power cut at every call', () => {
   );
 
   test('removeBefore() over several segments leaves no gap', () => {
-    cutEverywhere(
-      fiveSegments,
+    cutPowerAtEveryCall(
+      createFiveSegments,
       (fs) => openWal(fs).wal.removeBefore(5),
       (after) => {
         const found = recoverTexts(after);
@@ -156,7 +158,7 @@ describe('Wal, power cut at every call', () => {
 
   test('a segment that was torn at creation and removed does not reappear after new records', () => {
     for (let seed = 0; seed < 100; seed++) {
-      const before = fiveSegments();
+      const before = createFiveSegments();
       before.poke('wal/000006.wal', new Uint8Array(3));
       const { wal } = openWal(before);
       put(wal, '6'.repeat(1000));
@@ -169,9 +171,9 @@ describe('Wal, power cut at every call', () => {
   });
 
   test('a new segment whose first sync failed can be reopened, even after further power cuts', () => {
-    const cuts = cutEverywhere(
+    const cuts = cutPowerAtEveryCall(
       () => {
-        const fs = twoBatches();
+        const fs = createTwoBatches();
         const { wal } = openWal(fs);
         fs.intercept = ({ kind, path }) =>
           kind === 'sync' && path.endsWith('2.wal') ? { kind: 'dropPages', errno: 'EIO' } : undefined;
@@ -187,14 +189,14 @@ describe('Wal, power cut at every call', () => {
   test('an interrupted recovery finds the same records the next time', () => {
     for (let seed = 0; seed < scaleIterations(50); seed++) {
       const torn = (): CrashFileSystem => {
-        const fs = twoBatches();
+        const fs = createTwoBatches();
         const { wal } = openWal(fs);
         put(wal, 'c'.repeat(2000));
         put(wal, 'd'.repeat(2000));
         return fs.crash(new Random(`torn/${seed}`));
       };
       const expected = recoverTexts(torn());
-      cutEverywhere(
+      cutPowerAtEveryCall(
         torn,
         (fs) => recoverTexts(fs),
         (after) => expect(recoverTexts(after)).toEqual(expected),
@@ -263,21 +265,21 @@ class Torture {
   }
 
   #nextFault(): Intercept {
-    const at = this.#fs.calls + this.#random.int(1, 80);
-    if (this.#random.chance(0.7)) return nthCall(at, { kind: 'powerCut' });
+    const faultCall = this.#fs.calls + this.#random.int(1, 80);
+    if (this.#random.chance(0.7)) return nthCall(faultCall, { kind: 'powerCut' });
     if (this.#random.chance(0.4)) {
       // A full disk may accept part of a record, and may even fail to truncate the file.
       const bytes = this.#random.int(0, 60);
       const kinds = this.#random.pick([['write'], ['truncate'], ['write', 'truncate']]);
       return (call) => {
-        if (call.number < at || !kinds.includes(call.kind)) return undefined;
+        if (call.number < faultCall || !kinds.includes(call.kind)) return undefined;
         return call.kind === 'write'
           ? { kind: 'shortWrite', errno: 'ENOSPC', bytes }
           : { kind: 'error', errno: 'ENOSPC' };
       };
     }
     return (call) =>
-      call.number >= at && call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined;
+      call.number >= faultCall && call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined;
   }
 
   /** The power or a sync may also fail while the log is being opened. */
@@ -320,7 +322,7 @@ class Torture {
   #open(): Wal {
     const { wal, records, cut } = Wal.open({ fs: this.#fs, directory: 'wal', segmentBytesMax: 400 });
     if (cut !== undefined) this.torn += 1;
-    const found = texts(records);
+    const found = decodeTexts(records);
     const missing = found[0] === undefined ? this.#expected.length : this.#expected.indexOf(found[0]);
     expect(missing).toBeGreaterThanOrEqual(0);
     if (found.length > 0) expect(missing).toBeLessThanOrEqual(this.#removable);
@@ -344,15 +346,15 @@ describe('Wal, random power cuts and failed syncs', () => {
   test('every recovery finds all synced records in order, and truncated records never reappear', () => {
     let cuts = 0;
     let torn = 0;
-    const lives = scaleIterations(300);
-    for (let seed = 0; seed < lives; seed++) {
+    const runCount = scaleIterations(300);
+    for (let seed = 0; seed < runCount; seed++) {
       const torture = new Torture(`torture/${seed}`);
       torture.run(12);
       cuts += torture.cuts;
       torn += torture.torn;
     }
     // The test is meaningless unless power cuts happen and leave torn tails.
-    expect(cuts).toBeGreaterThan(10 * lives);
-    expect(torn).toBeGreaterThan(lives / 2);
+    expect(cuts).toBeGreaterThan(10 * runCount);
+    expect(torn).toBeGreaterThan(runCount / 2);
   });
 });

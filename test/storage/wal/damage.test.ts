@@ -7,22 +7,25 @@ import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
 import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
-import { newDisk, openWal, put, recoverTexts, texts, crashWorstCase } from './support.ts';
+import { newDisk, openWal, put, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
 /** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each record. */
-function threeSegments(): { readonly fs: CrashFileSystem; readonly offsets: ReadonlyMap<string, number> } {
+function createThreeSegments(): {
+  readonly fs: CrashFileSystem;
+  readonly offsets: ReadonlyMap<string, number>;
+} {
   const fs = newDisk();
   const { wal } = openWal(fs);
   const offsets = new Map<string, number>();
-  let finished = 0;
+  let earlierSegmentBytes = 0;
   for (const number of [1, 2, 3]) {
     if (number > 1) {
-      finished = wal.bytes;
+      earlierSegmentBytes = wal.bytes;
       wal.roll();
     }
     for (const letter of 'abc') {
-      offsets.set(`${letter}${number}`, wal.bytes - finished);
+      offsets.set(`${letter}${number}`, wal.bytes - earlierSegmentBytes);
       put(wal, `${letter}${number}`);
       wal.sync();
     }
@@ -31,7 +34,7 @@ function threeSegments(): { readonly fs: CrashFileSystem; readonly offsets: Read
   return { fs, offsets };
 }
 
-function flip(fs: CrashFileSystem, path: string, offset: number): void {
+function flipBit(fs: CrashFileSystem, path: string, offset: number): void {
   const bytes = fs.peek(path);
   bytes[offset] = (bytes[offset] ?? 0) ^ 4;
   fs.poke(path, bytes);
@@ -40,10 +43,12 @@ function flip(fs: CrashFileSystem, path: string, offset: number): void {
 /** Summarizes the records before and after the damage, or returns undefined if the log cannot be salvaged. */
 function summarizeDamage(fs: CrashFileSystem): unknown {
   const damage = findDamage(fs, 'wal');
-  return damage === undefined ? undefined : [damage.place, texts(damage.before), texts(damage.newest)];
+  return damage === undefined
+    ? undefined
+    : [damage.place, decodeTexts(damage.before), decodeTexts(damage.newest)];
 }
 
-const log = (
+const createQuarantineOptions = (
   place: TruncationPoint,
 ): { readonly directory: string; readonly aside: string; readonly place: TruncationPoint } => ({
   directory: 'wal',
@@ -53,9 +58,9 @@ const log = (
 
 describe('findDamage()', () => {
   test('returns the records before and after a damaged record, within a segment and across segments', () => {
-    const { fs, offsets } = threeSegments();
+    const { fs, offsets } = createThreeSegments();
     const offset = offsets.get('b2') ?? 0;
-    flip(fs, 'wal/000002.wal', offset + 15);
+    flipBit(fs, 'wal/000002.wal', offset + 15);
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(summarizeDamage(fs)).toEqual([
       { segment: 2, offset },
@@ -65,16 +70,16 @@ describe('findDamage()', () => {
   });
 
   test('returns the records after the last of several gaps as the newest', () => {
-    const { fs, offsets } = threeSegments();
+    const { fs, offsets } = createThreeSegments();
     const offset = offsets.get('b1') ?? 0;
-    flip(fs, 'wal/000001.wal', offset + 15);
-    flip(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
+    flipBit(fs, 'wal/000001.wal', offset + 15);
+    flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
     expect(summarizeDamage(fs)).toEqual([{ segment: 1, offset }, ['a1'], ['b3', 'c3']]);
   });
 
   test('continues after a damaged header, and counts the records of that segment as lost', () => {
-    const { fs } = threeSegments();
-    flip(fs, 'wal/000002.wal', 3);
+    const { fs } = createThreeSegments();
+    flipBit(fs, 'wal/000002.wal', 3);
     expect(summarizeDamage(fs)).toEqual([
       { segment: 2, offset: 0 },
       ['a1', 'b1', 'c1'],
@@ -83,7 +88,7 @@ describe('findDamage()', () => {
   });
 
   test('notices records that are missing at the end of a segment', () => {
-    const { fs, offsets } = threeSegments();
+    const { fs, offsets } = createThreeSegments();
     const offset = offsets.get('c2') ?? 0;
     fs.poke('wal/000002.wal', fs.peek('wal/000002.wal').slice(0, offset));
     expect(summarizeDamage(fs)).toEqual([
@@ -94,47 +99,47 @@ describe('findDamage()', () => {
   });
 
   test('returns undefined when the newest record may be damaged', () => {
-    for (const broken of ['lastRecord', 'trailingBytes', 'headerOnly']) {
-      const { fs, offsets } = threeSegments();
-      flip(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
-      if (broken === 'lastRecord') flip(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
+    for (const damageKind of ['lastRecord', 'trailingBytes', 'headerOnly']) {
+      const { fs, offsets } = createThreeSegments();
+      flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
+      if (damageKind === 'lastRecord') flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
       const bytes = fs.peek('wal/000003.wal');
-      if (broken === 'trailingBytes') fs.poke('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
-      if (broken === 'headerOnly') {
-        flip(fs, 'wal/000002.wal', (offsets.get('c2') ?? 0) + 15);
+      if (damageKind === 'trailingBytes') fs.poke('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
+      if (damageKind === 'headerOnly') {
+        flipBit(fs, 'wal/000002.wal', (offsets.get('c2') ?? 0) + 15);
         fs.poke('wal/000003.wal', bytes.slice(0, SEGMENT_HEADER_BYTES));
       }
-      expect(() => openWal(fs), broken).toThrow(CorruptionError);
-      expect(summarizeDamage(fs), broken).toBeUndefined();
+      expect(() => openWal(fs), damageKind).toThrow(CorruptionError);
+      expect(summarizeDamage(fs), damageKind).toBeUndefined();
     }
   });
 
   test('returns undefined for a log that is intact or only has a torn tail', () => {
-    const { fs, offsets } = threeSegments();
+    const { fs, offsets } = createThreeSegments();
     expect(summarizeDamage(fs)).toBeUndefined();
-    flip(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
+    flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
     expect(summarizeDamage(fs)).toBeUndefined();
     expect(recoverTexts(fs)).toHaveLength(8);
   });
 
   test('for any flipped bit before the last record, the log opens after truncation at that point, or no damage is returned', () => {
-    const { fs: sound, offsets } = threeSegments();
-    const all = recoverTexts(sound);
+    const { fs: intactDisk, offsets } = createThreeSegments();
+    const all = recoverTexts(intactDisk);
     for (const name of ['000001.wal', '000002.wal', '000003.wal']) {
-      const size = sound.peek(`wal/${name}`).length;
+      const size = intactDisk.peek(`wal/${name}`).length;
       const end = name === '000003.wal' ? (offsets.get('c3') ?? 0) : size;
       for (let offset = 0; offset < end; offset++) {
-        const fs = crashWorstCase(threeSegments().fs);
-        flip(fs, `wal/${name}`, offset);
+        const fs = crashWorstCase(createThreeSegments().fs);
+        flipBit(fs, `wal/${name}`, offset);
         const damage = findDamage(fs, 'wal');
         if (damage === undefined) {
           // Only a header can prevent salvaging, by naming another format or segment, or an impossible size.
           expect(offset, `${name} at ${offset}`).toBeLessThan(SEGMENT_HEADER_BYTES);
           continue;
         }
-        expect(texts(damage.newest).at(-1)).toBe('c3');
-        const before = texts(damage.before);
-        quarantineDamage(fs, log(damage.place));
+        expect(decodeTexts(damage.newest).at(-1)).toBe('c3');
+        const before = decodeTexts(damage.before);
+        quarantineDamage(fs, createQuarantineOptions(damage.place));
         expect(recoverTexts(fs), `${name} at ${offset}`).toEqual(before);
         expect(all.slice(0, before.length)).toEqual(before);
       }
@@ -144,21 +149,21 @@ describe('findDamage()', () => {
 
 describe('quarantineDamage()', () => {
   test('keeps at most eight removed segments for inspection', () => {
-    const { fs } = threeSegments();
+    const { fs } = createThreeSegments();
     fs.makeDirectory('damaged');
     for (let number = 1; number <= 9; number++) fs.poke(`damaged/00000${number}.wal`, new Uint8Array(1));
-    const whole = fs.peek('wal/000002.wal');
-    quarantineDamage(fs, log({ segment: 2, offset: 40 }));
+    const originalBytes = fs.peek('wal/000002.wal');
+    quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 40 }));
     expect(fs.list('wal')).toEqual(['000001.wal', '000002.wal']);
-    expect(fs.peek('wal/000002.wal')).toEqual(whole.slice(0, 40));
+    expect(fs.peek('wal/000002.wal')).toEqual(originalBytes.slice(0, 40));
     expect(fs.list('damaged')).toHaveLength(8);
-    expect(fs.peek('damaged/000002.wal')).toEqual(whole);
+    expect(fs.peek('damaged/000002.wal')).toEqual(originalBytes);
   });
 
   test('works when there is no space for the copy', () => {
-    const { fs } = threeSegments();
+    const { fs } = createThreeSegments();
     fs.capacityBytes = fs.usedBytes;
-    quarantineDamage(fs, log({ segment: 2, offset: 41 }));
+    quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 41 }));
     expect(fs.peek('wal/000002.wal')).toHaveLength(41);
   });
 
@@ -166,19 +171,19 @@ describe('quarantineDamage()', () => {
     const place = { segment: 2, offset: 41 };
     for (const offset of [0, 41]) {
       for (let n = 1; ; n++) {
-        const { fs } = threeSegments();
+        const { fs } = createThreeSegments();
         fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
         try {
-          quarantineDamage(fs, log({ ...place, offset }));
+          quarantineDamage(fs, createQuarantineOptions({ ...place, offset }));
           expect(n).toBeGreaterThan(5);
           break;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
         }
         const after = fs.crash(new Random(n));
-        quarantineDamage(after, log({ ...place, offset }));
+        quarantineDamage(after, createQuarantineOptions({ ...place, offset }));
         const { wal, records } = openWal(after);
-        expect(texts(records)).toEqual(offset === 0 ? ['a1', 'b1', 'c1'] : ['a1', 'b1', 'c1', 'a2']);
+        expect(decodeTexts(records)).toEqual(offset === 0 ? ['a1', 'b1', 'c1'] : ['a1', 'b1', 'c1', 'a2']);
         wal.close();
       }
     }

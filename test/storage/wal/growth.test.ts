@@ -13,8 +13,8 @@ import {
   put,
   recoverTexts,
   buildSegment,
-  texts,
-  threeSegments,
+  decodeTexts,
+  createThreeSegments,
   crashWorstCase,
 } from './support.ts';
 
@@ -46,12 +46,12 @@ describe('a log that is extended in advance', () => {
     const copy = new Uint8Array(fs.peek(FIRST));
     put(wal, 'b');
     wal.close();
-    const again = openWal(fs).wal;
-    expect(again.isInPlace).toBe(true);
+    const reopenedWal = openWal(fs).wal;
+    expect(reopenedWal.isInPlace).toBe(true);
     fs.rename(FIRST, 'wal/aside');
-    expect(() => again.isInPlace).toThrow(/ENOENT/);
+    expect(() => reopenedWal.isInPlace).toThrow(/ENOENT/);
     fs.poke(FIRST, concatBytes([copy, new Uint8Array(1000)]));
-    expect(again.isInPlace).toBe(false);
+    expect(reopenedWal.isInPlace).toBe(false);
   });
 
   test('the file grows with each record if it cannot be extended in advance', () => {
@@ -68,43 +68,47 @@ describe('a log that is extended in advance', () => {
   });
 
   test('Wal.open() treats zeros after the last record as unused space, and truncates garbage', () => {
-    const whole = buildSegment([['a'], ['b']]);
+    const intactBytes = buildSegment([['a'], ['b']]);
     const garbage = Uint8Array.from({ length: 5000 }, (_, i) => (i * 167) & 0xff);
     for (const tail of [new Uint8Array(1), new Uint8Array(4096), garbage]) {
       for (const rest of [new Uint8Array(0), new Uint8Array(5000)]) {
-        const fs = createDiskWithSegments({ '000001.wal': concatBytes([whole, tail, rest]) });
+        const fs = createDiskWithSegments({ '000001.wal': concatBytes([intactBytes, tail, rest]) });
         const { wal, records, cut } = openWal(fs);
-        expect(texts(records)).toEqual(['a', 'b']);
+        expect(decodeTexts(records)).toEqual(['a', 'b']);
         expect(cut).toEqual(
-          tail === garbage ? { segment: 1, offset: whole.length, bytes: tail.length } : undefined,
+          tail === garbage ? { segment: 1, offset: intactBytes.length, bytes: tail.length } : undefined,
         );
-        expect([wal.bytes, crashWorstCase(fs).peek(FIRST)]).toEqual([whole.length, whole]);
+        expect([wal.bytes, crashWorstCase(fs).peek(FIRST)]).toEqual([intactBytes.length, intactBytes]);
       }
     }
   });
 
   test('in a finished segment, zeros in place of the last records are corruption, but zeros after them are unused space', () => {
-    const fs = threeSegments();
-    const whole = fs.peek('wal/000002.wal');
+    const fs = createThreeSegments();
+    const intactBytes = fs.peek('wal/000002.wal');
     const secondRecord = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a2'.length;
     for (const start of [SEGMENT_HEADER_BYTES, secondRecord]) {
-      fs.poke('wal/000002.wal', whole.slice().fill(0, start));
+      fs.poke('wal/000002.wal', intactBytes.slice().fill(0, start));
       expect(() => openWal(fs)).toThrow(
-        `"wal/000002.wal": damaged at offset ${start}: its size is ${start} bytes, expected ${whole.length}`,
+        `"wal/000002.wal": damaged at offset ${start}: its size is ${start} bytes, expected ${intactBytes.length}`,
       );
     }
-    fs.poke('wal/000002.wal', concatBytes([whole, new Uint8Array(100)]));
+    fs.poke('wal/000002.wal', concatBytes([intactBytes, new Uint8Array(100)]));
     expect(recoverTexts(fs)).toHaveLength(6);
   });
 
   test('findDamage() continues past the trailing zeros of a segment, and does not take them for the newest record', () => {
-    const fs = threeSegments();
+    const fs = createThreeSegments();
     for (const name of ['000002.wal', '000003.wal'])
       fs.poke(`wal/${name}`, concatBytes([fs.peek(`wal/${name}`), new Uint8Array(100)]));
     const damaged = fs.peek(FIRST);
     damaged.fill(0, SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a1'.length);
     fs.poke(FIRST, damaged);
     const { place, before, newest } = defined(findDamage(fs, 'wal'), 'damage');
-    expect([place.segment, texts(before), texts(newest)]).toEqual([1, ['a1'], ['a2', 'b2', 'a3', 'b3']]);
+    expect([place.segment, decodeTexts(before), decodeTexts(newest)]).toEqual([
+      1,
+      ['a1'],
+      ['a2', 'b2', 'a3', 'b3'],
+    ]);
   });
 });

@@ -23,7 +23,7 @@ export function put(wal: Wal, text: string): void {
   wal.append(1, 0, [encodeUtf8(text)]);
 }
 
-export function texts(records: readonly WalRecord[]): readonly string[] {
+export function decodeTexts(records: readonly WalRecord[]): readonly string[] {
   return records.map((record) => Buffer.from(record.payload).toString());
 }
 
@@ -31,7 +31,7 @@ export function texts(records: readonly WalRecord[]): readonly string[] {
 export function recoverTexts(fs: FileSystem): readonly string[] {
   const { wal, records } = openWal(fs);
   wal.close();
-  return texts(records);
+  return decodeTexts(records);
 }
 
 /** Returns the disk after a worst-case power cut, which keeps only durable data. */
@@ -59,7 +59,7 @@ export function buildSegment(groups: readonly (readonly string[])[]): Uint8Array
 }
 
 /** Creates three segments with two records each: a1 b1, a2 b2, a3 b3. */
-export function threeSegments(): CrashFileSystem {
+export function createThreeSegments(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
   for (const number of [1, 2, 3]) {

@@ -14,8 +14,8 @@ import {
   put,
   recoverTexts,
   buildSegment,
-  texts,
-  threeSegments,
+  decodeTexts,
+  createThreeSegments,
   crashWorstCase,
 } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
@@ -69,7 +69,7 @@ describe('Wal', () => {
       [1, 1, 0],
       [1, 2, 7],
     ]);
-    expect(texts(records.slice(0, 2))).toEqual(['onetwo', '']);
+    expect(decodeTexts(records.slice(0, 2))).toEqual(['onetwo', '']);
     expect(records[2]?.payload.length).toBe(3_000_000);
     expect(records[2]?.payload.every((byte) => byte === 9)).toBe(true);
     expect(wal.bytes).toBe(fs.peek(FIRST).length);
@@ -117,11 +117,11 @@ describe('Wal', () => {
     wal.roll();
     put(wal, 'restated');
     wal.sync();
-    expect(texts(openWal(crashWorstCase(fs)).records)).toEqual(['x'.repeat(50), 'y', 'z', 'restated']);
+    expect(decodeTexts(openWal(crashWorstCase(fs)).records)).toEqual(['x'.repeat(50), 'y', 'z', 'restated']);
   });
 
   test('removeBefore() deletes the oldest first, durably, and counts bytes', () => {
-    const fs = threeSegments();
+    const fs = createThreeSegments();
     const { wal } = openWal(fs);
     const before = wal.bytes;
     wal.removeBefore(1);
@@ -155,13 +155,13 @@ describe('Wal', () => {
 
 describe('Wal.open() and torn tails', () => {
   test('Wal.open() truncates a tail that is torn at any byte of the last record', () => {
-    const whole = buildSegment([['first', 'second'], ['the last one']]);
-    const start = whole.length - RECORD_HEADER_BYTES - 'the last one'.length;
-    for (let length = start + 1; length < whole.length; length++) {
-      const fs = createDiskWithSegments({ '000001.wal': whole.slice(0, length) });
+    const intactBytes = buildSegment([['first', 'second'], ['the last one']]);
+    const start = intactBytes.length - RECORD_HEADER_BYTES - 'the last one'.length;
+    for (let length = start + 1; length < intactBytes.length; length++) {
+      const fs = createDiskWithSegments({ '000001.wal': intactBytes.slice(0, length) });
       const { wal, records, cut } = openWal(fs);
-      expect(texts(records)).toEqual(['first', 'second']);
-      const torn = whole.subarray(start, length).findLastIndex((byte) => byte !== 0) + 1;
+      expect(decodeTexts(records)).toEqual(['first', 'second']);
+      const torn = intactBytes.subarray(start, length).findLastIndex((byte) => byte !== 0) + 1;
       expect(cut).toEqual({ segment: 1, offset: start, bytes: torn });
       put(wal, 'next');
       wal.sync();
@@ -170,29 +170,29 @@ describe('Wal.open() and torn tails', () => {
   });
 
   test('Wal.open() keeps a prefix of the records when the last segment is truncated at any length', () => {
-    const whole = buildSegment([['a'], ['bb'], ['ccc']]);
+    const intactBytes = buildSegment([['a'], ['bb'], ['ccc']]);
     const ends = [SEGMENT_HEADER_BYTES];
     for (const text of ['a', 'bb', 'ccc']) ends.push((ends.at(-1) ?? 0) + RECORD_HEADER_BYTES + text.length);
-    for (let length = 0; length <= whole.length; length++) {
-      const fs = createDiskWithSegments({ '000001.wal': whole.slice(0, length) });
+    for (let length = 0; length <= intactBytes.length; length++) {
+      const fs = createDiskWithSegments({ '000001.wal': intactBytes.slice(0, length) });
       const { wal, records, cut } = openWal(fs);
       const kept = ends.filter((end) => end <= length).length - 1;
-      expect(texts(records)).toEqual(['a', 'bb', 'ccc'].slice(0, Math.max(0, kept)));
+      expect(decodeTexts(records)).toEqual(['a', 'bb', 'ccc'].slice(0, Math.max(0, kept)));
       expect(cut === undefined).toBe(ends.includes(length));
       put(wal, 'next');
       wal.close();
-      expect(recoverTexts(fs)).toEqual([...texts(records), 'next']);
+      expect(recoverTexts(fs)).toEqual([...decodeTexts(records), 'next']);
     }
   });
 
   test('Wal.open() truncates at a hole in the unsynced tail although a later record survived (etcd 6378)', () => {
-    const whole = buildSegment([['synced'], ['lost one', 'survivor']]);
+    const intactBytes = buildSegment([['synced'], ['lost one', 'survivor']]);
     const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
-    const holed = whole.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
-    const fs = createDiskWithSegments({ '000001.wal': holed });
+    const bytesWithHole = intactBytes.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
+    const fs = createDiskWithSegments({ '000001.wal': bytesWithHole });
     const { wal, records, cut } = openWal(fs);
-    expect(texts(records)).toEqual(['synced']);
-    expect(cut).toEqual({ segment: 1, offset: hole, bytes: whole.length - hole });
+    expect(decodeTexts(records)).toEqual(['synced']);
+    expect(cut).toEqual({ segment: 1, offset: hole, bytes: intactBytes.length - hole });
     // The surviving record must not reappear after a new record that has the length of the lost one.
     put(wal, 'new one!');
     wal.sync();
@@ -200,18 +200,18 @@ describe('Wal.open() and torn tails', () => {
   });
 
   test('Wal.open() reports a hole as damage when a later record proves that it was durable', () => {
-    const whole = buildSegment([['synced'], ['lost one', 'survivor'], ['witness']]);
+    const intactBytes = buildSegment([['synced'], ['lost one', 'survivor'], ['witness']]);
     const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
-    const holed = whole.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
-    const witness = whole.length - RECORD_HEADER_BYTES - 'witness'.length;
-    const fs = createDiskWithSegments({ '000001.wal': holed });
+    const bytesWithHole = intactBytes.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
+    const witness = intactBytes.length - RECORD_HEADER_BYTES - 'witness'.length;
+    const fs = createDiskWithSegments({ '000001.wal': bytesWithHole });
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(() => openWal(fs)).toThrow(
       new RegExp(
         `^Cannot open segment "wal/000001.wal": damaged at offset ${hole}: checksum is .*; the record at offset ${witness} shows that it was durable$`,
       ),
     );
-    expect(fs.peek(FIRST)).toEqual(holed);
+    expect(fs.peek(FIRST)).toEqual(bytesWithHole);
   });
 
   test('records inside a payload are not taken for log records, even when the outer record is torn', () => {
@@ -227,18 +227,18 @@ describe('Wal.open() and torn tails', () => {
     const bytes = fs.peek(FIRST);
     const damaged = bytes.slice();
     damaged[SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 1] = 0; // This damages the length of the outer record.
-    expect(texts(openWal(createDiskWithSegments({ '000001.wal': damaged })).records)).toEqual(['a']);
+    expect(decodeTexts(openWal(createDiskWithSegments({ '000001.wal': damaged })).records)).toEqual(['a']);
   });
 
   test('a segment that was torn during its creation is removed, and appends go to the previous segment', () => {
-    const fs = threeSegments();
+    const fs = createThreeSegments();
     const header = encodeSegmentHeader(4, fs.peek('wal/000003.wal').length);
     for (let length = 0; length < header.length; length++) {
       for (const tail of [
         header.slice(0, length),
         concatBytes([header.slice(0, length), new Uint8Array(24 - length)]),
       ]) {
-        const disk = threeSegments();
+        const disk = createThreeSegments();
         disk.poke('wal/000004.wal', tail);
         const { wal, cut } = openWal(disk);
         expect(wal.segment).toBe(3);
@@ -265,70 +265,70 @@ describe('Wal.open() and torn tails', () => {
 describe('Wal.open() and damage', () => {
   test('every single-bit flip before the last record is corruption, and one in the last record at worst drops that record', () => {
     const all = ['one', 'two', 'three', 'four', 'last'];
-    const whole = buildSegment([['one', 'two'], ['three'], ['four'], ['last']]);
-    const lastStart = whole.length - RECORD_HEADER_BYTES - 'last'.length;
-    let refused = 0;
+    const intactBytes = buildSegment([['one', 'two'], ['three'], ['four'], ['last']]);
+    const lastStart = intactBytes.length - RECORD_HEADER_BYTES - 'last'.length;
+    let rejectedCount = 0;
     let cuts = 0;
-    for (let bit = 0; bit < whole.length * 8; bit++) {
-      const fs = createDiskWithSegments({ '000001.wal': flipBit(whole, bit) });
+    for (let bit = 0; bit < intactBytes.length * 8; bit++) {
+      const fs = createDiskWithSegments({ '000001.wal': flipBit(intactBytes, bit) });
       if (bit >> 3 < lastStart) {
         expect(() => openWal(fs), `bit ${bit}`).toThrow(CorruptionError);
-        refused += 1;
+        rejectedCount += 1;
       } else {
         const { records, cut } = openWal(fs);
-        expect(texts(records), `bit ${bit}`).toEqual(all.slice(0, -1));
+        expect(decodeTexts(records), `bit ${bit}`).toEqual(all.slice(0, -1));
         expect(cut?.offset).toBe(lastStart);
         cuts += 1;
       }
     }
-    expect([refused, cuts]).toEqual([lastStart * 8, (whole.length - lastStart) * 8]);
+    expect([rejectedCount, cuts]).toEqual([lastStart * 8, (intactBytes.length - lastStart) * 8]);
   });
 
   test('every single-bit flip in a segment that is not the last is corruption', () => {
-    const fs = threeSegments();
+    const fs = createThreeSegments();
     const names = ['000001.wal', '000002.wal'];
     for (const name of names) {
-      const whole = fs.peek(`wal/${name}`);
-      for (let bit = 0; bit < whole.length * 8; bit++) {
-        fs.poke(`wal/${name}`, flipBit(whole, bit));
+      const intactBytes = fs.peek(`wal/${name}`);
+      for (let bit = 0; bit < intactBytes.length * 8; bit++) {
+        fs.poke(`wal/${name}`, flipBit(intactBytes, bit));
         expect(() => openWal(fs), `${name} bit ${bit}`).toThrow(CorruptionError);
       }
-      fs.poke(`wal/${name}`, whole);
+      fs.poke(`wal/${name}`, intactBytes);
     }
     expect(recoverTexts(fs)).toHaveLength(6);
   });
 
   test('a segment that is not the last, cut at any length or made longer, is corruption', () => {
-    const fs = threeSegments();
-    const whole = fs.peek('wal/000002.wal');
-    for (let length = 0; length < whole.length; length++) {
-      fs.poke('wal/000002.wal', whole.slice(0, length));
+    const fs = createThreeSegments();
+    const intactBytes = fs.peek('wal/000002.wal');
+    for (let length = 0; length < intactBytes.length; length++) {
+      fs.poke('wal/000002.wal', intactBytes.slice(0, length));
       expect(() => openWal(fs), `length ${length}`).toThrow(CorruptionError);
     }
-    fs.poke('wal/000002.wal', concatBytes([whole, Uint8Array.of(0, 1)]));
+    fs.poke('wal/000002.wal', concatBytes([intactBytes, Uint8Array.of(0, 1)]));
     expect(() => openWal(fs)).toThrow(/"wal\/000002.wal": damaged at offset/);
   });
 
   test('a missing segment is corruption', () => {
-    const fs = threeSegments();
+    const fs = createThreeSegments();
     fs.remove('wal/000002.wal');
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(() => openWal(fs)).toThrow(/segment "000002.wal" is missing/);
   });
 
   test('a segment under the name of another is corruption', () => {
-    const fs = threeSegments();
+    const fs = createThreeSegments();
     fs.poke('wal/000004.wal', fs.peek('wal/000003.wal'));
     expect(() => openWal(fs)).toThrow(/"wal\/000004.wal": damaged at offset 0: its header names segment 3/);
   });
 
   test('a record copied from another segment is invalid', () => {
-    const fs = threeSegments();
+    const fs = createThreeSegments();
     const bytes = fs.peek('wal/000003.wal');
     bytes.set(fs.peek('wal/000002.wal').subarray(SEGMENT_HEADER_BYTES), SEGMENT_HEADER_BYTES);
     fs.poke('wal/000003.wal', bytes);
     const { records, cut } = openWal(fs);
-    expect(texts(records)).toEqual(['a1', 'b1', 'a2', 'b2']);
+    expect(decodeTexts(records)).toEqual(['a1', 'b1', 'a2', 'b2']);
     expect(cut).toEqual({
       segment: 3,
       offset: SEGMENT_HEADER_BYTES,
@@ -395,7 +395,7 @@ describe('Wal and a failing disk', () => {
     expect(() => wal.sync()).toThrow(/EIO/);
     wal.close();
     const second = openWal(fs);
-    expect(texts(second.records)).toEqual(['durable', 'dropped']);
+    expect(decodeTexts(second.records)).toEqual(['durable', 'dropped']);
     put(second.wal, 'later');
     second.wal.sync();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['durable', 'dropped', 'later']);
@@ -547,9 +547,9 @@ describe('Wal and a failing disk', () => {
   });
 
   test('Wal.open() leaves no file open when any call fails, and succeeds later', () => {
-    const whole = buildSegment([['a'], ['b']]).slice(0, -1);
+    const intactBytes = buildSegment([['a'], ['b']]).slice(0, -1);
     for (let n = 1; ; n++) {
-      const fs = createDiskWithSegments({ '000001.wal': whole });
+      const fs = createDiskWithSegments({ '000001.wal': intactBytes });
       fs.intercept = nthCall(fs.calls + n, { kind: 'error', errno: 'EIO' });
       let opened = false;
       try {
