@@ -5,9 +5,9 @@ import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
 /** The pending calls of one signal. They share a listener, because Node.js reports more than ten listeners as a leak. */
 class AbortListeners {
   readonly #signal: AbortSignal;
-  readonly #calls: Set<() => void> = new Set();
+  readonly #abortCallbacks: Set<() => void> = new Set();
   readonly #endAll = (): void => {
-    for (const end of this.#calls) end();
+    for (const end of this.#abortCallbacks) end();
   };
 
   constructor(signal: AbortSignal) {
@@ -15,13 +15,13 @@ class AbortListeners {
   }
 
   add(end: () => void): void {
-    if (this.#calls.size === 0) this.#signal.addEventListener('abort', this.#endAll);
-    this.#calls.add(end);
+    if (this.#abortCallbacks.size === 0) this.#signal.addEventListener('abort', this.#endAll);
+    this.#abortCallbacks.add(end);
   }
 
   delete(end: () => void): void {
-    this.#calls.delete(end);
-    if (this.#calls.size === 0) this.#signal.removeEventListener('abort', this.#endAll);
+    this.#abortCallbacks.delete(end);
+    if (this.#abortCallbacks.size === 0) this.#signal.removeEventListener('abort', this.#endAll);
   }
 }
 
@@ -30,15 +30,15 @@ const LISTENERS_BY_SIGNAL: WeakMap<AbortSignal, AbortListeners> = new WeakMap();
 /** Returns the result of `run`, but rejects with the reason of `signal` as soon as the signal is aborted. */
 export function runAbortable<T>(signal: AbortSignal | undefined, run: () => Promise<T>): Promise<T> {
   if (signal === undefined) return run();
-  const ended = LISTENERS_BY_SIGNAL.get(signal) ?? new AbortListeners(signal);
-  LISTENERS_BY_SIGNAL.set(signal, ended);
+  const listeners = LISTENERS_BY_SIGNAL.get(signal) ?? new AbortListeners(signal);
+  LISTENERS_BY_SIGNAL.set(signal, listeners);
   return new Promise((resolve, reject) => {
     const giveUp = (): void => reject(signal.reason);
     if (signal.aborted) return giveUp();
-    ended.add(giveUp);
+    listeners.add(giveUp);
     void run()
       .then(resolve, reject)
-      .finally(() => ended.delete(giveUp));
+      .finally(() => listeners.delete(giveUp));
   });
 }
 

@@ -6,11 +6,11 @@ import { expectNumber } from '../lib/validate.ts';
 import type { Data, SetOptions } from './api.ts';
 import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeKeyLeaseTtl, createPut } from '../kv/operation.ts';
 
-const SET_RULES: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
+const SET_VALIDATORS: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
 /** Returns the lease id for a key that is written with these options, or 0 if the key does not expire. */
 function parseLeaseOption(options: SetOptions, call: string): bigint {
-  const { ttlMs } = checkOptions(call, options, SET_RULES);
+  const { ttlMs } = checkOptions(call, options, SET_VALIDATORS);
   return ttlMs === undefined ? 0n : encodeKeyLeaseTtl(ttlMs);
 }
 
@@ -28,9 +28,9 @@ export function buildCasOperation(
   options: SetOptions | undefined,
 ): Put {
   const lease = options === undefined ? 0n : parseLeaseOption(options, 'cas()');
-  const [name, wanted] = [parseData(key, 'key'), parseData(value, 'value')];
+  const [storedKey, newValue] = [parseData(key, 'key'), parseData(value, 'value')];
   const isAbsent = expected === undefined || expected === null;
-  return createCas(name, isAbsent ? undefined : parseData(expected, 'expected value'), wanted, lease);
+  return createCas(storedKey, isAbsent ? undefined : parseData(expected, 'expected value'), newValue, lease);
 }
 
 /** Decodes a value as text. @throws OxideError `bad_request` if the value is not valid UTF-8 */

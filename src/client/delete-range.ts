@@ -21,20 +21,20 @@ export async function deleteInBatches(
   } catch (error) {
     if (!(error instanceof OxideError) || error.code !== 'too_large') throw error;
   }
-  let deleted = 0;
+  let deletedCount = 0;
   try {
-    for (let rest = range; ;) {
-      const page = await query({ kind: 'page', range: rest, revision: 0, limit: PAGE_KEYS_MAX });
+    for (let remainingRange = range; ;) {
+      const page = await query({ kind: 'page', range: remainingRange, revision: 0, limit: PAGE_KEYS_MAX });
       if (page.kind !== 'page') throw createRejectionError(page);
       const last = page.rows.at(-1);
-      if (!page.more || last === undefined) return deleted + (await deleteBatch(rest));
+      if (!page.more || last === undefined) return deletedCount + (await deleteBatch(remainingRange));
       const next = `${last.key}\0`;
-      deleted += await deleteBatch({ start: rest.start, end: next });
-      rest = { start: next, end: range.end };
+      deletedCount += await deleteBatch({ start: remainingRange.start, end: next });
+      remainingRange = { start: next, end: range.end };
     }
   } catch (error) {
-    if (deleted === 0 || !(error instanceof OxideError) || !hadNoEffect(error)) throw error;
-    const message = `Only the first ${deleted} keys were deleted; repeat the call for the others: ${error.message}`;
+    if (deletedCount === 0 || !(error instanceof OxideError) || !hadNoEffect(error)) throw error;
+    const message = `Only the first ${deletedCount} keys were deleted; repeat the call for the others: ${error.message}`;
     throw new OxideError('unknown', message, { cause: error });
   }
 }

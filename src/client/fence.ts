@@ -9,20 +9,24 @@ import type { Dispatcher } from './dispatcher.ts';
 /** The part of the dispatcher that is needed to read and write keys. */
 export type RequestSender = Pick<Dispatcher, 'sendRequest' | 'write' | 'abandon' | 'isClosed'>;
 
-/** Wraps `requests`: if the compare `held` fails, a write has no effect and throws the error that `lose` returns. */
-export function fenceWrites(requests: RequestSender, held: Compare, lose: () => OxideError): RequestSender {
+/** Wraps `requests`: if the compare `lockCompare` fails, a write has no effect and throws the error that `markLockLost` returns. */
+export function fenceWrites(
+  requests: RequestSender,
+  lockCompare: Compare,
+  markLockLost: () => OxideError,
+): RequestSender {
   return {
-    sendRequest: (make, read, options) => requests.sendRequest(make, read, options),
+    sendRequest: (build, read, options) => requests.sendRequest(build, read, options),
     abandon: (owner) => requests.abandon(owner),
     get isClosed() {
       return requests.isClosed;
     },
-    write: (make, read) =>
+    write: (build, read) =>
       requests.write(
-        () => ({ kind: 'txn', compares: [held], success: [toTxnStep(make())], failure: [] }),
+        () => ({ kind: 'txn', compares: [lockCompare], success: [toTxnStep(build())], failure: [] }),
         (done) => {
           if (done.result.kind !== 'txn') return read(done);
-          if (!done.result.succeeded) throw lose();
+          if (!done.result.succeeded) throw markLockLost();
           const [result] = done.result.responses;
           if (result === undefined || result.kind === 'range')
             throw new OxideError('unknown', 'The response is empty');

@@ -21,9 +21,9 @@ import { StreamMultiplexer } from './multiplexer.ts';
 
 /** The gRPC status code `UNIMPLEMENTED`. */
 const UNKNOWN_METHOD = 12;
-const FOREIGN = 'another program listens there, which';
-const MAYBE_ETCD_MESSAGE = `${FOREIGN} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
-const GONE = createErrorReply('unavailable', 'The node does not answer');
+const OTHER_PROGRAM_PREFIX = 'another program listens there, which';
+const MAYBE_ETCD_MESSAGE = `${OTHER_PROGRAM_PREFIX} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
+const NODE_UNREACHABLE = createErrorReply('unavailable', 'The node does not answer');
 
 export class GrpcConnection implements NodeConnection {
   readonly #options: ConnectionOptions;
@@ -101,15 +101,16 @@ export class GrpcConnection implements NodeConnection {
 
   /** Handles the headers or trailers of the response. */
   #handleHeaders(fields: readonly HeaderField[]): void {
-    const end = parseGrpcStatus(fields);
+    const grpcStatus = parseGrpcStatus(fields);
     const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
     if (status !== '200')
-      return this.#socket.close(new WrongProtocolError(`${FOREIGN} answers HTTP ${status}`));
-    if (end === undefined || end.code === 0) return;
-    const refusal = parseRejection(fields);
-    if (refusal !== undefined) this.#socket.close(this.#recordRejection(refusal));
-    else if (end.code === UNKNOWN_METHOD) this.#socket.close(new WrongProtocolError(MAYBE_ETCD_MESSAGE));
-    else this.#socket.close(new Error(`the node has ended the call: ${end.message}`));
+      return this.#socket.close(new WrongProtocolError(`${OTHER_PROGRAM_PREFIX} answers HTTP ${status}`));
+    if (grpcStatus === undefined || grpcStatus.code === 0) return;
+    const rejection = parseRejection(fields);
+    if (rejection !== undefined) this.#socket.close(this.#recordRejection(rejection));
+    else if (grpcStatus.code === UNKNOWN_METHOD)
+      this.#socket.close(new WrongProtocolError(MAYBE_ETCD_MESSAGE));
+    else this.#socket.close(new Error(`the node has ended the call: ${grpcStatus.message}`));
   }
 
   /**
@@ -121,24 +122,24 @@ export class GrpcConnection implements NodeConnection {
     return isErrorCode(code) ? this.#recordRejection(createErrorReply(code, String(message))) : undefined;
   }
 
-  #recordRejection(refusal: ErrorReply): Error {
+  #recordRejection(rejection: ErrorReply): Error {
     const { expected } = this.#options;
-    const isMismatch = refusal.code === 'other_cluster' && expected !== undefined;
-    if (!isMismatch) this.#rejection = refusal;
-    return new OxideError(refusal.code, isMismatch ? expected.mismatch : refusal.message);
+    const isMismatch = rejection.code === 'other_cluster' && expected !== undefined;
+    if (!isMismatch) this.#rejection = rejection;
+    return new OxideError(rejection.code, isMismatch ? expected.mismatch : rejection.message);
   }
 
   #handleClose(reason: Error): void {
     this.#failure = reason;
     this.#options.closed(reason);
-    const refusal = this.#rejection;
-    const isUntouched = reason instanceof WrongProtocolError || getErrorCode(reason) === 'other_cluster';
+    const rejection = this.#rejection;
+    const wasNotProcessed = reason instanceof WrongProtocolError || getErrorCode(reason) === 'other_cluster';
     this.#multiplexer.endInFlight(
-      refusal === undefined
-        ? { kind: isUntouched ? 'unsent' : 'lost', cause: reason }
-        : { kind: 'answered', answer: refusal },
+      rejection === undefined
+        ? { kind: wasNotProcessed ? 'unsent' : 'lost', cause: reason }
+        : { kind: 'answered', answer: rejection },
     );
     this.#multiplexer.stopSending(reason);
-    this.#multiplexer.endWatches(this.#watchError ?? refusal ?? GONE);
+    this.#multiplexer.endWatches(this.#watchError ?? rejection ?? NODE_UNREACHABLE);
   }
 }

@@ -36,7 +36,7 @@ export interface GrpcSocketListener {
 
 export class GrpcSocket {
   readonly #socket: Socket;
-  readonly #silenceMs: number;
+  readonly #responseTimeoutMs: number;
   readonly #hangUpMessage: string;
   readonly #listener: GrpcSocketListener;
   #isReady = false;
@@ -49,7 +49,7 @@ export class GrpcSocket {
     { address, certificates, silenceMs }: Pick<ConnectionOptions, 'address' | 'certificates' | 'silenceMs'>,
     listener: GrpcSocketListener,
   ) {
-    this.#silenceMs = silenceMs;
+    this.#responseTimeoutMs = silenceMs;
     this.#hangUpMessage =
       certificates?.cert === undefined ? NO_RESPONSE_MESSAGE : CERTIFICATE_REJECTED_MESSAGE;
     this.#listener = listener;
@@ -60,8 +60,9 @@ export class GrpcSocket {
       listener.ready(new Http2Connection(this.#socket, { role: 'client' }));
     };
     const onError = (error: Error): void => {
-      const hungUp = this.#isReady && this.#firstBytes !== undefined && getErrorCode(error) === 'ECONNRESET';
-      this.close(hungUp ? new Error(this.#hangUpMessage, { cause: error }) : error);
+      const wasResetByServer =
+        this.#isReady && this.#firstBytes !== undefined && getErrorCode(error) === 'ECONNRESET';
+      this.close(wasResetByServer ? new Error(this.#hangUpMessage, { cause: error }) : error);
     };
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.
     this.#socket = dial(address, certificates, onReady, onError).socket;
@@ -88,7 +89,7 @@ export class GrpcSocket {
   /** Closes the connection after the server has closed the socket or the stream. */
   hungUp(): void {
     const received = this.#firstBytes;
-    if (received !== undefined && received.length > 0) this.#closeForeign(received);
+    if (received !== undefined && received.length > 0) this.#closeWrongProtocol(received);
     else this.close(new Error(received === undefined ? 'the connection was closed' : this.#hangUpMessage));
   }
 
@@ -111,10 +112,10 @@ export class GrpcSocket {
       this.#firstBytes = undefined;
       this.#socket.off('data', this.#detectProtocol);
     } else if (received[0] === TLS_ALERT || received.includes(LINE_END) || received.length > FIRST_BYTES_MAX)
-      this.#closeForeign(received);
+      this.#closeWrongProtocol(received);
   };
 
-  #closeForeign(received: Buffer): void {
+  #closeWrongProtocol(received: Buffer): void {
     const what =
       received[0] === TLS_ALERT
         ? 'speaks TLS'
@@ -127,7 +128,7 @@ export class GrpcSocket {
 
   #armTimeout(what: string): void {
     this.stopTimeout();
-    const ms = this.#silenceMs;
+    const ms = this.#responseTimeoutMs;
     const watchdog = setTimeout(() => {
       const { bytesRead } = this.#socket;
       // If this process was stalled, the response may have arrived already, because Node.js runs timers before it reads input.

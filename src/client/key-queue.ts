@@ -15,18 +15,18 @@ export class KeyQueues {
 
   /** Waits until all earlier transactions on these keys have ended. @returns a function that lets the next ones proceed */
   async acquire(keys: readonly string[], clock: Clock): Promise<() => void> {
-    const earlier = keys.flatMap((key) => this.#tails.get(key) ?? []);
+    const predecessors = keys.flatMap((key) => this.#tails.get(key) ?? []);
     let resolve: (() => void) | undefined;
-    const ended = new Promise<void>((done) => (resolve = done));
+    const turnEnded = new Promise<void>((done) => (resolve = done));
     const end = (): void => resolve?.();
     // The transaction joins the queues of all its keys in one step, so that two transactions never wait for each other.
-    for (const key of keys) this.#tails.set(key, ended);
-    await Promise.all(earlier);
+    for (const key of keys) this.#tails.set(key, turnEnded);
+    await Promise.all(predecessors);
     const stop = clock.every(HOLD_MS_MAX, end, false);
     return () => {
       stop();
       end();
-      for (const key of keys) if (this.#tails.get(key) === ended) this.#tails.delete(key);
+      for (const key of keys) if (this.#tails.get(key) === turnEnded) this.#tails.delete(key);
     };
   }
 }

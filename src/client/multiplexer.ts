@@ -9,32 +9,32 @@ import type { NodeResponse, Attempt, AttemptOutcome, TransportWatch } from './tr
 
 export class StreamMultiplexer {
   readonly #post: (items: readonly ClientItem[]) => void;
-  readonly #ended: (id: number, ending: AttemptOutcome) => void;
+  readonly #onOutcome: (id: number, outcome: AttemptOutcome) => void;
   #isOpen = false;
   /** The items that are queued for sending. */
   #items: ClientItem[] = [];
   #isFlushScheduled = false;
   /** The requests that were sent and have no response yet. */
-  readonly #sent: InFlight<Request> = new InFlight();
+  readonly #sentRequests: InFlight<Request> = new InFlight();
   /** The listeners of the watches, by watch id. */
   readonly #watches: Map<number, (event: WatchEvent) => void> = new Map();
-  #nextWatch = 1;
+  #nextWatchId = 1;
 
   /**
-   * @param post sends items. It is not called before {@link open}
+   * @param post sends items. It is not called before {@link openWatches}
    * @param ended is called once for each request that was not forgotten
    */
   constructor(
     post: (items: readonly ClientItem[]) => void,
-    ended: (id: number, ending: AttemptOutcome) => void,
+    ended: (id: number, outcome: AttemptOutcome) => void,
   ) {
     this.#post = post;
-    this.#ended = ended;
+    this.#onOutcome = ended;
   }
 
   /** The number of requests in flight. */
   get sentCount(): number {
-    return this.#sent.size;
+    return this.#sentRequests.size;
   }
 
   get watchCount(): number {
@@ -55,12 +55,14 @@ export class StreamMultiplexer {
 
   /** Returns whether a request is queued or in flight. */
   has(id: number): boolean {
-    return this.#sent.has(id) || this.#items.some((item) => item.kind === 'request' && item.id === id);
+    return (
+      this.#sentRequests.has(id) || this.#items.some((item) => item.kind === 'request' && item.id === id)
+    );
   }
 
   /** Abandons a request. @returns whether it was sent */
   forget(id: number): boolean {
-    if (this.#sent.delete(id)) return true;
+    if (this.#sentRequests.delete(id)) return true;
     if (this.#items.length > 0)
       this.#items = this.#items.filter((item) => item.kind !== 'request' || item.id !== id);
     return false;
@@ -68,7 +70,7 @@ export class StreamMultiplexer {
 
   /** See `ClientTransport.watch`. */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
-    const id = this.#nextWatch++;
+    const id = this.#nextWatchId++;
     this.#watches.set(id, onEvent);
     this.#sendSoon({ kind: 'watch', id, watch: request });
     return {
@@ -84,7 +86,8 @@ export class StreamMultiplexer {
   receive(items: readonly NodeItem<NodeResponse>[]): void {
     for (const item of items) {
       if (item.kind === 'event') this.#dispatch(item.id, item.event);
-      else if (this.#sent.delete(item.id)) this.#ended(item.id, { kind: 'answered', answer: item.reply });
+      else if (this.#sentRequests.delete(item.id))
+        this.#onOutcome(item.id, { kind: 'answered', answer: item.reply });
     }
   }
 
@@ -95,13 +98,13 @@ export class StreamMultiplexer {
   }
 
   /**
-   * Ends the requests in flight, because no response will arrive. If `which` is given, only the requests that match are ended.
+   * Ends the requests in flight, because no response will arrive. If `filter` is given, only the requests that match are ended.
    */
-  endInFlight(ending: AttemptOutcome, which?: (request: Request) => boolean): void {
-    for (const [id, request] of this.#sent) {
-      if (which?.(request) === false) continue;
-      this.#sent.delete(id);
-      this.#ended(id, ending);
+  endInFlight(outcome: AttemptOutcome, filter?: (request: Request) => boolean): void {
+    for (const [id, request] of this.#sentRequests) {
+      if (filter?.(request) === false) continue;
+      this.#sentRequests.delete(id);
+      this.#onOutcome(id, outcome);
     }
   }
 
@@ -110,14 +113,15 @@ export class StreamMultiplexer {
     this.#isOpen = false;
     const items = this.#items;
     this.#items = [];
-    for (const item of items) if (item.kind === 'request') this.#ended(item.id, { kind: 'unsent', cause });
+    for (const item of items)
+      if (item.kind === 'request') this.#onOutcome(item.id, { kind: 'unsent', cause });
   }
 
   /** Ends the watches, at the node too if it still runs, and notifies their listeners. */
   endWatches(why: ErrorReply): void {
-    const open = [...this.#watches];
+    const openWatches = [...this.#watches];
     this.#watches.clear();
-    for (const [id, onEvent] of open) {
+    for (const [id, onEvent] of openWatches) {
       this.#sendSoon({ kind: 'cancel', id });
       onEvent(why);
     }
@@ -138,7 +142,7 @@ export class StreamMultiplexer {
     if (!this.#isOpen || this.#items.length === 0) return;
     const items = this.#items;
     this.#items = [];
-    for (const item of items) if (item.kind === 'request') this.#sent.set(item.id, item.request);
+    for (const item of items) if (item.kind === 'request') this.#sentRequests.set(item.id, item.request);
     this.#post(items);
   }
 }

@@ -31,11 +31,11 @@ export class PortTransport implements ClientTransport {
   #listener: ClientTransportListener | undefined;
   #leader: NodeId = 0;
   /** Set once no request can be served any more. */
-  #end: ErrorReply | undefined;
+  #closedError: ErrorReply | undefined;
 
-  /** @param fixed the node that gets all requests, or 0 to follow the leader */
-  constructor(fixed: NodeId = 0) {
-    this.#pinnedNode = fixed;
+  /** @param pinnedNode the node that gets all requests, or 0 to follow the leader */
+  constructor(pinnedNode: NodeId = 0) {
+    this.#pinnedNode = pinnedNode;
   }
 
   get hasLeader(): boolean {
@@ -50,9 +50,9 @@ export class PortTransport implements ClientTransport {
     const nodePort = this.#nodePorts.get(this.#pickTarget());
     if (nodePort === undefined) {
       const cause =
-        this.#end === undefined
+        this.#closedError === undefined
           ? new Error(this.#unavailableMessage)
-          : new OxideError('closed', this.#end.message);
+          : new OxideError('closed', this.#closedError.message);
       for (const { id } of attempts) this.#listener?.ended(id, { kind: 'unsent', cause });
       return;
     }
@@ -67,17 +67,17 @@ export class PortTransport implements ClientTransport {
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     const nodePort = this.#nodePorts.get(this.#pickTarget());
     if (nodePort !== undefined) return nodePort.multiplexer.watch(request, onEvent);
-    onEvent(this.#end ?? createErrorReply('unavailable', this.#unavailableMessage));
+    onEvent(this.#closedError ?? createErrorReply('unavailable', this.#unavailableMessage));
     return ENDED_WATCH;
   }
 
   /** Uses `port` to reach a node from now on. The transport takes ownership of the port. */
   attach(node: NodeId, port: FramePort): void {
-    if (this.#end !== undefined) return port.close();
+    if (this.#closedError !== undefined) return port.close();
     this.#drop(node);
     const multiplexer = new StreamMultiplexer(
       (items) => postFrame(port, FROM_CLIENT.encode(items)),
-      (id, ending) => this.#listener?.ended(id, ending),
+      (id, outcome) => this.#listener?.ended(id, outcome),
     );
     multiplexer.open();
     const nodePort: NodePort = { port, multiplexer };
@@ -96,7 +96,7 @@ export class PortTransport implements ClientTransport {
   /** Handles the removal of a node from the cluster. A client that is pinned to that node fails from then on. */
   remove(node: NodeId): void {
     if (node === this.#pinnedNode)
-      this.#end = createErrorReply('closed', `Node ${node} was removed from the cluster`);
+      this.#closedError = createErrorReply('closed', `Node ${node} was removed from the cluster`);
     this.detach(node);
   }
 
@@ -114,13 +114,13 @@ export class PortTransport implements ClientTransport {
   }
 
   close(): void {
-    this.#end = CLOSED;
+    this.#closedError = CLOSED;
     this.#closePorts(CLOSED);
   }
 
   /** Forgets all nodes, because another cluster replaces this one and will attach its own ports. */
   reset(): void {
-    this.#end = undefined;
+    this.#closedError = undefined;
     this.#closePorts(createErrorReply('unavailable', 'This cluster was replaced by another one'));
     this.#leader = 0;
   }

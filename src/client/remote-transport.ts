@@ -42,7 +42,7 @@ const SILENCE_MS_MIN = 2000;
 const SILENCE_MS_MAX = 8000;
 const CONNECTIONS_MAX = 16;
 /** The limit on requests in flight matches what a server accepts from one connection. Other requests wait in the client. */
-const SENT_MAX = 256;
+const IN_FLIGHT_MAX = 256;
 /** The delay between two attempts to reach a store that is not up yet. */
 const OPEN_PAUSE_MS = 100;
 /** How long to wait for the other endpoints once one has responded. A machine that is switched off never responds. */
@@ -62,7 +62,7 @@ type Probe =
 
 export class RemoteTransport implements ClientTransport {
   hasLeader = true;
-  readonly inFlightMax: number = SENT_MAX;
+  readonly inFlightMax: number = IN_FLIGHT_MAX;
   readonly #initialEndpoints: readonly string[];
   /** The last known members, followed by the remaining initial endpoints. */
   #endpoints: readonly string[];
@@ -73,21 +73,21 @@ export class RemoteTransport implements ClientTransport {
   #hops = 0;
   readonly #timeoutMs: number;
   readonly #certificates: Certificates | undefined;
-  readonly #open: OpenConnection;
-  #silenceMs = SILENCE_MS_MIN;
+  readonly #openConnection: OpenConnection;
+  #responseTimeoutMs = SILENCE_MS_MIN;
   #refreshMs = REFRESH_MS_MIN;
   #refreshTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
   /** The name of the cluster, and the endpoint that reported it first. This client connects to no other cluster. */
   #cluster: { readonly endpoint: string; readonly name: string } | undefined;
-  /** While {@link open} is probing, this is called with the result of each probe. */
+  /** While {@link existingConnection} is probing, this is called with the result of each probe. */
   #onProbe: ((endpoint: string, outcome: AttemptOutcome) => void) | undefined;
 
   /**
    * @param endpoints at least one `host:port`
    * @param timeoutMs the timeout of requests
    * @param certificates enables TLS
-   * @param open connects to a node
+   * @param existingConnection connects to a node
    */
   constructor(
     endpoints: readonly string[],
@@ -95,7 +95,7 @@ export class RemoteTransport implements ClientTransport {
     certificates?: Certificates,
     open: OpenConnection = (options) => new GrpcConnection(options),
   ) {
-    this.#open = open;
+    this.#openConnection = open;
     this.#initialEndpoints = [...new Set(endpoints)];
     this.#timeoutMs = timeoutMs;
     this.#certificates = certificates;
@@ -119,11 +119,11 @@ export class RemoteTransport implements ClientTransport {
       if (mismatch !== undefined) throw mismatch;
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
       const isHopeless = failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
-      const isOver = isHopeless || SYSTEM_CLOCK.nowMs() + OPEN_PAUSE_MS > untilMs;
-      const found = probes.find(knowsLeader) ?? (isOver ? probes.find(isNode) : undefined);
+      const isLastAttempt = isHopeless || SYSTEM_CLOCK.nowMs() + OPEN_PAUSE_MS > untilMs;
+      const found = probes.find(knowsLeader) ?? (isLastAttempt ? probes.find(isNode) : undefined);
       if (found !== undefined) return this.#selectEndpoint(found.endpoint, knowsLeader(found));
       const cause = failures.at(-1);
-      if (isOver)
+      if (isLastAttempt)
         throw new OxideError(
           'unavailable',
           `Cannot reach ${this.#initialEndpoints.join(', ')}: ${describeConnectFailure(cause) ?? getErrorMessage(cause)}`,
@@ -241,9 +241,9 @@ export class RemoteTransport implements ClientTransport {
   }
 
   /** Updates the leader and the members from the status that `endpoint` has sent. */
-  #updateMembers(endpoint: string, answer: NodeResponse): void {
-    if (answer.kind !== 'document') return;
-    const { document } = answer;
+  #updateMembers(endpoint: string, response: NodeResponse): void {
+    if (response.kind !== 'document') return;
+    const { document } = response;
     this.hasLeader = document['leader'] !== null;
     this.#cluster ??= { endpoint, name: getClusterName(document) };
     const members = parseStatusMembers(document)
@@ -261,7 +261,7 @@ export class RemoteTransport implements ClientTransport {
     const isSuccess = outcome.kind === 'answered' && outcome.answer.kind !== 'error';
     if (isSuccess) {
       this.#hops = 0;
-      this.#silenceMs = SILENCE_MS_MIN;
+      this.#responseTimeoutMs = SILENCE_MS_MIN;
       this.hasLeader = true;
     }
     const shouldRetryNow = !isSuccess && this.#switchTarget(endpoint, outcome);
@@ -288,19 +288,19 @@ export class RemoteTransport implements ClientTransport {
   }
 
   #getConnection(endpoint: string): NodeConnection {
-    const open = this.#connections.get(endpoint);
-    if (open !== undefined) return open;
+    const existingConnection = this.#connections.get(endpoint);
+    if (existingConnection !== undefined) return existingConnection;
     // The limit does not apply during the initial probes, when every initial endpoint needs a connection.
     if (this.#onProbe === undefined && this.#connections.size >= CONNECTIONS_MAX) this.#closeOldest();
-    const connection = this.#open({
+    const connection = this.#openConnection({
       address: defined(tryParseAddress(endpoint), 'checked endpoint'),
       expected: this.#cluster && { cluster: this.#cluster.name, mismatch: this.#describeMismatch(endpoint) },
       certificates: this.#certificates,
-      silenceMs: Math.min(this.#silenceMs, this.#timeoutMs),
+      silenceMs: Math.min(this.#responseTimeoutMs, this.#timeoutMs),
       ended: (id, outcome) => this.#handleOutcome(endpoint, id, outcome),
       closed: (reason) => {
         if (reason instanceof ResponseTimeoutError)
-          this.#silenceMs = Math.min(2 * this.#silenceMs, SILENCE_MS_MAX);
+          this.#responseTimeoutMs = Math.min(2 * this.#responseTimeoutMs, SILENCE_MS_MAX);
         if (this.#connections.get(endpoint) === connection) this.#connections.delete(endpoint);
       },
     });

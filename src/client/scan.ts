@@ -37,26 +37,26 @@ type RunQuery = (query: Query) => Promise<QueryResult>;
  * @throws OxideError `unavailable` when the store has compacted that revision meanwhile
  */
 export async function* readPages(
-  ask: RunQuery,
+  runQuery: RunQuery,
   { start: first, end }: PageQuery['range'],
   limit: number = Infinity,
 ): AsyncGenerator<StorePage, void> {
   let start = first;
   let revision = 0;
-  for (let left = limit; ;) {
+  for (let remainingCount = limit; ;) {
     const page = {
       kind: 'page',
       range: { start, end },
       revision,
-      limit: Math.min(left, PAGE_KEYS_MAX),
+      limit: Math.min(remainingCount, PAGE_KEYS_MAX),
     } as const;
-    const result = await ask(page);
+    const result = await runQuery(page);
     if (result.kind !== 'page') throw createRejectionError(result);
     if (revision === 0) revision = result.revision;
     yield { revision, rows: result.rows };
-    left -= result.rows.length;
+    remainingCount -= result.rows.length;
     const last = result.rows.at(-1);
-    if (!result.more || last === undefined || left <= 0) return;
+    if (!result.more || last === undefined || remainingCount <= 0) return;
     start = `${last.key}\0`;
   }
 }
@@ -65,7 +65,7 @@ export async function* flattenPages(pages: AsyncIterable<StorePage>): AsyncGener
   for await (const { rows } of pages) yield* rows;
 }
 
-const SCAN_RULES: OptionValidators<ScanOptions> = {
+const SCAN_VALIDATORS: OptionValidators<ScanOptions> = {
   limit: expectNatural(1),
   after: (value) => fromLatin1(parseData(value, 'key to begin after')),
 };
@@ -79,9 +79,9 @@ export function captureScanArguments(
 ): () => { readonly range: PageQuery['range']; readonly limit: number | undefined } {
   try {
     const start = parseData(prefix, 'prefix');
-    const { limit, after } = checkOptions('scan()', options, SCAN_RULES);
-    const given = { range: createPrefixRange(start, after && parseData(after, 'key')), limit };
-    return () => given;
+    const { limit, after } = checkOptions('scan()', options, SCAN_VALIDATORS);
+    const scanArguments = { range: createPrefixRange(start, after && parseData(after, 'key')), limit };
+    return () => scanArguments;
   } catch (error) {
     return () => {
       throw error;
@@ -90,51 +90,56 @@ export function captureScanArguments(
 }
 
 /** Converts a key-value to its public type. The buffers of the result share no memory with others. */
-export function toPublicKeyValue(row: StoredKeyValue): KeyValue {
-  return { key: latin1ToOwnedBuffer(row.key), value: toOwnedBuffer(row.value), ...toKeyMetadata(row) };
+export function toPublicKeyValue(keyValue: StoredKeyValue): KeyValue {
+  return {
+    key: latin1ToOwnedBuffer(keyValue.key),
+    value: toOwnedBuffer(keyValue.value),
+    ...toKeyMetadata(keyValue),
+  };
 }
 
 /** A lazy scan, which reads nothing until it is awaited or iterated. */
 export class PagedScan implements Scan {
   readonly [Symbol.toStringTag] = 'Scan';
-  readonly #pages: () => AsyncGenerator<StorePage, void>;
-  #all: Promise<readonly KeyValue[]> | undefined;
+  readonly #startScan: () => AsyncGenerator<StorePage, void>;
+  #result: Promise<readonly KeyValue[]> | undefined;
 
   /** @param pages starts the scan */
   constructor(pages: () => AsyncGenerator<StorePage, void>) {
-    this.#pages = pages;
+    this.#startScan = pages;
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<KeyValue, void> {
-    for await (const { rows } of this.#pages()) for (const row of rows) yield toPublicKeyValue(row);
+    for await (const { rows } of this.#startScan())
+      for (const keyValue of rows) yield toPublicKeyValue(keyValue);
   }
 
   // oxlint-disable-next-line no-thenable -- it is a promise of all rows
   then<A = readonly KeyValue[], B = never>(
-    resolved?: ((rows: readonly KeyValue[]) => A | PromiseLike<A>) | null,
-    rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
+    onFulfilled?: ((rows: readonly KeyValue[]) => A | PromiseLike<A>) | null,
+    onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
-    return this.#rows().then(resolved, rejected);
+    return this.#readAll().then(onFulfilled, onRejected);
   }
 
   catch<B = never>(
-    rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
+    onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<readonly KeyValue[] | B> {
-    return this.#rows().catch(rejected);
+    return this.#readAll().catch(onRejected);
   }
 
-  finally(ended?: (() => void) | null): Promise<readonly KeyValue[]> {
-    return this.#rows().finally(ended);
+  finally(onFinally?: (() => void) | null): Promise<readonly KeyValue[]> {
+    return this.#readAll().finally(onFinally);
   }
 
-  #rows(): Promise<readonly KeyValue[]> {
-    this.#all ??= this.#collect();
-    return this.#all;
+  #readAll(): Promise<readonly KeyValue[]> {
+    this.#result ??= this.#collect();
+    return this.#result;
   }
 
   async #collect(): Promise<readonly KeyValue[]> {
     const rows: KeyValue[] = [];
-    for await (const row of this) rows.push(row);
+    for await (const keyValue of this) rows.push(keyValue);
     return rows;
   }
 }

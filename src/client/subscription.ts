@@ -12,7 +12,7 @@ import type { ClientTransport, TransportWatch } from './transport.ts';
 /** The delay before the next attempt after a failure. */
 export const PAUSE_MS = 100;
 /** The interval of a timer whose only purpose is to keep the process alive. */
-const HOLD_MS = 2 ** 30;
+const KEEP_ALIVE_MS = 2 ** 30;
 
 export interface SubscriptionOptions {
   readonly link: Pick<ClientTransport, 'watch'>;
@@ -29,13 +29,13 @@ export class Subscription {
   /** The events that {@link next} has not consumed yet. */
   readonly #events: WatchEvent[] = [];
   #onEvent: () => void = () => {};
-  readonly #release: () => void;
-  #isOver = false;
+  readonly #stopKeepAlive: () => void;
+  #isEnded = false;
 
   constructor(request: WatchRequest, options: SubscriptionOptions) {
     this.#request = request;
     this.#options = options;
-    this.#release = options.clock.every(HOLD_MS, () => undefined, options.holdsProcess);
+    this.#stopKeepAlive = options.clock.every(KEEP_ALIVE_MS, () => undefined, options.holdsProcess);
   }
 
   /**
@@ -48,7 +48,7 @@ export class Subscription {
   async next(): Promise<Changes | undefined> {
     this.#watch?.more();
     let hasBegun = this.#watch !== undefined;
-    while (!this.#isOver) {
+    while (!this.#isEnded) {
       const event = await this.#nextEvent();
       if (event?.kind === 'refused') throw createRejectionError(event, 'watch');
       if (event?.kind === 'changes') {
@@ -70,8 +70,8 @@ export class Subscription {
 
   /** Ends the subscription, even while a call of {@link next} is pending. It is idempotent. */
   end(): void {
-    this.#isOver = true;
-    this.#release();
+    this.#isEnded = true;
+    this.#stopKeepAlive();
     this.#watch?.cancel();
     this.#onEvent();
   }

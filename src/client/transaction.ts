@@ -75,7 +75,7 @@ export interface View {
    * @returns the revision of the store with the writes
    * @throws Conflict when something that was read has changed
    */
-  readonly commit: (footprint: ReadWriteSet) => Promise<number>;
+  readonly commit: (readWriteSet: ReadWriteSet) => Promise<number>;
 }
 
 /** A key that was read has changed, or was compacted: another attempt may succeed. */
@@ -90,8 +90,8 @@ const INTEGER: Validator<number> = (value, name) =>
 /** Creates a view in which all reads see the same revision as the first read. */
 export function createSnapshotView(host: TransactionHost): View {
   let revision = 0;
-  let first: Promise<RangeResult> | undefined;
-  const ask = async (range: KeyRange): Promise<RangeResult> => {
+  let firstRead: Promise<RangeResult> | undefined;
+  const readRange = async (range: KeyRange): Promise<RangeResult> => {
     const result = await host.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
     if (result.kind === 'refused' && result.reason === 'compacted') throw new Conflict();
     if (result.kind !== 'range') throw createRejectionError(result);
@@ -100,20 +100,22 @@ export function createSnapshotView(host: TransactionHost): View {
   };
   return {
     get isFixed() {
-      return first !== undefined;
+      return firstRead !== undefined;
     },
     read: (range) => {
       // Concurrent reads wait for the first one, which fixes their revision.
-      const result = first?.then(() => ask(range)) ?? ask(range);
-      first ??= result;
+      const result = firstRead?.then(() => readRange(range)) ?? readRange(range);
+      firstRead ??= result;
       return result;
     },
     commit: async ({ reads, prefixes, writes }) => {
       if (writes.size === 0) return revision;
-      const compares: Compare[] = Array.from(reads, ([key, at]) => compareModRevision(key, at));
+      const compares: Compare[] = Array.from(reads, ([key, readRevision]) =>
+        compareModRevision(key, readRevision),
+      );
       // The compares above cover the keys that existed. The following compares detect keys that were created since the scan.
-      for (const [prefix, at] of prefixes)
-        compares.push(compareUnchangedSince(createPrefixRange(prefix), at));
+      for (const [prefix, readRevision] of prefixes)
+        compares.push(compareUnchangedSince(createPrefixRange(prefix), readRevision));
       const success = Array.from(writes, ([key, put]) => put ?? createDelete(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
         const message = `A transaction reads ${compares.length} keys and writes ${success.length}, at most ${TXN_OPERATIONS_MAX} of each`;
@@ -141,11 +143,11 @@ class TrackedRead<T> extends Promise<T> {
   /** `await` calls this method too. */
   // oxlint-disable-next-line no-thenable -- it is a promise
   override then<A = T, B = never>(
-    resolved?: ((value: T) => A | PromiseLike<A>) | null,
-    rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
+    onFulfilled?: ((value: T) => A | PromiseLike<A>) | null,
+    onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
     this.isAwaited = true;
-    return super.then(resolved, rejected);
+    return super.then(onFulfilled, onRejected);
   }
 }
 
@@ -155,13 +157,13 @@ export class Attempt implements Transaction {
   readonly #queues: KeyQueues;
   readonly #trackedReads: TrackedRead<unknown>[] = [];
   /** The reads that are in progress. */
-  readonly #pending: Set<KeyRange> = new Set();
+  readonly #pendingReads: Set<KeyRange> = new Set();
   readonly #reads: Map<string, number> = new Map();
   readonly #prefixes: Map<string, number> = new Map();
   readonly #writes: Map<string, Put | undefined> = new Map();
   /** The ranges that the client has written outside this transaction since its view was fixed. */
   readonly #outsideWrites: KeyRange[] = [];
-  #isOver = false;
+  #isEnded = false;
 
   /** @param queues the client's per-key queues, which also identify that client */
   constructor(view: View, queues: KeyQueues) {
@@ -182,12 +184,12 @@ export class Attempt implements Transaction {
    * Ends the attempt, so that later calls throw instead of being lost. Returns the key of a read that was not awaited, if any.
    */
   end(): string | undefined {
-    this.#isOver = true;
-    const forgotten = this.#trackedReads.filter(({ isAwaited }) => !isAwaited);
+    this.#isEnded = true;
+    const unawaitedReads = this.#trackedReads.filter(({ isAwaited }) => !isAwaited);
     // An unhandled rejection would end the process.
-    for (const promise of forgotten) promise.catch(() => undefined);
-    const [pending] = this.#pending;
-    const data = forgotten[0]?.data ?? (pending && fromLatin1(pending.start));
+    for (const promise of unawaitedReads) promise.catch(() => undefined);
+    const [pending] = this.#pendingReads;
+    const data = unawaitedReads[0]?.data ?? (pending && fromLatin1(pending.start));
     return data === undefined ? undefined : describeValue(isBytes(data) ? decodeUtf8Lossy(data) : data);
   }
 
@@ -197,7 +199,7 @@ export class Attempt implements Transaction {
    * @throws OxideError `bad_request` if the transaction has read a key in the range, since every retry would conflict with itself
    */
   checkNoSelfConflict(queues: KeyQueues, range: KeyRange): void {
-    if (this.#isOver || queues !== this.#queues) return;
+    if (this.#isEnded || queues !== this.#queues) return;
     for (const key of this.#reads.keys()) checkDisjoint(createSingleKeyRange(key), range);
     for (const prefix of this.#prefixes.keys()) checkDisjoint(createPrefixRange(prefix), range);
     if (this.#view.isFixed) this.#outsideWrites.push(range);
@@ -205,7 +207,7 @@ export class Attempt implements Transaction {
 
   /** Validates a key or prefix, and checks that the attempt has not ended. */
   #parseKey(data: Data, what: 'key' | 'prefix'): string {
-    if (this.#isOver)
+    if (this.#isEnded)
       throw new OxideError('bad_request', 'The transaction has ended: its function must await all its calls');
     const start = parseData(data, what);
     this.#view.checkRange?.(what === 'key' ? createSingleKeyRange(start) : createPrefixRange(start));
@@ -247,8 +249,8 @@ export class Attempt implements Transaction {
       const put = this.#writes.get(key);
       return put && latin1ToOwnedBuffer(put.value);
     }
-    const row = await this.#readKey(key);
-    return row && toOwnedBuffer(row.value);
+    const keyValue = await this.#readKey(key);
+    return keyValue && toOwnedBuffer(keyValue.value);
   }
 
   /** Reads the revision at which a key was last modified, which is 0 for an absent key. */
@@ -263,9 +265,9 @@ export class Attempt implements Transaction {
   async #readPrefix(start: string): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
     const rows = new Map<string, Buffer>();
     const { revision, rows: found } = await this.#readRange(createPrefixRange(start));
-    for (const row of found) {
-      this.#recordRead(row.key, row.modRevision);
-      rows.set(row.key, toOwnedBuffer(row.value));
+    for (const keyValue of found) {
+      this.#recordRead(keyValue.key, keyValue.modRevision);
+      rows.set(keyValue.key, toOwnedBuffer(keyValue.value));
     }
     if (!this.#prefixes.has(start)) this.#prefixes.set(start, revision);
     for (const [key, put] of this.#writes) {
@@ -330,18 +332,18 @@ export class Attempt implements Transaction {
   }
 
   async #readKey(key: string): Promise<StoredKeyValue | undefined> {
-    const [row] = (await this.#readRange(createSingleKeyRange(key))).rows;
-    this.#recordRead(key, row?.modRevision ?? 0);
-    return row;
+    const [keyValue] = (await this.#readRange(createSingleKeyRange(key))).rows;
+    this.#recordRead(key, keyValue?.modRevision ?? 0);
+    return keyValue;
   }
 
   async #readRange(range: KeyRange): Promise<Pick<RangeResult, 'revision' | 'rows'>> {
-    for (const missed of this.#outsideWrites) checkDisjoint(range, missed);
-    this.#pending.add(range);
+    for (const writtenRange of this.#outsideWrites) checkDisjoint(range, writtenRange);
+    this.#pendingReads.add(range);
     try {
       return await this.#view.read(range);
     } finally {
-      this.#pending.delete(range);
+      this.#pendingReads.delete(range);
     }
   }
 
@@ -363,10 +365,10 @@ const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly Attempt[]>();
  * @throws OxideError `bad_request` if the write comes from a transaction's function, and conflicts with that transaction
  */
 export function checkNoSelfConflict(queues: KeyQueues, write: Put | DeleteRange): void {
-  const enclosing = ENCLOSING_ATTEMPTS.getStore();
-  if (enclosing === undefined) return;
+  const enclosingAttempts = ENCLOSING_ATTEMPTS.getStore();
+  if (enclosingAttempts === undefined) return;
   const range = write.kind === 'put' ? createSingleKeyRange(write.key) : write.range;
-  for (const attempt of enclosing) attempt.checkNoSelfConflict(queues, range);
+  for (const attempt of enclosingAttempts) attempt.checkNoSelfConflict(queues, range);
 }
 
 function checkDisjoint(read: KeyRange, written: KeyRange): void {
@@ -405,11 +407,11 @@ export interface Committed<T> {
 /**
  * Runs a transaction until it commits.
  *
- * @param view creates the view for each attempt. Attempts are counted from 1
+ * @param createView creates the view for each attempt. Attempts are counted from 1
  * @throws OxideError `overloaded` when every attempt had a conflict
  */
 export async function transact<T>(
-  view: (attempt: number) => View,
+  createView: (attempt: number) => View,
   run: (transaction: Attempt) => T | Promise<T>,
   { clock, queues, attemptsMax = ATTEMPTS_MAX }: TransactOptions,
 ): Promise<Committed<T>> {
@@ -417,13 +419,13 @@ export async function transact<T>(
   let leaveQueues: (() => void) | undefined;
   try {
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
-      const transaction = new Attempt(view(attempt), queues);
-      const enclosing = ENCLOSING_ATTEMPTS.getStore() ?? [];
+      const transaction = new Attempt(createView(attempt), queues);
+      const enclosingAttempts = ENCLOSING_ATTEMPTS.getStore() ?? [];
       // Retries are tracked, because the function itself may have caused the conflict by writing through the client.
       const start = () =>
         attempt === 1
           ? run(transaction)
-          : ENCLOSING_ATTEMPTS.run([...enclosing, transaction], () => run(transaction));
+          : ENCLOSING_ATTEMPTS.run([...enclosingAttempts, transaction], () => run(transaction));
       try {
         return await runAttempt(transaction, start);
       } catch (error) {
@@ -444,12 +446,12 @@ export async function transact<T>(
 
 async function runAttempt<T>(transaction: Attempt, run: () => T | Promise<T>): Promise<Committed<T>> {
   const [outcome] = await Promise.allSettled([(async () => run())()]);
-  const forgotten = transaction.end();
+  const unawaitedKey = transaction.end();
   const isFailed = outcome.status === 'rejected';
-  if (forgotten !== undefined && !isFailed)
+  if (unawaitedKey !== undefined && !isFailed)
     throw new OxideError(
       'bad_request',
-      `The transaction ended without awaiting its read of ${forgotten}: its function must await all its calls`,
+      `The transaction ended without awaiting its read of ${unawaitedKey}: its function must await all its calls`,
     );
   // An error is passed on only if the reads that led to it form a consistent snapshot. Otherwise the transaction is retried.
   const revision = await transaction.commit(isFailed);

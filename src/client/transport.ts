@@ -25,7 +25,7 @@ export type AttemptOutcome =
 
 export interface ClientTransportListener {
   /** Called once for each attempt that was not forgotten, possibly before {@link ClientTransport.send} returns. */
-  ended(id: number, ending: AttemptOutcome): void;
+  ended(id: number, outcome: AttemptOutcome): void;
   /** Called when there is a new leader or a node is back, so that requests are retried without waiting for their backoff. */
   retryNow(): void;
 }
@@ -54,6 +54,6 @@ export interface ClientTransport {
 export type TransportWatch = Pick<Watch, 'more' | 'cancel'>;
 
 /** @throws OxideError `unknown`, because the response does not match the request */
-export function throwUnexpectedResponse(answer: NodeResponse): never {
-  throw new OxideError('unknown', `The node sent an unexpected response: "${answer.kind}"`);
+export function throwUnexpectedResponse(response: NodeResponse): never {
+  throw new OxideError('unknown', `The node sent an unexpected response: "${response.kind}"`);
 }

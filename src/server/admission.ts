@@ -106,7 +106,7 @@ export class ConnectionAdmission {
   readonly requests: AdmissionController;
   /** Admits open-ended calls, such as watches. Their unread responses count only here, so that they delay no other request. */
   readonly streams: AdmissionController;
-  readonly #open: Set<OpenStream> = new Set();
+  readonly #openStreams: Set<OpenStream> = new Set();
   #heldBytes = 0;
 
   /** @param budget the budget of all clients; by default, the connection gets its own */
@@ -115,7 +115,7 @@ export class ConnectionAdmission {
     this.budget = budget;
     const measureStreams = (): number => {
       let bytes = 0;
-      for (const stream of this.#open) bytes += stream.unsentBytes;
+      for (const stream of this.#openStreams) bytes += stream.unsentBytes;
       return bytes;
     };
     const measureResponses = (): number => Math.max(0, owner.unsentBytes() - measureStreams());
@@ -139,11 +139,11 @@ export class ConnectionAdmission {
 
   /** Registers an open-ended call, until {@link closeStream}. */
   openStream(stream: OpenStream): void {
-    this.#open.add(stream);
+    this.#openStreams.add(stream);
   }
 
   closeStream(stream: OpenStream): void {
-    this.#open.delete(stream);
+    this.#openStreams.delete(stream);
   }
 
   poll(): void {
@@ -164,8 +164,8 @@ export class ConnectionAdmission {
    */
   hold(chunkBytes: number): number | undefined {
     const bytes = chunkBytes + CHUNK_OVERHEAD_BYTES;
-    const isOver = this.#heldBytes + bytes > this.limits.readBufferBytesMax;
-    if (isOver || !this.budget.hold(bytes, this.#heldBytes)) return undefined;
+    const isOverLimit = this.#heldBytes + bytes > this.limits.readBufferBytesMax;
+    if (isOverLimit || !this.budget.hold(bytes, this.#heldBytes)) return undefined;
     this.#heldBytes += bytes;
     return bytes;
   }
@@ -196,9 +196,9 @@ export class AdmissionController implements PoolMember {
   readonly #owner: AdmissionOwner;
   readonly #budget: MemoryBudget;
   readonly #pool: ResponsePool;
-  readonly #waiting: Set<Permit> = new Set();
+  readonly #waitingPermits: Set<Permit> = new Set();
   /** The oldest waiting permit, and the iterator that found it. In V8, a new iterator has to skip all deleted entries again. */
-  #oldest: Permit | undefined;
+  #oldestPermit: Permit | undefined;
   #cursor: Iterator<Permit, undefined> | undefined;
   #begunCount = 0;
   /** Reads whose results did not fit. They are repeated one at a time, which keeps their order. */
@@ -212,8 +212,8 @@ export class AdmissionController implements PoolMember {
    */
   #writeBytesMax: number = RANGE_BYTES_MAX;
   /** Results of writes that wait for memory to be encoded. No further write begins until they are sent. */
-  readonly #results: Deque<KeptResult> = new Deque(Infinity);
-  /** The size of `#results`. It counts as request memory, so that the results never occupy the pool that they wait for. */
+  readonly #keptResults: Deque<KeptResult> = new Deque(Infinity);
+  /** The size of `#keptResults`. It counts as request memory, so that the results never occupy the pool that they wait for. */
   #keptBytes = 0;
   /** The unread bytes at the last measurement, plus all steps reserved since then. */
   #unreadBytes = 0;
@@ -222,7 +222,7 @@ export class AdmissionController implements PoolMember {
   /** The memory of the connection's open watches. */
   #watchBytes = 0;
   #isAdmitting = false;
-  #isPollDue = false;
+  #isPollScheduled = false;
   #isClosed = false;
 
   constructor(
@@ -242,15 +242,15 @@ export class AdmissionController implements PoolMember {
   }
 
   get isWaiting(): boolean {
-    return this.#waiting.size > 0 || this.#rereads.length > 0 || this.#hasWaitingWrites;
+    return this.#waitingPermits.size > 0 || this.#rereads.length > 0 || this.#hasWaitingWrites;
   }
 
   get isStarved(): boolean {
     if (this.#heldBytes > 0 || this.#unreadBytes > GUARANTEED_RESPONSE_BYTES) return false;
     const permit = this.#findOldest();
     const bytes =
-      (this.#results.peek() ?? this.#rereads.peek())?.bytes ?? this.#nextWriteBytes ?? permit?.bytes;
-    return bytes !== undefined && !this.#fits(this.#expand(bytes), 0);
+      (this.#keptResults.peek() ?? this.#rereads.peek())?.bytes ?? this.#nextWriteBytes ?? permit?.bytes;
+    return bytes !== undefined && !this.#fits(this.#estimateEncodedBytes(bytes), 0);
   }
 
   /** Whether the connection may accept another request. If not, the connection can wait with {@link enter}. */
@@ -262,10 +262,10 @@ export class AdmissionController implements PoolMember {
   enter(permit: Permit): void {
     if (this.#isClosed) return;
     // Most permits are granted at once, and never enter the waiting set.
-    if (this.#isAdmitting || this.#waiting.size > 0) this.#waiting.add(permit);
+    if (this.#isAdmitting || this.#waitingPermits.size > 0) this.#waitingPermits.add(permit);
     else {
       this.#isAdmitting = true;
-      if (!this.#grantPermit(permit)) this.#waiting.add(permit);
+      if (!this.#grantPermit(permit)) this.#waitingPermits.add(permit);
       this.#isAdmitting = false;
     }
     this.#admit();
@@ -276,7 +276,7 @@ export class AdmissionController implements PoolMember {
     if (permit.hasBegun) this.#begunCount -= 1;
     else this.#stopWaiting(permit);
     permit.hasBegun = false;
-    this.#count(0, -permit.heldBytes);
+    this.#adjustUsage(0, -permit.heldBytes);
     permit.heldBytes = 0;
     this.#admit();
   }
@@ -289,11 +289,11 @@ export class AdmissionController implements PoolMember {
    * @returns false if the step does not fit. The caller then drops it, and waits with a permit for that many bytes.
    */
   reserve(bytes: number, permit?: Permit): boolean {
-    const stepBytes = this.#expand(bytes);
-    const paidBytes = Math.min(stepBytes, permit?.heldBytes ?? 0);
-    if (paidBytes < stepBytes && !this.#fits(stepBytes - paidBytes, 0)) return false;
-    if (permit !== undefined) permit.heldBytes -= paidBytes;
-    this.#count(stepBytes + CHUNK_OVERHEAD_BYTES, -paidBytes);
+    const stepBytes = this.#estimateEncodedBytes(bytes);
+    const prereservedBytes = Math.min(stepBytes, permit?.heldBytes ?? 0);
+    if (prereservedBytes < stepBytes && !this.#fits(stepBytes - prereservedBytes, 0)) return false;
+    if (permit !== undefined) permit.heldBytes -= prereservedBytes;
+    this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, -prereservedBytes);
     return true;
   }
 
@@ -324,7 +324,7 @@ export class AdmissionController implements PoolMember {
     const bytes = operation === undefined ? 0 : estimateMaxResultBytes(operation);
     if (request.kind === 'write' && (bytes > 0 || this.#writes.length > 0))
       return this.#queue(this.#writes, { service, request, options, done, bytes });
-    this.#count(CHUNK_OVERHEAD_BYTES, 0);
+    this.#adjustUsage(CHUNK_OVERHEAD_BYTES, 0);
     service.submit(request, options, done);
   }
 
@@ -373,12 +373,12 @@ export class AdmissionController implements PoolMember {
   }
 
   close(): void {
-    this.#count(-this.#unreadBytes, -this.#heldBytes);
+    this.#adjustUsage(-this.#unreadBytes, -this.#heldBytes);
     this.#isClosed = true;
-    for (const permit of this.#waiting) this.#stopWaiting(permit);
+    for (const permit of this.#waitingPermits) this.#stopWaiting(permit);
     this.#rereads.clear();
     this.#writes.clear();
-    this.#results.clear();
+    this.#keptResults.clear();
     this.#releaseKept(this.#keptBytes);
     this.#pool.remove(this);
   }
@@ -386,7 +386,7 @@ export class AdmissionController implements PoolMember {
   readonly #canRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
 
   get #hasWaitingWrites(): boolean {
-    return this.#writes.length > 0 || this.#results.length > 0;
+    return this.#writes.length > 0 || this.#keptResults.length > 0;
   }
 
   /** The reservation that the first waiting write needs. */
@@ -395,7 +395,7 @@ export class AdmissionController implements PoolMember {
     return write && Math.min(write.bytes, this.#writeBytesMax);
   }
 
-  #expand(bytes: number): number {
+  #estimateEncodedBytes(bytes: number): number {
     return this.#pool.clamp(bytes * (this.#owner.expansion ?? 1));
   }
 
@@ -405,16 +405,17 @@ export class AdmissionController implements PoolMember {
     return this.#pool.fits(bytes, this.#unreadBytes + (bytes > 0 ? heldBytes : 0));
   }
 
-  #count(unreadBytes: number, heldBytes: number): void {
+  #adjustUsage(unreadBytes: number, heldBytes: number): void {
     if (this.#isClosed) return;
     this.#unreadBytes += unreadBytes;
     this.#heldBytes += heldBytes;
     this.#pool.usedBytes += unreadBytes + heldBytes;
     // Small responses are measured only occasionally, which keeps them cheap.
-    if (unreadBytes <= 0 || this.#isPollDue || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
-    this.#isPollDue = true;
+    if (unreadBytes <= 0 || this.#isPollScheduled || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4)
+      return;
+    this.#isPollScheduled = true;
     setImmediate(() => {
-      this.#isPollDue = false;
+      this.#isPollScheduled = false;
       this.poll();
     });
   }
@@ -422,10 +423,10 @@ export class AdmissionController implements PoolMember {
   /**
    * Reserves memory for a result that the node has yet to deliver. Returns the reserved bytes, or undefined if they do not fit.
    */
-  #hold(bytes: number): number | undefined {
-    const heldBytes = this.#expand(bytes);
+  #reserveForResult(bytes: number): number | undefined {
+    const heldBytes = this.#estimateEncodedBytes(bytes);
     if (!this.#fits(heldBytes, this.#heldBytes)) return undefined;
-    this.#count(0, heldBytes);
+    this.#adjustUsage(0, heldBytes);
     if (heldBytes > 0) this.#pool.markServed(this);
     return heldBytes;
   }
@@ -448,17 +449,17 @@ export class AdmissionController implements PoolMember {
 
   #beginReread(): boolean {
     const read = this.#isRereading ? undefined : this.#rereads.peek();
-    const heldBytes = read && this.#hold(read.bytes);
+    const heldBytes = read && this.#reserveForResult(read.bytes);
     if (read === undefined || heldBytes === undefined) return false;
     this.#isRereading = true;
     read.service.submit(read.request, read.options, (reply) => {
       this.#isRereading = false;
-      this.#count(0, -heldBytes);
+      this.#adjustUsage(0, -heldBytes);
       read.bytes = measureReply(reply);
-      const stepBytes = this.#expand(read.bytes);
+      const stepBytes = this.#estimateEncodedBytes(read.bytes);
       // The result may have grown beyond its reservation.
       if (stepBytes <= heldBytes || this.#fits(stepBytes, 0)) {
-        this.#count(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
+        this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
         this.#rereads.shift();
         read.done(reply);
       }
@@ -469,18 +470,18 @@ export class AdmissionController implements PoolMember {
 
   #beginWrite(): boolean {
     const write = this.#writes.peek();
-    if (write === undefined || this.#results.length > 0) return false;
-    const heldBytes = this.#hold(this.#nextWriteBytes ?? 0);
+    if (write === undefined || this.#keptResults.length > 0) return false;
+    const heldBytes = this.#reserveForResult(this.#nextWriteBytes ?? 0);
     if (heldBytes === undefined) return false;
     this.#writes.shift();
     write.service.submit(write.request, write.options, (reply) => {
       const bytes = measureReply(reply);
-      const stepBytes = this.#expand(bytes);
+      const stepBytes = this.#estimateEncodedBytes(bytes);
       if (write.bytes > 0 && reply.kind === 'done')
         this.#writeBytesMax = Math.max(bytes, Math.floor(this.#writeBytesMax * RESERVATION_DECAY));
-      this.#count(0, -heldBytes);
+      this.#adjustUsage(0, -heldBytes);
       if (stepBytes <= heldBytes || this.#fits(stepBytes, 0)) {
-        this.#count(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
+        this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
         write.done(reply);
       } else this.#keepResult({ reply, bytes, done: write.done });
       this.#admit();
@@ -496,13 +497,13 @@ export class AdmissionController implements PoolMember {
     if (this.#isClosed || !this.#budget.hold(result.bytes, this.#keptBytes))
       return result.done(RESULT_DROPPED);
     this.#keptBytes += result.bytes;
-    this.#results.push(result);
+    this.#keptResults.push(result);
   }
 
   #sendKeptResult(): boolean {
-    const result = this.#results.peek();
+    const result = this.#keptResults.peek();
     if (result === undefined || !this.reserve(result.bytes)) return false;
-    this.#results.shift();
+    this.#keptResults.shift();
     this.#releaseKept(result.bytes);
     this.#pool.markServed(this);
     result.done(result.reply);
@@ -515,17 +516,17 @@ export class AdmissionController implements PoolMember {
   }
 
   #findOldest(): Permit | undefined {
-    if (this.#waiting.size === 0) return undefined;
-    this.#cursor ??= this.#waiting.values();
-    this.#oldest ??= this.#cursor.next().value;
-    return this.#oldest;
+    if (this.#waitingPermits.size === 0) return undefined;
+    this.#cursor ??= this.#waitingPermits.values();
+    this.#oldestPermit ??= this.#cursor.next().value;
+    return this.#oldestPermit;
   }
 
   #stopWaiting(permit: Permit): void {
-    if (this.#waiting.size === 0 || !this.#waiting.delete(permit)) return;
+    if (this.#waitingPermits.size === 0 || !this.#waitingPermits.delete(permit)) return;
     // An iterator that does not advance would keep all of the set's outdated hash tables alive.
-    if (permit !== this.#oldest || this.#waiting.size === 0) this.#cursor = undefined;
-    this.#oldest = undefined;
+    if (permit !== this.#oldestPermit || this.#waitingPermits.size === 0) this.#cursor = undefined;
+    this.#oldestPermit = undefined;
   }
 
   #grantWaitingPermit(): boolean {
@@ -536,7 +537,7 @@ export class AdmissionController implements PoolMember {
   #grantPermit(permit: Permit): boolean {
     if (this.#begunCount >= this.#limits.inFlightMax) return false;
     if (this.#rereads.length > 0 || this.#hasWaitingWrites) return false;
-    const heldBytes = this.#hold(permit.bytes);
+    const heldBytes = this.#reserveForResult(permit.bytes);
     if (heldBytes === undefined) return false;
     this.#stopWaiting(permit);
     if (!permit.hasBegun) this.#begunCount += 1;

@@ -74,11 +74,11 @@ export class ServerMetrics {
       },
       submit: (request, options, done) => {
         const { counters, durations } = this.requests[request.kind];
-        const begunMs = performance.now();
+        const startMs = performance.now();
         counters.begun += 1;
         service.submit(request, options, (outcome) => {
           const reply = request.kind === 'ready' ? (findOverload() ?? outcome) : outcome;
-          durations.add(performance.now() - begunMs);
+          durations.add(performance.now() - startMs);
           counters.end(reply.kind === 'error' ? reply.code : 'ok');
           done(reply);
         });

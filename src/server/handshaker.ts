@@ -5,7 +5,7 @@ import { type Certificates, checkCertificates } from '../net/tls.ts';
 
 export class Handshaker {
   readonly #server: Server;
-  readonly #waiting: Map<string, (tlsSocket: Socket) => void> = new Map();
+  readonly #pendingHandshakes: Map<string, (tlsSocket: Socket) => void> = new Map();
 
   /**
    * If the certificates include `ca`, every client must present a certificate. Throws the errors of {@link checkCertificates}.
@@ -19,7 +19,7 @@ export class Handshaker {
       rejectUnauthorized: requiresClientCert,
       ALPNProtocols: ['h2', 'http/1.1'],
     });
-    this.#server.on('secureConnection', (tlsSocket) => this.#done(tlsSocket));
+    this.#server.on('secureConnection', (tlsSocket) => this.#completeHandshake(tlsSocket));
     // Node.js itself closes a connection whose handshake fails.
     this.#server.on('tlsClientError', () => undefined);
   }
@@ -29,16 +29,16 @@ export class Handshaker {
    * called.
    */
   begin(socket: Socket, done: (tlsSocket: Socket) => void): void {
-    const name = getSocketKey(socket);
-    this.#waiting.set(name, done);
-    socket.once('close', () => this.#waiting.delete(name));
+    const socketKey = getSocketKey(socket);
+    this.#pendingHandshakes.set(socketKey, done);
+    socket.once('close', () => this.#pendingHandshakes.delete(socketKey));
     this.#server.emit('connection', socket);
   }
 
-  #done(tlsSocket: TLSSocket): void {
-    const name = getSocketKey(tlsSocket);
-    const done = this.#waiting.get(name);
-    this.#waiting.delete(name);
+  #completeHandshake(tlsSocket: TLSSocket): void {
+    const socketKey = getSocketKey(tlsSocket);
+    const done = this.#pendingHandshakes.get(socketKey);
+    this.#pendingHandshakes.delete(socketKey);
     if (done === undefined) tlsSocket.destroy();
     else done(tlsSocket);
   }

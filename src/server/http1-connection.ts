@@ -35,10 +35,10 @@ export class Http1Connection implements Connection {
   /** Requests without a complete response. Each waits for the earlier ones, and so sees their effects (RFC 9112, §9.3.2). */
   readonly #exchanges: Deque<Exchange> = new Deque(Infinity);
   /** The newest exchange, which is the only one whose request may be incomplete. */
-  #newest: Exchange | undefined;
+  #newestExchange: Exchange | undefined;
   /** The socket's `bytesRead` when the last exchange ended. */
-  #restBytes = 0;
-  #headBegunAtMs: number | undefined;
+  #bytesReadAtLastEnd = 0;
+  #headersStartedAtMs: number | undefined;
   #isFinishing = false;
 
   /**
@@ -66,11 +66,11 @@ export class Http1Connection implements Connection {
     socket.once('close', () => {
       admission.close();
       // Node.js reports the close only for the response that was in progress.
-      while (this.#exchanges.length > 0) this.#endFirst();
+      while (this.#exchanges.length > 0) this.#endOldestExchange();
     });
     // The server times out slow clients itself, and requires no Host header.
-    const times = { keepAliveTimeout: 0, requestTimeout: 0, headersTimeout: 0 };
-    const server = createServer({ ...times, requireHostHeader: false, maxHeaderSize: FIELDS_BYTES_MAX });
+    const timeouts = { keepAliveTimeout: 0, requestTimeout: 0, headersTimeout: 0 };
+    const server = createServer({ ...timeouts, requireHostHeader: false, maxHeaderSize: FIELDS_BYTES_MAX });
     server.on('request', (request, response) => this.#serve(request, response));
     server.emit('connection', socket);
   }
@@ -81,9 +81,10 @@ export class Http1Connection implements Connection {
     this.#client.admission.poll();
     this.#endIfLate();
     const idleState = this.#idleTimeout.check();
-    const isHeadBegun = this.#exchanges.length === 0 && this.#socket.bytesRead > this.#restBytes;
-    this.#headBegunAtMs = isHeadBegun ? (this.#headBegunAtMs ?? inputMs) : undefined;
-    const isLate = inputMs - (this.#headBegunAtMs ?? Infinity) > limits.lineMs;
+    const isReceivingHeaders =
+      this.#exchanges.length === 0 && this.#socket.bytesRead > this.#bytesReadAtLastEnd;
+    this.#headersStartedAtMs = isReceivingHeaders ? (this.#headersStartedAtMs ?? inputMs) : undefined;
+    const isLate = inputMs - (this.#headersStartedAtMs ?? Infinity) > limits.lineMs;
     // So many requests may queue behind an endless response that Node.js stops reading, and misses the client's disconnect.
     const isBlockedAndIdle = idleState === 'silent' && this.#socket.isBlocked;
     if (idleState === 'stalled' || isLate || isBlockedAndIdle) this.destroy();
@@ -92,7 +93,7 @@ export class Http1Connection implements Connection {
 
   /** Fails a request that does not arrive in time, and ends the connection. */
   #endIfLate(): void {
-    const { listener, response } = this.#newest ?? {};
+    const { listener, response } = this.#newestExchange ?? {};
     if (listener?.isLate !== true || response === undefined) return;
     response.shouldKeepAlive = false;
     listener.fail(READ_TIMED_OUT);
@@ -117,8 +118,8 @@ export class Http1Connection implements Connection {
       heldBytes === undefined
         ? rejectHttp(output, getOverloadError(admission))
         : this.#route({ method, path, origin: headers.origin }, output, this.#client);
-    this.#newest = { listener, output, response, heldBytes: heldBytes ?? 0 };
-    this.#exchanges.push(this.#newest);
+    this.#newestExchange = { listener, output, response, heldBytes: heldBytes ?? 0 };
+    this.#exchanges.push(this.#newestExchange);
     this.#limitPipeline();
     if (this.#exchanges.length === 1) listener.begin();
     request.on('data', (chunk: Buffer) => listener.data(chunk));
@@ -127,8 +128,8 @@ export class Http1Connection implements Connection {
     for (const side of [request, response]) side.on('error', () => undefined);
     response.on('close', () => {
       if (this.#exchanges.length === 0) return; // The connection has closed.
-      this.#endFirst();
-      this.#restBytes = this.#socket.bytesRead;
+      this.#endOldestExchange();
+      this.#bytesReadAtLastEnd = this.#socket.bytesRead;
       this.#exchanges.peek()?.listener.begin();
       if (this.#isFinishing) this.finish();
       this.#limitPipeline();
@@ -141,7 +142,7 @@ export class Http1Connection implements Connection {
   }
 
   /** Removes the oldest exchange and frees its memory. */
-  #endFirst(): void {
+  #endOldestExchange(): void {
     const first = this.#exchanges.shift();
     first?.listener.close();
     this.#client.admission.release(first?.heldBytes ?? 0);
@@ -166,8 +167,8 @@ class Http1Response implements HttpResponse {
     return this.#chunks.reduce((sum, { length }) => sum + length, keptBytes);
   }
 
-  whenSent(then: () => void): void {
-    this.#onSent = then;
+  whenSent(callback: () => void): void {
+    this.#onSent = callback;
     this.#writeSoon();
   }
 

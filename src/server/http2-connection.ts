@@ -69,11 +69,11 @@ export class Http2ClientConnection implements Connection {
     if (unfinished === undefined || unfinished !== this.#unfinished) this.#unfinishedSinceMs = inputMs;
     this.#unfinished = unfinished;
     const isLate = inputMs - this.#unfinishedSinceMs > limits.lineMs;
-    const isGone = this.#finishedAtMs !== undefined && this.#openCount === 0;
+    const isDrained = this.#finishedAtMs !== undefined && this.#openCount === 0;
     if (
       idleState === 'stalled' ||
       isLate ||
-      (isGone && nowMs() - (this.#finishedAtMs ?? 0) > limits.lingerMs)
+      (isDrained && nowMs() - (this.#finishedAtMs ?? 0) > limits.lingerMs)
     )
       this.destroy();
     else if (idleState === 'silent' && this.#isIdle) this.finish();
@@ -103,20 +103,21 @@ export class Http2ClientConnection implements Connection {
       stream.reset(Http2Code.refused);
       return IGNORE_STREAM;
     }
-    const getHeader = (wanted: string): string | undefined =>
-      fields.find(({ name }) => name === wanted)?.value;
+    const getHeader = (headerName: string): string | undefined =>
+      fields.find(({ name }) => name === headerName)?.value;
     const origin = getHeader('origin');
     this.#client.context.authority = getHeader(':authority');
     // The gateway rejects requests from web pages, whatever content type they claim.
     const isGrpc = origin === undefined && getHeader('content-type')?.startsWith('application/grpc') === true;
     if (isGrpc && getHeader(':path') === CLIENT_STREAM_PATH)
-      return this.#listen(this.#calls, this.#openNativeCall(stream, getHeader), heldBytes);
-    if (isGrpc) return this.#listen(this.#calls, new GrpcCall(stream, getHeader, this.#client), heldBytes);
+      return this.#trackListener(this.#calls, this.#openNativeCall(stream, getHeader), heldBytes);
+    if (isGrpc)
+      return this.#trackListener(this.#calls, new GrpcCall(stream, getHeader, this.#client), heldBytes);
     const request = { method: getHeader(':method') ?? '', path: getHeader(':path') ?? '', origin };
     const response = new Http2Response(stream, request.method === 'HEAD');
     const listener = serveHttp(request, response, this.#client);
     listener.begin();
-    return this.#listen(this.#requests, listener, heldBytes);
+    return this.#trackListener(this.#requests, listener, heldBytes);
   }
 
   #openNativeCall(stream: Http2Stream, getHeader: (name: string) => string | undefined): NativeCall {
@@ -125,14 +126,18 @@ export class Http2ClientConnection implements Connection {
   }
 
   /** Keeps a listener in its set, and its memory reserved, until its stream is closed. */
-  #listen<L extends StreamListener>(all: Set<L>, listener: L, heldBytes: number): StreamListener {
-    all.add(listener);
+  #trackListener<L extends StreamListener>(
+    listeners: Set<L>,
+    listener: L,
+    heldBytes: number,
+  ): StreamListener {
+    listeners.add(listener);
     this.#openCount += 1;
     return {
       data: (chunk) => listener.data(chunk),
       end: () => listener.end(),
       close: () => {
-        all.delete(listener);
+        listeners.delete(listener);
         this.#openCount -= 1;
         this.#client.admission.release(heldBytes);
         listener.close();
@@ -155,8 +160,8 @@ class Http2Response implements HttpResponse {
     return this.#stream.unsentBytes;
   }
 
-  whenSent(then: () => void): void {
-    whenSent(this.#stream, then);
+  whenSent(callback: () => void): void {
+    whenSent(this.#stream, callback);
   }
 
   head(status: number, contentType: string): void {

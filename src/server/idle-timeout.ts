@@ -35,14 +35,14 @@ export class IdleTimeout {
     const { idleMs, writeStallMs } = this.#host.limits;
     const nowMs = this.#host.nowMs();
     const sentBytes = bytesWritten - writableLength;
-    const hasTaken = sentBytes !== this.#sentBytes;
-    if (hasTaken || bytesRead !== this.#readBytes) this.#activeAtMs = nowMs;
+    const hasClientRead = sentBytes !== this.#sentBytes;
+    if (hasClientRead || bytesRead !== this.#readBytes) this.#activeAtMs = nowMs;
     [this.#sentBytes, this.#readBytes] = [sentBytes, bytesRead];
     if (writableLength === 0) {
       this.#waitingSinceMs = undefined;
       return nowMs - this.#activeAtMs > idleMs ? 'silent' : undefined;
     }
-    if (hasTaken || this.#waitingSinceMs === undefined) this.#waitingSinceMs = nowMs;
+    if (hasClientRead || this.#waitingSinceMs === undefined) this.#waitingSinceMs = nowMs;
     return nowMs - this.#waitingSinceMs > writeStallMs ? 'stalled' : undefined;
   }
 }

@@ -37,7 +37,7 @@ class Parser {
   readonly #text: string;
   #position = 0;
   #depth = 0;
-  #values = 0;
+  #valueCount = 0;
   readonly #valuesMax: number;
   readonly #keepsDigits: boolean;
 
@@ -55,8 +55,8 @@ class Parser {
   }
 
   #parseValue(): JsonValue {
-    this.#values += 1;
-    if (this.#values > this.#valuesMax) this.#fail(`more than ${this.#valuesMax} values`);
+    this.#valueCount += 1;
+    if (this.#valueCount > this.#valuesMax) this.#fail(`more than ${this.#valuesMax} values`);
     this.#skipSpace();
     switch (this.#text.charAt(this.#position)) {
       case '{':
@@ -155,10 +155,10 @@ class Parser {
     return value;
   }
 
-  /** Skips whitespace, and consumes the next character if it is `wanted`. */
-  #consume(wanted: string): boolean {
+  /** Skips whitespace, and consumes the next character if it is `expected`. */
+  #consume(expected: string): boolean {
     this.#skipSpace();
-    if (this.#text[this.#position] !== wanted) return false;
+    if (this.#text[this.#position] !== expected) return false;
     this.#position += 1;
     return true;
   }

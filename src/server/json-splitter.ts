@@ -9,7 +9,7 @@ const SPACES: ReadonlySet<number> = new Set(Array.from(' \t\r\n', (char) => char
 
 export class JsonSplitter {
   readonly #bytesMax: number;
-  readonly #take: (text: Uint8Array) => void;
+  readonly #onObject: (text: Uint8Array) => void;
   /** The parts of the incomplete object. They are copies, as in {@link MessageSplitter}. */
   #parts: Uint8Array[] = [];
   #bytes = 0;
@@ -19,11 +19,11 @@ export class JsonSplitter {
 
   /**
    * @param bytesMax the size limit of one object
-   * @param take is called with each complete object
+   * @param onObject is called with each complete object
    */
-  constructor(bytesMax: number, take: (text: Uint8Array) => void) {
+  constructor(bytesMax: number, onObject: (text: Uint8Array) => void) {
     this.#bytesMax = bytesMax;
-    this.#take = take;
+    this.#onObject = onObject;
   }
 
   /** The number of bytes received of the incomplete object. */
@@ -54,7 +54,7 @@ export class JsonSplitter {
       this.#parts = [];
       this.#bytes = 0;
       count += 1;
-      this.#take(text);
+      this.#onObject(text);
     }
     if (this.#depth > 0) this.#keep(chunk.subarray(start));
     return count;

@@ -110,7 +110,7 @@ export class ResponsePool {
   readonly #evictionMs: number;
   /** The members that use memory or wait for it. */
   readonly #members: Map<PoolMember, MemberTimes> = new Map();
-  #isPollDue = false;
+  #isPollScheduled = false;
   #pollMs = POLL_MS_MIN;
 
   constructor(bytesMax: number, evictionMs: number) {
@@ -132,8 +132,8 @@ export class ResponsePool {
   add(member: PoolMember): void {
     if (!this.#members.has(member))
       this.#members.set(member, { behindSinceMs: Infinity, starvedSinceMs: Infinity });
-    if (!member.isWaiting || this.#isPollDue) return;
-    this.#isPollDue = true;
+    if (!member.isWaiting || this.#isPollScheduled) return;
+    this.#isPollScheduled = true;
     setTimeout(() => this.#pollAll(), this.#pollMs).unref();
   }
 
@@ -149,34 +149,34 @@ export class ResponsePool {
   /** Records that a member was granted memory and so is not starved, and moves it behind the other waiting members. */
   markServed(member: PoolMember): void {
     this.pollSooner();
-    const history = this.#members.get(member);
-    if (history === undefined) return;
-    history.starvedSinceMs = Infinity;
+    const times = this.#members.get(member);
+    if (times === undefined) return;
+    times.starvedSinceMs = Infinity;
     this.#members.delete(member);
-    this.#members.set(member, history);
+    this.#members.set(member, times);
   }
 
   /**
    * While a member has starved for too long, evicts the members that have left responses unread for as long, the largest first.
    */
   check(nowMs: number, isFull: () => boolean): void {
-    const starved: PoolMember[] = [];
-    const behind: PoolMember[] = [];
-    for (const [member, history] of this.#members) {
+    const starvedMembers: PoolMember[] = [];
+    const slowMembers: PoolMember[] = [];
+    for (const [member, times] of this.#members) {
       const isBehind = member.unreadBytes > GUARANTEED_RESPONSE_BYTES;
-      history.behindSinceMs = isBehind ? Math.min(history.behindSinceMs, nowMs) : Infinity;
-      history.starvedSinceMs = member.isStarved ? Math.min(history.starvedSinceMs, nowMs) : Infinity;
-      if (nowMs - history.behindSinceMs >= this.#evictionMs) behind.push(member);
-      if (nowMs - history.starvedSinceMs >= this.#evictionMs) starved.push(member);
+      times.behindSinceMs = isBehind ? Math.min(times.behindSinceMs, nowMs) : Infinity;
+      times.starvedSinceMs = member.isStarved ? Math.min(times.starvedSinceMs, nowMs) : Infinity;
+      if (nowMs - times.behindSinceMs >= this.#evictionMs) slowMembers.push(member);
+      if (nowMs - times.starvedSinceMs >= this.#evictionMs) starvedMembers.push(member);
     }
-    for (const member of behind.toSorted((a, b) => b.unreadBytes - a.unreadBytes)) {
-      if (!isFull() && !starved.some(({ isStarved }) => isStarved)) return;
+    for (const member of slowMembers.toSorted((a, b) => b.unreadBytes - a.unreadBytes)) {
+      if (!isFull() && !starvedMembers.some(({ isStarved }) => isStarved)) return;
       member.evict();
     }
   }
 
   #pollAll(): void {
-    this.#isPollDue = false;
+    this.#isPollScheduled = false;
     this.#pollMs = Math.min(2 * this.#pollMs, POLL_MS_MAX);
     for (const member of Array.from(this.#members.keys())) member.poll();
   }

@@ -38,17 +38,21 @@ function formatRaftMetrics({ raft, leader, members, version }: NodeStatus): read
   const memberRole = members.find(({ id }) => id === raft.id)?.role;
   const lags = raft.peers.map(({ id, match }): Sample => [{ To: id }, raft.last.index - match]);
   return [
-    ...gauge('etcd_server_has_leader', 'Whether the node knows a leader', Number(leader !== undefined)),
-    ...gauge('etcd_server_is_leader', 'Whether the node leads', Number(raft.role === 'leader')),
-    ...gauge('etcd_server_is_learner', 'Whether the node is a learner', Number(isLearner(memberRole))),
-    ...gauge('etcd_server_proposals_committed_total', 'Last committed entry of the log', raft.commit),
-    ...gauge('etcd_server_proposals_applied_total', 'Last entry that the node has applied', raft.applied),
+    ...formatGauge('etcd_server_has_leader', 'Whether the node knows a leader', Number(leader !== undefined)),
+    ...formatGauge('etcd_server_is_leader', 'Whether the node leads', Number(raft.role === 'leader')),
+    ...formatGauge('etcd_server_is_learner', 'Whether the node is a learner', Number(isLearner(memberRole))),
+    ...formatGauge('etcd_server_proposals_committed_total', 'Last committed entry of the log', raft.commit),
+    ...formatGauge(
+      'etcd_server_proposals_applied_total',
+      'Last entry that the node has applied',
+      raft.applied,
+    ),
     ...formatFamily('etcd_server_id', 'gauge', 'The id of the node', [[{ server_id: raft.id }, 1]]),
     ...formatFamily('etcd_server_version', 'gauge', 'Version of the etcd API that the node serves', [
       [{ server_version: ETCD_VERSION }, 1],
     ]),
     ...formatFamily('oxide_kv_info', 'gauge', 'The version of the program', [[{ version }, 1]]),
-    ...gauge('oxide_kv_raft_term', 'The term of the node', raft.term),
+    ...formatGauge('oxide_kv_raft_term', 'The term of the node', raft.term),
     ...formatFamily(
       'oxide_kv_peer_lag_entries',
       'gauge',
@@ -61,23 +65,35 @@ function formatRaftMetrics({ raft, leader, members, version }: NodeStatus): read
 function formatStorageMetrics(status: NodeStatus): readonly string[] {
   const { dataBytes, walBytes, freeBytes, problems, storage } = status;
   const usedBytes = dataBytes + walBytes;
-  const free =
+  const freeSpaceLines =
     freeBytes === undefined
       ? []
       : [
-          ...gauge('oxide_kv_disk_free_bytes', 'Free space on the disk of the data directory', freeBytes),
-          ...gauge('etcd_server_quota_backend_bytes', 'Data, log and free space', usedBytes + freeBytes),
+          ...formatGauge(
+            'oxide_kv_disk_free_bytes',
+            'Free space on the disk of the data directory',
+            freeBytes,
+          ),
+          ...formatGauge(
+            'etcd_server_quota_backend_bytes',
+            'Data, log and free space',
+            usedBytes + freeBytes,
+          ),
         ];
   return [
-    ...gauge('etcd_mvcc_db_total_size_in_bytes', 'Data and log', usedBytes),
-    ...gauge('etcd_debugging_mvcc_db_total_size_in_bytes', 'Data and log (older name)', usedBytes),
-    ...gauge('etcd_mvcc_db_total_size_in_use_in_bytes', 'Data and log; all is in use', usedBytes),
-    ...gauge('etcd_debugging_mvcc_keys_total', 'Keys', status.keys),
-    ...gauge('etcd_debugging_mvcc_current_revision', 'Revision of the last write', status.revision),
-    ...gauge('etcd_debugging_mvcc_compact_revision', 'Oldest readable revision', status.compactedRevision),
-    ...free,
-    ...gauge('oxide_kv_storage_ok', 'Whether the node can write to its disk', Number(storage === 'ok')),
-    ...gauge('oxide_kv_problems', 'Problems that "oxide-kv status" lists', problems.length),
+    ...formatGauge('etcd_mvcc_db_total_size_in_bytes', 'Data and log', usedBytes),
+    ...formatGauge('etcd_debugging_mvcc_db_total_size_in_bytes', 'Data and log (older name)', usedBytes),
+    ...formatGauge('etcd_mvcc_db_total_size_in_use_in_bytes', 'Data and log; all is in use', usedBytes),
+    ...formatGauge('etcd_debugging_mvcc_keys_total', 'Keys', status.keys),
+    ...formatGauge('etcd_debugging_mvcc_current_revision', 'Revision of the last write', status.revision),
+    ...formatGauge(
+      'etcd_debugging_mvcc_compact_revision',
+      'Oldest readable revision',
+      status.compactedRevision,
+    ),
+    ...freeSpaceLines,
+    ...formatGauge('oxide_kv_storage_ok', 'Whether the node can write to its disk', Number(storage === 'ok')),
+    ...formatGauge('oxide_kv_problems', 'Problems that "oxide-kv status" lists', problems.length),
   ];
 }
 
@@ -87,19 +103,21 @@ function formatNodeMetrics(
 ): readonly string[] {
   const peers = members.filter(({ id }) => id !== raft.id);
   const trips = peers.map(({ id }) => [{ To: id }, roundTrips.get(id) ?? new Histogram()] as const);
-  const exchanged = (label: 'To' | 'From', name: keyof TrafficCounters): readonly Sample[] =>
+  const collectSamples = (label: 'To' | 'From', name: keyof TrafficCounters): readonly Sample[] =>
     peers.map(({ id }) => [{ [label]: id }, (traffic.get(id) ?? NO_TRAFFIC)[name]]);
   const [sent, received, failed] = [
-    exchanged('To', 'sentBytes'),
-    exchanged('From', 'receivedBytes'),
-    exchanged('To', 'failedCount'),
+    collectSamples('To', 'sentBytes'),
+    collectSamples('From', 'receivedBytes'),
+    collectSamples('To', 'failedCount'),
   ];
   return [
-    ...counter('etcd_server_leader_changes_seen_total', 'Leader changes seen', leaderChanges),
-    ...histogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log', [[{}, syncs]]),
-    ...histogram('etcd_disk_backend_commit_duration_seconds', 'Batches of entries applied to the store', [
-      [{}, applies],
-    ]),
+    ...formatCounter('etcd_server_leader_changes_seen_total', 'Leader changes seen', leaderChanges),
+    ...formatHistogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log', [[{}, syncs]]),
+    ...formatHistogram(
+      'etcd_disk_backend_commit_duration_seconds',
+      'Batches of entries applied to the store',
+      [[{}, applies]],
+    ),
     ...formatFamily('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sent),
     ...formatFamily(
       'etcd_network_peer_received_bytes_total',
@@ -113,7 +131,7 @@ function formatNodeMetrics(
       'Batches dropped because a peer is unreachable or does not read',
       failed,
     ),
-    ...histogram('etcd_network_peer_round_trip_time_seconds', 'Round-trip time of heartbeats', trips),
+    ...formatHistogram('etcd_network_peer_round_trip_time_seconds', 'Round-trip time of heartbeats', trips),
   ];
 }
 
@@ -127,15 +145,19 @@ function formatRequestMetrics({ requests }: ServerMetrics): readonly string[] {
   );
   const times = kinds.map(([kind, { durations }]) => [{ kind }, durations] as const);
   return [
-    ...gauge('etcd_server_proposals_pending', 'Pending client writes', writes.pending),
-    ...counter('etcd_server_proposals_failed_total', 'Writes of clients that ended in an error', failedCount),
+    ...formatGauge('etcd_server_proposals_pending', 'Pending client writes', writes.pending),
+    ...formatCounter(
+      'etcd_server_proposals_failed_total',
+      'Writes of clients that ended in an error',
+      failedCount,
+    ),
     ...formatFamily(
       'oxide_kv_requests_total',
       'counter',
       'Answered requests, of all protocols',
       outcomes.flat(),
     ),
-    ...histogram('oxide_kv_request_duration_seconds', 'Latency of requests', times),
+    ...formatHistogram('oxide_kv_request_duration_seconds', 'Latency of requests', times),
   ];
 }
 
@@ -166,18 +188,18 @@ function formatGrpcCode(outcome: CallOutcome): string {
 function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
   const { total, rejectedCount } = traffic;
   const clients = [...traffic.clients];
-  const of = (count: (one: typeof total) => number): readonly Sample[] =>
+  const collectPerClient = (count: (one: typeof total) => number): readonly Sample[] =>
     clients.map(([client, each]) => [{ client }, count(each)]);
-  const received = of(({ receivedBytes }) => receivedBytes);
-  const sent = of(({ sentBytes }) => sentBytes);
-  const open = of(({ connections }) => connections);
+  const received = collectPerClient(({ receivedBytes }) => receivedBytes);
+  const sent = collectPerClient(({ sentBytes }) => sentBytes);
+  const open = collectPerClient(({ connections }) => connections);
   return [
-    ...counter(
+    ...formatCounter(
       'etcd_network_client_grpc_received_bytes_total',
       'Bytes received from clients',
       total.receivedBytes,
     ),
-    ...counter('etcd_network_client_grpc_sent_bytes_total', 'Bytes sent to clients', total.sentBytes),
+    ...formatCounter('etcd_network_client_grpc_sent_bytes_total', 'Bytes sent to clients', total.sentBytes),
     ...formatFamily('oxide_kv_client_connections', 'gauge', 'Open connections, by address', open),
     ...formatFamily(
       'oxide_kv_client_received_bytes_total',
@@ -186,7 +208,7 @@ function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
       received,
     ),
     ...formatFamily('oxide_kv_client_sent_bytes_total', 'counter', 'Bytes sent, by address', sent),
-    ...counter('oxide_kv_connections_refused_total', 'Connections beyond the limits', rejectedCount),
+    ...formatCounter('oxide_kv_connections_refused_total', 'Connections beyond the limits', rejectedCount),
   ];
 }
 
@@ -194,16 +216,16 @@ function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
 function formatProcessMetrics(): readonly string[] {
   const { user, system } = process.cpuUsage();
   return [
-    ...gauge('process_resident_memory_bytes', 'Memory of the process', process.memoryUsage.rss()),
-    ...counter('process_cpu_seconds_total', 'CPU time of the process', (user + system) / 1e6),
+    ...formatGauge('process_resident_memory_bytes', 'Memory of the process', process.memoryUsage.rss()),
+    ...formatCounter('process_cpu_seconds_total', 'CPU time of the process', (user + system) / 1e6),
   ];
 }
 
-function gauge(name: string, help: string, value: number): readonly string[] {
+function formatGauge(name: string, help: string, value: number): readonly string[] {
   return formatFamily(name, 'gauge', help, [[{}, value]]);
 }
 
-function counter(name: string, help: string, value: number): readonly string[] {
+function formatCounter(name: string, help: string, value: number): readonly string[] {
   return formatFamily(name, 'counter', help, [[{}, value]]);
 }
 
@@ -212,7 +234,7 @@ function formatFamily(name: string, kind: Kind, help: string, samples: readonly 
 }
 
 /** Buckets are cumulative, as Prometheus requires. */
-function histogram(
+function formatHistogram(
   name: string,
   help: string,
   series: readonly (readonly [Labels, Histogram])[],

@@ -37,8 +37,8 @@ export class AnyConnection implements Connection {
   readonly #host: ConnectionHost;
   /** When the connection was opened, or its first byte arrived. */
   #sinceMs: number;
-  readonly #listen = (): void => this.#read();
-  #head: Buffer = Buffer.alloc(0);
+  readonly #onReadable = (): void => this.#read();
+  #firstBytes: Buffer = Buffer.alloc(0);
   /** The protocol's connection, once the protocol is known. */
   #inner: Connection | undefined;
 
@@ -52,13 +52,13 @@ export class AnyConnection implements Connection {
     socket.on('end', () => {
       if (this.#inner === undefined) socket.end();
     });
-    socket.on('readable', this.#listen);
+    socket.on('readable', this.#onReadable);
   }
 
   check(): void {
     if (this.#inner !== undefined) return this.#inner.check();
     const { idleMs, lineMs } = this.#host.limits;
-    const timeoutMs = this.#head.length === 0 && !this.#needsTls ? idleMs : lineMs;
+    const timeoutMs = this.#firstBytes.length === 0 && !this.#needsTls ? idleMs : lineMs;
     if (this.#host.nowMs() - this.#sinceMs > timeoutMs) this.finish();
   }
 
@@ -76,21 +76,21 @@ export class AnyConnection implements Connection {
   }
 
   #read(): void {
-    if (this.#head.length === 0) this.#sinceMs = this.#host.nowMs();
-    const parts = [this.#head];
+    if (this.#firstBytes.length === 0) this.#sinceMs = this.#host.nowMs();
+    const parts = [this.#firstBytes];
     for (let part: Buffer | null = this.#socket.read(); part !== null; part = this.#socket.read())
       parts.push(part);
-    this.#head = Buffer.concat(parts);
-    const protocol = detectProtocol(this.#head.toString('latin1', 0, 16));
+    this.#firstBytes = Buffer.concat(parts);
+    const protocol = detectProtocol(this.#firstBytes.toString('latin1', 0, 16));
     if (protocol !== undefined) this.#startProtocol(protocol);
   }
 
   /** Hands the socket over to a protocol, including the bytes that were already read. */
   #startProtocol(protocol: Protocol): Connection {
     const socket = this.#socket;
-    socket.off('readable', this.#listen);
-    if (this.#head.length > 0) socket.unshift(this.#head);
-    this.#head = Buffer.alloc(0);
+    socket.off('readable', this.#onReadable);
+    if (this.#firstBytes.length > 0) socket.unshift(this.#firstBytes);
+    this.#firstBytes = Buffer.alloc(0);
     this.#inner = this.#createConnection(protocol);
     return this.#inner;
   }
@@ -98,7 +98,7 @@ export class AnyConnection implements Connection {
   #createConnection(protocol: Protocol): Connection {
     const host = this.#host;
     if (protocol === 'tls' && this.#needsTls)
-      return new SecureConnection(this.#socket, host, (inside) => new AnyConnection(inside, host));
+      return new SecureConnection(this.#socket, host, (tlsSocket) => new AnyConnection(tlsSocket, host));
     const socket = new FairSocket(this.#socket, host.scheduler);
     if (protocol !== 'tls' && this.#needsTls) return new PlainTextRejection(socket, host, protocol);
     const context = new Context(host.service, host.forward, this.#socket, host.metrics);

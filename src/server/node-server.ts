@@ -47,11 +47,11 @@ export class NodeServer {
   readonly #host: ConnectionHost;
   /** Maps each open connection to the address whose limit it counts against. */
   readonly #connections: Map<AnyConnection, string> = new Map();
-  readonly #perAddress: AddressCounts;
-  readonly #rejected: Set<Connection> = new Set();
+  readonly #addressCounts: AddressCounts;
+  readonly #rejectedConnections: Set<Connection> = new Set();
   readonly #probes: ProbePort[] = [];
   readonly #sweepMs: number;
-  readonly #sweep: NodeJS.Timeout;
+  readonly #sweepTimer: NodeJS.Timeout;
   #nowMs = 0;
   #sweptAtMs: number = performance.now();
   #closing: Promise<void> | undefined;
@@ -93,7 +93,7 @@ export class NodeServer {
     const limits = { ...SERVER_LIMITS, connectionsPerAddressMax: connectionsPerAddress, ...options.limits };
     this.port = port;
     this.#server = server;
-    this.#perAddress = new AddressCounts(limits.connectionsPerAddressMax);
+    this.#addressCounts = new AddressCounts(limits.connectionsPerAddressMax);
     const metrics = new ServerMetrics();
     this.#host = {
       service: metrics.instrument(options.service, () => this.#findOverload()),
@@ -108,8 +108,8 @@ export class NodeServer {
     server.on('connection', (socket) => this.#accept(socket));
     const shortestMs = Math.min(limits.idleMs, limits.lineMs, limits.writeStallMs, limits.lingerMs);
     this.#sweepMs = Math.max(5, Math.min(SWEEP_MS_MAX, shortestMs / 4));
-    this.#sweep = setInterval(() => this.#check(), this.#sweepMs);
-    this.#sweep.unref();
+    this.#sweepTimer = setInterval(() => this.#check(), this.#sweepMs);
+    this.#sweepTimer.unref();
   }
 
   /** The first probe port, or undefined if there is none. */
@@ -129,15 +129,16 @@ export class NodeServer {
 
   async #close(lingerMs: number): Promise<void> {
     const portClosed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
-    const emptied = new Promise<void>((resolve) => (this.#onEmpty = resolve));
+    const connectionsClosed = new Promise<void>((resolve) => (this.#onEmpty = resolve));
     this.#resolveIfEmpty();
     for (const connection of this.#connections.keys()) connection.finish();
     const lingerTimer = setTimeout(() => {
-      for (const connection of [...this.#connections.keys(), ...this.#rejected]) connection.destroy();
+      for (const connection of [...this.#connections.keys(), ...this.#rejectedConnections])
+        connection.destroy();
     }, lingerMs);
-    await Promise.all([portClosed, emptied, ...this.#probes.map((probes) => probes.close())]);
+    await Promise.all([portClosed, connectionsClosed, ...this.#probes.map((probes) => probes.close())]);
     clearTimeout(lingerTimer);
-    clearInterval(this.#sweep);
+    clearInterval(this.#sweepTimer);
   }
 
   /** Returns why the server rejects all new clients, and so is not ready; undefined if it accepts them. */
@@ -150,7 +151,7 @@ export class NodeServer {
   }
 
   #resolveIfEmpty(): void {
-    if (this.#connections.size === 0 && this.#rejected.size === 0) this.#onEmpty?.();
+    if (this.#connections.size === 0 && this.#rejectedConnections.size === 0) this.#onEmpty?.();
   }
 
   #accept(socket: Socket): void {
@@ -158,14 +159,14 @@ export class NodeServer {
     const { connectionsMax, connectionsPerAddressMax } = this.#host.limits;
     if (this.#connections.size >= connectionsMax)
       return this.#reject(socket, `connectionsMax is ${connectionsMax}`);
-    const address = this.#perAddress.enter(socket);
+    const address = this.#addressCounts.enter(socket);
     if (address === undefined)
       return this.#reject(socket, `connectionsPerAddressMax is ${connectionsPerAddressMax}`);
     this.#host.metrics.traffic.add(socket);
     const connection = new AnyConnection(socket, this.#host);
     this.#connections.set(connection, address);
     socket.once('close', () => {
-      this.#perAddress.leave(address);
+      this.#addressCounts.leave(address);
       this.#connections.delete(connection);
       this.#resolveIfEmpty();
     });
@@ -174,11 +175,11 @@ export class NodeServer {
   /** Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything yet. */
   #reject(socket: Socket, why: string): void {
     this.#host.metrics.traffic.rejectedCount += 1;
-    if (this.#rejected.size >= this.#host.limits.refusedMax) return void socket.destroy();
+    if (this.#rejectedConnections.size >= this.#host.limits.refusedMax) return void socket.destroy();
     const connection = new JsonConnection(socket, this.#host);
-    this.#rejected.add(connection);
+    this.#rejectedConnections.add(connection);
     socket.once('close', () => {
-      this.#rejected.delete(connection);
+      this.#rejectedConnections.delete(connection);
       this.#resolveIfEmpty();
     });
     connection.reject({ kind: 'error', code: 'overloaded', message: `Cannot accept connection: ${why}` });
@@ -193,7 +194,7 @@ export class NodeServer {
     this.#nowMs += Math.min(nowMs - this.#sweptAtMs, 2 * this.#sweepMs);
     this.#sweptAtMs = nowMs;
     for (const connection of this.#connections.keys()) connection.check();
-    for (const connection of this.#rejected) connection.check();
+    for (const connection of this.#rejectedConnections) connection.check();
     for (const probes of this.#probes) probes.check();
     this.#host.budget.check(this.#nowMs);
   }

@@ -57,8 +57,8 @@ function measureResult(result: OperationResult | QueryResult): number {
   return 0;
 }
 
-function measureKeyValue(row: KeyValue | undefined): number {
-  return row === undefined ? 0 : KEY_VALUE_OVERHEAD_BYTES + row.key.length + row.value.length;
+function measureKeyValue(keyValue: KeyValue | undefined): number {
+  return keyValue === undefined ? 0 : KEY_VALUE_OVERHEAD_BYTES + keyValue.key.length + keyValue.value.length;
 }
 
 /** Returns an upper bound for the bytes of the key-values that a write returns. The bound is 0 for most writes. */
@@ -70,13 +70,13 @@ export function estimateMaxResultBytes(operation: Operation | TxnStep): number {
     );
     return Math.min(bytes, RANGE_BYTES_MAX);
   }
-  const rowBytesMax = KEY_VALUE_OVERHEAD_BYTES + LIMITS.requestBytesMax;
-  if (operation.kind === 'put') return operation.prevKv ? rowBytesMax : 0;
+  const keyValueBytesMax = KEY_VALUE_OVERHEAD_BYTES + LIMITS.requestBytesMax;
+  if (operation.kind === 'put') return operation.prevKv ? keyValueBytesMax : 0;
   if (operation.kind !== 'range' && operation.kind !== 'deleteRange') return 0;
   if (operation.kind === 'range' ? operation.countOnly : !operation.prevKv) return 0;
   const limit = operation.kind === 'range' && operation.limit > 0 ? operation.limit : Infinity;
-  const rowsMax = getSingleKey(operation.range) === undefined ? limit : 1;
-  return Math.min(rowsMax * rowBytesMax, RANGE_BYTES_MAX);
+  const keysMax = getSingleKey(operation.range) === undefined ? limit : 1;
+  return Math.min(keysMax * keyValueBytesMax, RANGE_BYTES_MAX);
 }
 
 function sum<T>(items: readonly T[], measure: (item: T) => number): number {

@@ -14,14 +14,14 @@ export class SecureConnection implements Connection {
    * @param socket a socket that has not been read yet
    * @param createConnection serves the client after the handshake
    */
-  constructor(socket: Socket, host: ConnectionHost, createConnection: (inside: Socket) => Connection) {
+  constructor(socket: Socket, host: ConnectionHost, createConnection: (tlsSocket: Socket) => Connection) {
     this.#socket = socket;
     this.#host = host;
     this.#begunAtMs = host.nowMs();
     // A handshake costs a signature, and many clients may begin theirs at once.
     host.scheduler.run(() => {
       if (!socket.destroyed)
-        host.handshaker?.begin(socket, (inside) => (this.#inner = createConnection(inside)));
+        host.handshaker?.begin(socket, (tlsSocket) => (this.#inner = createConnection(tlsSocket)));
     });
   }
 

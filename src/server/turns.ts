@@ -11,16 +11,16 @@ import { Deque } from '../lib/deque.ts';
 const TURN_MS = 10;
 /** The input that a connection may process before the next connection is served. */
 const SLICE_BYTES = 4096;
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 
 type Task = () => void;
-type Written = (error?: Error | null) => void;
+type WriteCallback = (error?: Error | null) => void;
 
 /** Runs the tasks of all connections of a server in the order of their arrival, for a limited time in each turn. */
 export class TurnScheduler {
   readonly #nowMs: () => number;
   /** Holds at most one task for each connection. */
-  readonly #waiting: Deque<Task> = new Deque(Infinity);
+  readonly #waitingTasks: Deque<Task> = new Deque(Infinity);
   /** The end of the current turn, or undefined until its first task runs. */
   #turnEndsAtMs: number | undefined;
 
@@ -30,8 +30,8 @@ export class TurnScheduler {
 
   /** Runs a task at once if the turn has time left and no other task waits, and otherwise after those that wait. */
   run(task: Task): void {
-    if (this.#waiting.length === 0 && this.#hasTime()) task();
-    else this.#waiting.push(task);
+    if (this.#waitingTasks.length === 0 && this.#hasTime()) task();
+    else this.#waitingTasks.push(task);
   }
 
   #hasTime(): boolean {
@@ -48,8 +48,8 @@ export class TurnScheduler {
   };
 
   readonly #runNext = (): void => {
-    if (this.#waiting.length === 0 || !this.#hasTime()) return;
-    this.#waiting.shift()?.();
+    if (this.#waitingTasks.length === 0 || !this.#hasTime()) return;
+    this.#waitingTasks.shift()?.();
     // The clock is read again only after the microtasks and ticks of this task, which may do most of its work.
     queueMicrotask(() => process.nextTick(this.#runNext));
   };
@@ -64,7 +64,7 @@ export class FairSocket extends Duplex {
   /** Work for input that was already handed over. No further input is handed over until this work is done. */
   readonly #tasks: Deque<Task> = new Deque(Infinity);
   /** The unprocessed rest of the last read. The socket is paused until it is empty. */
-  #input: Buffer = NOTHING;
+  #input: Buffer = EMPTY_BUFFER;
   #hasInputEnded = false;
   #wantsInput = false;
   #isHeld = false;
@@ -129,22 +129,25 @@ export class FairSocket extends Duplex {
     this.#schedule();
   }
 
-  override _write(chunk: Uint8Array | string, encoding: BufferEncoding, done: Written): void {
+  override _write(chunk: Uint8Array | string, encoding: BufferEncoding, done: WriteCallback): void {
     this.#socket.write(chunk, encoding, done);
   }
 
-  override _writev(parts: { chunk: Uint8Array | string; encoding: BufferEncoding }[], done: Written): void {
+  override _writev(
+    parts: { chunk: Uint8Array | string; encoding: BufferEncoding }[],
+    done: WriteCallback,
+  ): void {
     this.#socket.cork();
     for (const [i, { chunk, encoding }] of parts.entries())
       this.#socket.write(chunk, encoding, i === parts.length - 1 ? done : undefined);
     this.#socket.uncork();
   }
 
-  override _final(done: Written): void {
+  override _final(done: WriteCallback): void {
     this.#socket.end(done);
   }
 
-  override _destroy(error: Error | null, done: Written): void {
+  override _destroy(error: Error | null, done: WriteCallback): void {
     this.#socket.destroy();
     done(error);
   }
@@ -176,7 +179,7 @@ export class FairSocket extends Duplex {
     if (input.length === 0) return void this.push(null);
     const isLast = input.length <= SLICE_BYTES;
     const slice = isLast ? input : input.subarray(0, SLICE_BYTES);
-    this.#input = isLast ? NOTHING : input.subarray(SLICE_BYTES);
+    this.#input = isLast ? EMPTY_BUFFER : input.subarray(SLICE_BYTES);
     this.bytesRead += slice.length;
     this.push(slice);
     if (isLast) this.#socket.resume();

@@ -6,7 +6,7 @@ import { connect } from '../../src/client/connect.ts';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
-import { at, closeAll, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
+import { getServerEndpoint, closeAll, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
 
 afterEach(closeAll);
 
@@ -18,7 +18,7 @@ test('close() stops refreshing the members, even while a status request is in fl
     const node = new FakeService();
     // The node does not respond to the second request.
     node.deliver = (send) => (node.requests.length > 1 ? undefined : send());
-    const kv = await connect([at(await openServer(node))]);
+    const kv = await connect([getServerEndpoint(await openServer(node))]);
     while (node.requests.length < 2) await new Promise(setImmediate);
     await kv.close();
     expect(clear.mock.lastCall?.[0]).toBe(set.mock.results.at(-1)?.value);
@@ -47,7 +47,7 @@ async function openAt(endpoint: string, service: FakeService): Promise<NodeServe
 describe('a client of one cluster', () => {
   test('rejects the endpoints of two clusters, whichever node is a leader', async () => {
     const [blue, green] = [createFakeNode('blue', { leader: undefined }), createFakeNode('green')];
-    const endpoints = [at(await openServer(blue)), at(await openServer(green))];
+    const endpoints = [getServerEndpoint(await openServer(blue)), getServerEndpoint(await openServer(green))];
     // The second node responds last.
     let release: (() => void) | undefined;
     green.deliver = (send) => (release = send);
@@ -64,15 +64,15 @@ describe('a client of one cluster', () => {
   test('writes nothing to another cluster while its own is down, and continues when it is back', async () => {
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const [server, later] = [await openServer(blue), await findUnusedEndpoint()];
-    const kv = await connect([at(server), later], { timeoutMs: 1_000 });
+    const kv = await connect([getServerEndpoint(server), later], { timeoutMs: 1_000 });
     closeLater(kv);
     await kv.set('a', '1');
     await openAt(later, green);
     await server.close();
-    const message = `No answer in time: ${at(server)} and ${later} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
+    const message = `No answer in time: ${getServerEndpoint(server)} and ${later} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
     await expect(kv.set('a', '2')).rejects.toMatchObject({ code: 'unavailable', message });
     await expect(kv.get('a')).rejects.toMatchObject({ code: 'unavailable', message });
-    await openAt(at(server), blue);
+    await openAt(getServerEndpoint(server), blue);
     await kv.set('a', '3');
     expect([blue.writes, green.requests]).toEqual([2, []]);
   });
@@ -80,14 +80,16 @@ describe('a client of one cluster', () => {
   test('notices that another cluster has taken over its address, and opens no watch there', async () => {
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const server = await openServer(blue);
-    const kv = await connect(at(server), { timeoutMs: 1_000 });
+    const kv = await connect(getServerEndpoint(server), { timeoutMs: 1_000 });
     closeLater(kv);
     const changes = kv.watch('', { after: 1 })[Symbol.asyncIterator]();
     const next = changes.next();
     await expect.poll(() => blue.watches).toBe(1);
     await server.close();
-    await openAt(at(server), green);
-    await expect(kv.set('a', '2')).rejects.toThrow(`${at(server)} belongs to another cluster now`);
+    await openAt(getServerEndpoint(server), green);
+    await expect(kv.set('a', '2')).rejects.toThrow(
+      `${getServerEndpoint(server)} belongs to another cluster now`,
+    );
     expect([green.requests, green.watches, green.wanted]).toEqual([[], 0, 0]);
     await changes.return?.();
     await next;

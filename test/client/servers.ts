@@ -41,7 +41,7 @@ export async function openServer(
 }
 
 /** Returns the endpoint of a server. */
-export const at = (target: { readonly port: number }): string => `127.0.0.1:${target.port}`;
+export const getServerEndpoint = (target: { readonly port: number }): string => `127.0.0.1:${target.port}`;
 
 /** Starts a TCP server that hands every connection to `serve`. */
 export async function openRaw(
@@ -72,5 +72,5 @@ export async function findUnusedEndpoint(): Promise<string> {
   const service = new FakeService();
   const gone = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: false });
   await gone.close();
-  return at(gone);
+  return getServerEndpoint(gone);
 }

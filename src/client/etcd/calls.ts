@@ -50,11 +50,11 @@ export class EtcdCalls {
   #token = '';
   #renewal: Promise<CallResult<string>> | undefined;
   /** The number of calls in flight. */
-  #count = 0;
+  #inFlightCount = 0;
   /** The calls that are waiting because `CALLS_MAX` is reached. */
   readonly #queue: (() => void)[] = [];
   #isClosed = false;
-  #probe: NodeJS.Timeout | undefined;
+  #probeTimer: NodeJS.Timeout | undefined;
 
   constructor(http2: Http2Connection, login: Login | undefined, watchdog: Watchdog) {
     this.#http2 = http2;
@@ -73,18 +73,18 @@ export class EtcdCalls {
   }
 
   #getHeaders(path: string): Uint8Array {
-    let head = this.#headersByPath.get(path);
-    if (head === undefined) {
+    let headers = this.#headersByPath.get(path);
+    if (headers === undefined) {
       // etcd rejects an expired token even on the call that requests a new one.
       const hasToken = this.#token !== '' && path !== TOKEN_PATH;
       const token = hasToken ? [{ name: 'token', value: this.#token }] : [];
-      head = encodeRequestHeaders(
+      headers = encodeRequestHeaders(
         path,
         LEADERLESS_PATHS.has(path) ? token : [REQUIRE_LEADER_HEADER, ...token],
       );
-      this.#headersByPath.set(path, head);
+      this.#headersByPath.set(path, headers);
     }
-    return head;
+    return headers;
   }
 
   /** Makes a unary call, and retries it once if it was rejected because the token has expired. */
@@ -108,7 +108,7 @@ export class EtcdCalls {
   /** Must be called when the connection has closed. */
   close(): void {
     this.#isClosed = true;
-    clearTimeout(this.#probe);
+    clearTimeout(this.#probeTimer);
   }
 
   async #authenticate(): Promise<CallResult<string>> {
@@ -122,15 +122,15 @@ export class EtcdCalls {
   }
 
   async #callOnce<T>(request: Call<T>): Promise<CallResult<T>> {
-    while (this.#count >= CALLS_MAX) await new Promise<void>((go) => this.#queue.push(go));
+    while (this.#inFlightCount >= CALLS_MAX) await new Promise<void>((go) => this.#queue.push(go));
     if (this.#isClosed) return { kind: 'unsent' };
-    if (this.#count === 0) this.#watchdog.startTimeout();
-    this.#count += 1;
-    this.#probe ??= this.#probeLater();
+    if (this.#inFlightCount === 0) this.#watchdog.startTimeout();
+    this.#inFlightCount += 1;
+    this.#probeTimer ??= this.#scheduleProbe();
     const end = await this.#send(request);
-    this.#count -= 1;
+    this.#inFlightCount -= 1;
     this.#queue.shift()?.();
-    if (this.#count === 0) this.#watchdog.stopTimeout();
+    if (this.#inFlightCount === 0) this.#watchdog.stopTimeout();
     if (end.kind !== 'answered') return end;
     try {
       return { kind: 'answered', answer: request.read(end.message) };
@@ -142,10 +142,10 @@ export class EtcdCalls {
   }
 
   /** Schedules a status call. A live member responds to it at once, whereas other calls may take seconds during an election. */
-  #probeLater(): NodeJS.Timeout {
+  #scheduleProbe(): NodeJS.Timeout {
     return setTimeout(() => {
-      this.#probe = this.#count === 0 ? undefined : this.#probeLater();
-      if (this.#count > 0) void this.#send(STATUS);
+      this.#probeTimer = this.#inFlightCount === 0 ? undefined : this.#scheduleProbe();
+      if (this.#inFlightCount > 0) void this.#send(STATUS);
     }, PROBE_MS).unref();
   }
 

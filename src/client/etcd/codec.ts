@@ -115,21 +115,22 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
  * Builds the call for a query. A query for the current revision reads no key, since the user may lack permission for it. The
  * response may then come from a member that lags a little, so that a watch reports some changes from just before it began.
  *
- * @param rowsMax limits the keys in a page, since etcd cannot limit a page by bytes
+ * @param keysMax limits the keys in a page, since etcd cannot limit a page by bytes
  * @throws OxideError `bad_request` if the query cannot be sent to etcd
  */
-export function buildReadCall({ query }: ReadRequest, rowsMax = Infinity): Call<NodeResponse> {
+export function buildReadCall({ query }: ReadRequest, keysMax = Infinity): Call<NodeResponse> {
   switch (query.kind) {
     case 'row':
-      return buildRangeCall(createRangeQuery(createSingleKeyRange(query.key)), ({ revision, rows: [row] }) =>
-        createReadResponse({ kind: 'row', revision, row }),
+      return buildRangeCall(
+        createRangeQuery(createSingleKeyRange(query.key)),
+        ({ revision, rows: [keyValue] }) => createReadResponse({ kind: 'row', revision, row: keyValue }),
       );
     case 'range':
       return query === NEWEST_REVISION
         ? buildTxnCall(createTxn([], []), createReadResponse)
         : buildRangeCall(query, createReadResponse);
     case 'page':
-      return buildRangeCall(buildPageQuery(query, rowsMax), ({ revision, rows, more }) =>
+      return buildRangeCall(buildPageQuery(query, keysMax), ({ revision, rows, more }) =>
         createReadResponse({
           kind: 'page',
           revision: query.revision > 0 ? query.revision : revision,
@@ -165,16 +166,16 @@ function rejectUnsupported(what: Operation['kind'] | Query['kind']): never {
   throw new OxideError('bad_request', `This client cannot send "${what}" to an etcd: use etcdctl`);
 }
 
-function buildPageQuery({ range, revision, limit }: PageQuery, rowsMax: number): RangeQuery {
-  return { ...createRangeQuery(range), revision, limit: Math.min(limit, rowsMax) };
+function buildPageQuery({ range, revision, limit }: PageQuery, keysMax: number): RangeQuery {
+  return { ...createRangeQuery(range), revision, limit: Math.min(limit, keysMax) };
 }
 
 function buildRangeCall(
   query: RangeQuery,
   read: (result: Extract<TxnStepResult, { kind: 'range' }>) => NodeResponse,
 ): Call<NodeResponse> {
-  return buildTxnCall(createTxn([], [query]), ({ responses: [only] }) =>
-    only?.kind === 'range' ? read(only) : throwMalformed(),
+  return buildTxnCall(createTxn([], [query]), ({ responses: [stepResult] }) =>
+    stepResult?.kind === 'range' ? read(stepResult) : throwMalformed(),
   );
 }
 
@@ -185,8 +186,8 @@ function buildTxnCall(request: Txn, read: (result: TxnResult) => NodeResponse): 
 }
 
 /** Returns the result of a transaction's only write. */
-function getWriteResult({ responses: [only] }: TxnResult): OperationResult {
-  return only === undefined || only.kind === 'range' ? throwMalformed() : only;
+function getWriteResult({ responses: [stepResult] }: TxnResult): OperationResult {
+  return stepResult === undefined || stepResult.kind === 'range' ? throwMalformed() : stepResult;
 }
 
 function throwMalformed(): never {
@@ -258,41 +259,41 @@ function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
 }
 
 function encodeCompare(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
-  const of = { ...encodeKeyRange(compare.range), result: RESULTS[compare.result] };
+  const commonFields = { ...encodeKeyRange(compare.range), result: RESULTS[compare.result] };
   switch (compare.kind) {
     case 'version':
-      return { ...of, target: 'VERSION', version: compare.operand };
+      return { ...commonFields, target: 'VERSION', version: compare.operand };
     case 'createRevision':
-      return { ...of, target: 'CREATE', create_revision: compare.operand };
+      return { ...commonFields, target: 'CREATE', create_revision: compare.operand };
     case 'modRevision':
-      return { ...of, target: 'MOD', mod_revision: compare.operand };
+      return { ...commonFields, target: 'MOD', mod_revision: compare.operand };
     case 'value':
-      return { ...of, target: 'VALUE', value: compare.operand };
+      return { ...commonFields, target: 'VALUE', value: compare.operand };
     case 'lease':
-      return { ...of, target: 'LEASE', lease: compare.operand };
+      return { ...commonFields, target: 'LEASE', lease: compare.operand };
     default:
       return unreachable(compare);
   }
 }
 
-export function decodeKeyValue(row: TypeOf<typeof m.KeyValue>): KeyValue {
+export function decodeKeyValue(keyValue: TypeOf<typeof m.KeyValue>): KeyValue {
   return {
-    key: row.key,
-    createRevision: row.create_revision,
-    modRevision: row.mod_revision,
-    version: row.version,
-    lease: row.lease,
-    value: row.value,
+    key: keyValue.key,
+    createRevision: keyValue.create_revision,
+    modRevision: keyValue.mod_revision,
+    version: keyValue.version,
+    lease: keyValue.lease,
+    value: keyValue.value,
   };
 }
 
 /** @param revision the revision of the whole transaction, because nested responses do not always carry one */
 function decodeTxnResult(
-  of: Txn,
+  txnRequest: Txn,
   { succeeded, responses }: m.TxnResponseMessage,
   revision: number,
 ): TxnResult {
-  const steps = succeeded ? of.success : of.failure;
+  const steps = succeeded ? txnRequest.success : txnRequest.failure;
   if (responses.length !== steps.length) throwMalformed();
   const results = steps.map((step, i) => decodeStepResult(step, at(responses, i), revision));
   return { kind: 'txn', revision, succeeded, responses: results };
@@ -325,7 +326,7 @@ function decodeStepResult(step: TxnStep, answer: m.ResponseOpMessage, revision: 
   if (inner === undefined) return throwMalformed();
   if (step.kind === 'txn') return decodeTxnResult(step, inner, revision);
   // A conditional put was sent as a nested transaction.
-  const [only] = inner.responses;
-  if (inner.succeeded && only !== undefined) return decodeStepResult(step, only, revision);
+  const [stepResult] = inner.responses;
+  if (inner.succeeded && stepResult !== undefined) return decodeStepResult(step, stepResult, revision);
   return { kind: 'put', revision, previous: undefined, isUnmet: true };
 }

@@ -18,7 +18,7 @@ import {
 } from '../node-connection.ts';
 import { getClusterName } from '../status-document.ts';
 
-const GONE = createErrorReply('unavailable', 'The node does not answer');
+const NODE_UNREACHABLE = createErrorReply('unavailable', 'The node does not answer');
 
 export class EtcdConnection implements NodeConnection {
   readonly #options: ConnectionOptions;
@@ -28,11 +28,11 @@ export class EtcdConnection implements NodeConnection {
   /** Undefined until the member has identified itself. */
   #requests: EtcdRequests | undefined;
   /** The attempts that were made before the member identified itself. */
-  #waiting: Attempt[] = [];
+  #queuedAttempts: Attempt[] = [];
   /** The requests that were sent and have no response yet. */
-  readonly #sent: InFlight<true> = new InFlight();
+  readonly #sentRequests: InFlight<true> = new InFlight();
   #failure: Error | undefined;
-  #watchError: ErrorReply = GONE;
+  #watchError: ErrorReply = NODE_UNREACHABLE;
 
   /** @param login undefined if etcd has authentication disabled, or if a client certificate names the user */
   constructor(options: ConnectionOptions, login?: Login) {
@@ -57,17 +57,17 @@ export class EtcdConnection implements NodeConnection {
       if (this.#failure !== undefined)
         this.#options.ended(attempt.id, { kind: 'unsent', cause: this.#failure });
       else if (this.#requests !== undefined) void this.#serve(this.#requests, attempt);
-      else this.#waiting.push(attempt);
+      else this.#queuedAttempts.push(attempt);
     }
   }
 
   has(id: number): boolean {
-    return this.#sent.has(id) || this.#waiting.some((attempt) => attempt.id === id);
+    return this.#sentRequests.has(id) || this.#queuedAttempts.some((attempt) => attempt.id === id);
   }
 
   forget(id: number): boolean {
-    if (this.#sent.delete(id)) return true;
-    this.#waiting = this.#waiting.filter((attempt) => attempt.id !== id);
+    if (this.#sentRequests.delete(id)) return true;
+    this.#queuedAttempts = this.#queuedAttempts.filter((attempt) => attempt.id !== id);
     return false;
   }
 
@@ -90,9 +90,9 @@ export class EtcdConnection implements NodeConnection {
     this.#failure = reason;
     this.#calls?.close();
     this.#options.closed(reason);
-    const [sent, waiting] = [[...this.#sent], this.#waiting];
-    this.#waiting = [];
-    for (const [id] of sent) this.#end(id, { kind: 'lost', cause: reason });
+    const [sent, waiting] = [[...this.#sentRequests], this.#queuedAttempts];
+    this.#queuedAttempts = [];
+    for (const [id] of sent) this.#reportOutcome(id, { kind: 'lost', cause: reason });
     for (const { id } of waiting) this.#options.ended(id, { kind: 'unsent', cause: reason });
     this.#watches.end(this.#watchError);
   }
@@ -110,25 +110,25 @@ export class EtcdConnection implements NodeConnection {
     if (expected !== undefined && getClusterName(status.answer) !== expected.cluster)
       return this.close(new OxideError('other_cluster', expected.mismatch));
     this.#requests = new EtcdRequests(calls);
-    const waiting = this.#waiting;
-    this.#waiting = [];
+    const waiting = this.#queuedAttempts;
+    this.#queuedAttempts = [];
     this.send(waiting);
     this.#watches.begin();
   }
 
   async #serve(requests: EtcdRequests, { id, request }: Attempt): Promise<void> {
-    this.#sent.set(id, true);
+    this.#sentRequests.set(id, true);
     try {
-      this.#end(id, await requests.execute(request));
+      this.#reportOutcome(id, await requests.execute(request));
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      this.#end(id, { kind: 'answered', answer: createErrorReply(error.code, error.message) });
+      this.#reportOutcome(id, { kind: 'answered', answer: createErrorReply(error.code, error.message) });
     }
   }
 
   /** Reports the outcome of a request, unless the request was abandoned. */
-  #end(id: number, ending: AttemptOutcome): void {
-    if (this.#sent.delete(id)) this.#options.ended(id, ending);
+  #reportOutcome(id: number, outcome: AttemptOutcome): void {
+    if (this.#sentRequests.delete(id)) this.#options.ended(id, outcome);
   }
 }
 

@@ -69,8 +69,8 @@ export function translateFailure({ code, text }: Failure, isRead: boolean): Reje
   const reason = REASONS.get(text);
   if (reason !== undefined) return reason;
   if (text.startsWith('grpc: received message larger')) return 'rangeTooLarge';
-  const { code: known, remedy = text } = KNOWN_ERRORS.get(text.replace(/^etcdserver: /, '')) ?? {};
-  if (known !== undefined) return createErrorReply(known, remedy);
+  const { code: knownCode, remedy = text } = KNOWN_ERRORS.get(text.replace(/^etcdserver: /, '')) ?? {};
+  if (knownCode !== undefined) return createErrorReply(knownCode, remedy);
   return createErrorReply(
     PERMANENT_CODES.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown',
     text,

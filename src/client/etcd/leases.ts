@@ -23,13 +23,13 @@ function generateLeaseId(): bigint {
 }
 
 /** A write, together with the leases that must be granted before it is sent. */
-export interface Leased<O> {
+export interface LeasedWrite<O> {
   readonly grants: readonly LeaseGrant[];
   readonly operation: O;
 }
 
 /** Assigns a new lease to each key that has a time to live. The time is rounded up, because etcd's TTLs are whole seconds. */
-export function assignLeases<O extends Operation | TxnStep>(operation: O): Leased<O> {
+export function assignLeases<O extends Operation | TxnStep>(operation: O): LeasedWrite<O> {
   if (operation.kind === 'txn') {
     const [success, failure] = [operation.success.map(assignLeases), operation.failure.map(assignLeases)];
     return {
@@ -51,28 +51,28 @@ export function assignLeases<O extends Operation | TxnStep>(operation: O): Lease
 
 /** Lists the leases that a write leaves unused: those granted for branches that did not run, and the keys' previous leases. */
 export function findUnusedLeases(
-  { grants, operation }: Leased<Operation>,
+  { grants, operation }: LeasedWrite<Operation>,
   result: OperationResult,
 ): readonly bigint[] {
   if (grants.length === 0) return [];
-  const left = new Set(grants.map(({ id }) => id));
-  trackLeaseUse(operation, result, left);
-  return [...left];
+  const unusedLeases = new Set(grants.map(({ id }) => id));
+  trackLeaseUse(operation, result, unusedLeases);
+  return [...unusedLeases];
 }
 
 function trackLeaseUse(
   step: Operation | TxnStep,
   result: OperationResult | TxnStepResult,
-  left: Set<bigint>,
+  unusedLeases: Set<bigint>,
 ): void {
   if (step.kind === 'txn' && result.kind === 'txn') {
     for (const [i, each] of (result.succeeded ? step.success : step.failure).entries()) {
       const response = result.responses[i];
-      if (response !== undefined) trackLeaseUse(each, response, left);
+      if (response !== undefined) trackLeaseUse(each, response, unusedLeases);
     }
   } else if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
-    left.delete(step.lease);
+    unusedLeases.delete(step.lease);
     const { lease = 0n } = result.previous ?? {};
-    if (lease >> 32n === OWN_LEASE_PREFIX && !step.ignoreLease) left.add(lease);
+    if (lease >> 32n === OWN_LEASE_PREFIX && !step.ignoreLease) unusedLeases.add(lease);
   }
 }

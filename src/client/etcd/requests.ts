@@ -14,7 +14,7 @@ import type { StatusDocument } from '../status-document.ts';
 /**
  * The largest page, in keys. etcd does not limit the bytes of a page, so the client asks for fewer keys when values are large.
  */
-const PAGE_ROWS_MAX = 1024;
+const PAGE_KEYS_LIMIT = 1024;
 
 export async function fetchEtcdStatus(calls: EtcdCalls): Promise<CallResult<StatusDocument>> {
   const [members, status] = await Promise.all([calls.invoke(MEMBERS), calls.invoke(STATUS)]);
@@ -25,7 +25,7 @@ export async function fetchEtcdStatus(calls: EtcdCalls): Promise<CallResult<Stat
 
 export class EtcdRequests {
   readonly #calls: EtcdCalls;
-  #pageRows = PAGE_ROWS_MAX;
+  #keysPerPage = PAGE_KEYS_LIMIT;
 
   constructor(calls: EtcdCalls) {
     this.#calls = calls;
@@ -69,34 +69,37 @@ export class EtcdRequests {
 
   async #readPage(request: ReadRequest): Promise<AttemptOutcome> {
     for (;;) {
-      const rowsMax = this.#pageRows;
-      const ending = toAttemptOutcome(await this.#calls.invoke(buildReadCall(request, rowsMax)), 'read');
+      const keysMax = this.#keysPerPage;
+      const outcome = toAttemptOutcome(await this.#calls.invoke(buildReadCall(request, keysMax)), 'read');
       const result =
-        ending.kind === 'answered' && 'result' in ending.answer ? ending.answer.result : undefined;
-      if (result?.kind === 'refused' && result.reason === 'rangeTooLarge' && rowsMax > 1) {
-        this.#pageRows = Math.ceil(rowsMax / 8);
+        outcome.kind === 'answered' && 'result' in outcome.answer ? outcome.answer.result : undefined;
+      if (result?.kind === 'refused' && result.reason === 'rangeTooLarge' && keysMax > 1) {
+        this.#keysPerPage = Math.ceil(keysMax / 8);
         continue;
       }
       if (result?.kind === 'page') {
         const bytes = result.rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
-        if (bytes < PAGE_BYTES_MAX) this.#pageRows = Math.min(PAGE_ROWS_MAX, 2 * rowsMax);
+        if (bytes < PAGE_BYTES_MAX) this.#keysPerPage = Math.min(PAGE_KEYS_LIMIT, 2 * keysMax);
       }
-      return ending;
+      return outcome;
     }
   }
 
   async #write(request: WriteRequest): Promise<AttemptOutcome> {
-    const leased = assignLeases(decodeWriteOperation(request));
-    const grants = await Promise.all(leased.grants.map((grant) => this.#calls.invoke(buildWriteCall(grant))));
-    const missing = grants.find(({ kind }) => kind !== 'answered');
+    const leasedWrite = assignLeases(decodeWriteOperation(request));
+    const grants = await Promise.all(
+      leasedWrite.grants.map((grant) => this.#calls.invoke(buildWriteCall(grant))),
+    );
+    const failedGrant = grants.find(({ kind }) => kind !== 'answered');
     // Nothing has been written yet, so the failure is as harmless as that of a read.
-    if (missing?.kind === 'failed') return toAttemptOutcome(missing, 'read');
-    if (missing !== undefined) return { kind: 'unsent', cause: new Error('the etcd has granted no lease') };
-    const ending = toAttemptOutcome(await this.#calls.invoke(buildWriteCall(leased.operation)), 'done');
-    if (ending.kind === 'answered' && ending.answer.kind === 'done')
-      for (const id of findUnusedLeases(leased, ending.answer.result))
+    if (failedGrant?.kind === 'failed') return toAttemptOutcome(failedGrant, 'read');
+    if (failedGrant !== undefined)
+      return { kind: 'unsent', cause: new Error('the etcd has granted no lease') };
+    const outcome = toAttemptOutcome(await this.#calls.invoke(buildWriteCall(leasedWrite.operation)), 'done');
+    if (outcome.kind === 'answered' && outcome.answer.kind === 'done')
+      for (const id of findUnusedLeases(leasedWrite, outcome.answer.result))
         void this.#calls.invoke(buildWriteCall({ kind: 'leaseRevoke', id }));
-    return ending;
+    return outcome;
   }
 }
 

@@ -10,7 +10,7 @@ export function convertEtcdStatus(
 ): StatusDocument {
   const ids = members.map(({ ID }) => ID).toSorted((a, b) => (a < b ? -1 : 1));
   const toNodeId = (id = 0n): number => ids.indexOf(id) + 1;
-  const all = members.map(({ ID, isLearner, peerURLs, clientURLs }) => ({
+  const memberEntries = members.map(({ ID, isLearner, peerURLs, clientURLs }) => ({
     id: toNodeId(ID),
     role: isLearner ? 'learner' : 'voter',
     address: getFirstHost(peerURLs),
@@ -18,13 +18,13 @@ export function convertEtcdStatus(
   }));
   const { header, leader, raftTerm: term, raftIndex: commit, raftAppliedIndex: applied } = status;
   const [id, leaderId] = [toNodeId(header?.member_id), toNodeId(leader)];
-  const first = all.find((member) => member.id === leaderId);
+  const leaderEntry = memberEntries.find((member) => member.id === leaderId);
   return {
     version: `etcd ${status.version}`,
     cluster: (header?.cluster_id ?? 0n).toString(16),
     raft: { id, role: id === leaderId ? 'leader' : 'follower', term, leader: leaderId, commit, applied },
-    members: all,
-    leader: first === undefined ? null : { id: first.id, client: first.client },
+    members: memberEntries,
+    leader: leaderEntry === undefined ? null : { id: leaderEntry.id, client: leaderEntry.client },
     revision: header?.revision ?? 0,
     problems: status.errors,
   };

@@ -24,7 +24,7 @@ import { translateFailure } from './failures.ts';
 import type { TransportWatch } from '../transport.ts';
 
 const PATH = '/etcdserverpb.Watch/Watch';
-const DENIED = 'permission denied';
+const PERMISSION_DENIED_TEXT = 'permission denied';
 /** The size of the buffer for one listener. */
 const BUFFER_BYTES_MAX = 1_048_576;
 /** A fragment of a long response holds 1.5 MB plus one change, unless etcd's limits were raised. */
@@ -66,8 +66,8 @@ type WatchCalls = Pick<EtcdCalls, 'invoke' | 'open' | 'token'>;
 
 export class EtcdWatches {
   readonly #watches: Set<OpenWatch> = new Set();
-  readonly #byId: Map<number, OpenWatch> = new Map();
-  readonly #calls: () => WatchCalls | undefined;
+  readonly #watchesById: Map<number, OpenWatch> = new Map();
+  readonly #getCalls: () => WatchCalls | undefined;
   #stream: Http2Stream | undefined;
   /** The auth token with which the stream was opened. */
   #token = '';
@@ -75,7 +75,7 @@ export class EtcdWatches {
 
   /** @param calls returns the calls of the connection, or undefined until the connection is established */
   constructor(calls: () => WatchCalls | undefined) {
-    this.#calls = calls;
+    this.#getCalls = calls;
   }
 
   get size(): number {
@@ -108,7 +108,7 @@ export class EtcdWatches {
     const stream = this.#stream;
     this.#stream = undefined;
     stream?.reset(Http2Code.cancelled);
-    this.#byId.clear();
+    this.#watchesById.clear();
     const watches = [...this.#watches];
     this.#watches.clear();
     for (const { onEvent } of watches) onEvent(why);
@@ -117,7 +117,7 @@ export class EtcdWatches {
   /** Returns the stream that all watches share, and opens it on first use. */
   #openStream(): Http2Stream | undefined {
     if (this.#stream !== undefined) return this.#stream;
-    const calls = this.#calls();
+    const calls = this.#getCalls();
     if (calls === undefined) return undefined;
     const responses = new MessageSplitter(RESPONSE_BYTES_MAX, (bytes) =>
       this.#handleResponse(m.WatchResponse.decode(bytes)),
@@ -149,7 +149,7 @@ export class EtcdWatches {
     const stream = watch.id === 0 ? this.#openStream() : undefined;
     if (stream === undefined) return;
     watch.id = this.#nextId++;
-    this.#byId.set(watch.id, watch);
+    this.#watchesById.set(watch.id, watch);
     const { position, request } = watch;
     if (position !== undefined) watch.sent = { after: position.after, skip: 0 };
     const create = {
@@ -167,24 +167,24 @@ export class EtcdWatches {
 
   #close(watch: OpenWatch): void {
     if (watch.id === 0) return;
-    this.#byId.delete(watch.id);
+    this.#watchesById.delete(watch.id);
     const cancel = { cancel_request: { watch_id: watch.id } };
     this.#stream?.write(encodeWithPrefix((reservedBytes) => m.WatchRequest.encode(cancel, reservedBytes)));
     watch.id = 0;
   }
 
   #handleResponse(response: Response): void {
-    const watch = this.#byId.get(response.watch_id);
+    const watch = this.#watchesById.get(response.watch_id);
     if (watch === undefined) return;
     const revision = response.header?.revision ?? 0;
     if (response.canceled) {
-      this.#byId.delete(watch.id);
+      this.#watchesById.delete(watch.id);
       watch.id = 0;
-      const end = toCancelEvent(response, revision);
-      if (this.#token !== '' && response.cancel_reason.includes(DENIED))
-        return void this.#handlePermissionDenied(watch, end);
+      const cancelEvent = toCancelEvent(response, revision);
+      if (this.#token !== '' && response.cancel_reason.includes(PERMISSION_DENIED_TEXT))
+        return void this.#handlePermissionDenied(watch, cancelEvent);
       this.#watches.delete(watch);
-      return watch.onEvent(end);
+      return watch.onEvent(cancelEvent);
     }
     if (!response.created) return this.#bufferChanges(watch, response, revision);
     if (watch.position === undefined) watch.position = watch.sent = { after: revision, skip: 0 };
@@ -197,12 +197,12 @@ export class EtcdWatches {
    * Handles a "permission denied" error. The member checks a new watch against the stream's token, which may merely have expired.
    * Any unary call detects that, and renews the token.
    */
-  async #handlePermissionDenied(watch: OpenWatch, end: WatchEvent): Promise<void> {
-    const calls = this.#calls();
+  async #handlePermissionDenied(watch: OpenWatch, cancelEvent: WatchEvent): Promise<void> {
+    const calls = this.#getCalls();
     await calls?.invoke(buildReadCall({ kind: 'query', query: NEWEST_REVISION }));
     if (calls?.token !== this.#token)
       this.end(createErrorReply('unavailable', 'The token of the user has expired'));
-    else if (this.#watches.delete(watch)) watch.onEvent(end);
+    else if (this.#watches.delete(watch)) watch.onEvent(cancelEvent);
   }
 
   #bufferChanges(watch: OpenWatch, { events, fragment }: Response, revision: number): void {

@@ -32,7 +32,7 @@ import {
   createPut,
   createTxn,
 } from '../../kv/operation.ts';
-import { LOCK, TIME } from './reserved-keys.ts';
+import { LOCK, LEASE_PREFIX } from './reserved-keys.ts';
 import type { ReadWriteSet } from '../transaction.ts';
 
 /** Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators. */
@@ -79,47 +79,60 @@ export function buildUnlockedCompare(range: KeyRange): Compare {
  */
 export function buildLeasePuts(key: string, { writes }: ReadWriteSet): readonly Put[] {
   const lease = writes.get(key)?.lease ?? 0n;
-  return lease === 0n ? [] : [createPut(TIME + key, '', lease)];
+  return lease === 0n ? [] : [createPut(LEASE_PREFIX + key, '', lease)];
 }
 
 /** Builds the put that locks a key for a transaction. */
 export function buildLockPut(id: TransactionId, key: string, { reads, writes }: ReadWriteSet): Put {
   const { coordinator, number, home } = id;
   const put = writes.get(key);
-  const does = !writes.has(key) ? 'read' : put === undefined ? 'delete' : put.ignoreLease ? 'update' : 'put';
-  const isTimed = put !== undefined && put.lease !== 0n ? true : undefined;
-  const line = JSON.stringify({ coordinator, number, home, does, revision: reads.get(key), isTimed });
+  const action = !writes.has(key)
+    ? 'read'
+    : put === undefined
+      ? 'delete'
+      : put.ignoreLease
+        ? 'update'
+        : 'put';
+  const hasTtl = put !== undefined && put.lease !== 0n ? true : undefined;
+  const line = JSON.stringify({
+    coordinator,
+    number,
+    home,
+    does: action,
+    revision: reads.get(key),
+    isTimed: hasTtl,
+  });
   return createPut(LOCK + key, `${line}\n${put?.value ?? ''}`);
 }
 
-export function parseLock(shard: number, key: string, value: string, lockedAt: number): Lock {
+export function parseLock(shard: number, key: string, value: string, lockRevision: number): Lock {
   const end = value.indexOf('\n');
   const line =
     tryValidate(LOCK_LINE, parseJson(value.slice(0, Math.max(0, end)))) ?? throwUnreadableKey({ key });
-  return { ...line, shard, key: key.slice(LOCK.length), value: value.slice(end + 1), lockedAt };
+  return { ...line, shard, key: key.slice(LOCK.length), value: value.slice(end + 1), lockedAt: lockRevision };
 }
 
 /** Parses the locks among these key-values, and ignores all other keys. */
-export function parseLocks(shard: number, rows: readonly KeyValue[]): readonly Lock[] {
-  const locks = rows.filter(({ key }) => key.startsWith(LOCK));
+export function parseLocks(shard: number, keyValues: readonly KeyValue[]): readonly Lock[] {
+  const locks = keyValues.filter(({ key }) => key.startsWith(LOCK));
   return locks.map(({ key, value, modRevision }) => parseLock(shard, key, toLatin1(value), modRevision));
 }
 
 /**
  * Builds the transaction that releases a lock, unless the lock is already gone.
  *
- * @param times undefined to roll the write back. To apply the write, pass the keys from {@link buildLeasePuts} that have not expired
+ * @param leaseHolders undefined to roll the write back. To apply the write, pass the keys from {@link buildLeasePuts} that have not expired
  */
-export function buildReleaseTxn(lock: Lock, times: readonly KeyValue[] | undefined): Txn {
-  const time = lock.isTimed === true ? [createDelete(TIME + lock.key)] : [];
-  const writes = times === undefined ? [] : buildCommittedWrites(lock, times);
+export function buildReleaseTxn(lock: Lock, leaseHolders: readonly KeyValue[] | undefined): Txn {
+  const leaseHolderDeletes = lock.isTimed === true ? [createDelete(LEASE_PREFIX + lock.key)] : [];
+  const writes = leaseHolders === undefined ? [] : buildCommittedWrites(lock, leaseHolders);
   return createTxn(
     [compareModRevision(LOCK + lock.key, lock.lockedAt)],
-    [createDelete(LOCK + lock.key), ...writes, ...time],
+    [createDelete(LOCK + lock.key), ...writes, ...leaseHolderDeletes],
   );
 }
 
-function buildCommittedWrites(lock: Lock, times: readonly KeyValue[]): readonly TxnStep[] {
+function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): readonly TxnStep[] {
   const { does, key, value, revision = 0, isTimed = false } = lock;
   switch (does) {
     case 'read':
@@ -128,14 +141,14 @@ function buildCommittedWrites(lock: Lock, times: readonly KeyValue[]): readonly 
       return [createDelete(key)];
     case 'put': {
       if (!isTimed) return [createPut(key, value, 0n)];
-      const time = times.find((row) => row.key === TIME + key);
-      if (time === undefined) return [createDelete(key)];
+      const leaseHolder = leaseHolders.find((keyValue) => keyValue.key === LEASE_PREFIX + key);
+      if (leaseHolder === undefined) return [createDelete(key)];
       // The lease may expire before this transaction arrives.
-      const inTime = createTxn(
-        [compareModRevision(time.key, time.modRevision)],
-        [createPut(key, value, time.lease)],
+      const putIfUnexpired = createTxn(
+        [compareModRevision(leaseHolder.key, leaseHolder.modRevision)],
+        [createPut(key, value, leaseHolder.lease)],
       );
-      return [{ ...inTime, failure: [createDelete(key)] }];
+      return [{ ...putIfUnexpired, failure: [createDelete(key)] }];
     }
     case 'update':
       // If the key has expired meanwhile, its new value has expired too.

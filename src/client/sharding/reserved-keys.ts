@@ -6,13 +6,13 @@ import type { KeyRange } from '../../lib/key-range.ts';
 import { LIMITS } from '../../net/protocol.ts';
 
 /** The prefix of the key that holds a cluster's shard number (see shard-ids.ts). */
-export const MARK = '\0shard\0';
+export const MARK_PREFIX = '\0shard\0';
 /** The prefix of a lock (see key-locks.ts). */
 export const LOCK = '\0lock\0';
 /** The prefix of the helper key that holds the lease of a locked key until its write is applied (see key-locks.ts). */
-export const TIME = '\0time\0';
+export const LEASE_PREFIX = '\0time\0';
 /** The prefix of a coordinator's record (see two-phase.ts). */
-export const RECORD = '\0coordinator\0';
+export const RECORD_PREFIX = '\0coordinator\0';
 
 /** A key must leave space for the lock prefix, because its lock is a key too. */
 const KEY_BYTES_MAX = LIMITS.keyBytesMax - LOCK.length;
@@ -25,7 +25,7 @@ export function isValidShardedKey(key: string): boolean {
 }
 
 export function isReservedKey(key: string): boolean {
-  return [MARK, LOCK, TIME, RECORD].some((prefix) => key.startsWith(prefix));
+  return [MARK_PREFIX, LOCK, LEASE_PREFIX, RECORD_PREFIX].some((prefix) => key.startsWith(prefix));
 }
 
 /** Narrows a range so that it excludes the reserved keys. */

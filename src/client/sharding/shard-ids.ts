@@ -21,7 +21,7 @@ import {
 } from '../../kv/operation.ts';
 import { createRejectionError } from '../../net/rejection.ts';
 import type { Clock } from '../clock.ts';
-import { MARK } from './reserved-keys.ts';
+import { MARK_PREFIX } from './reserved-keys.ts';
 import type { Attempt, TransactionHost } from '../transaction.ts';
 import { TwoPhaseCommit, collectKeyValues } from './two-phase.ts';
 
@@ -36,7 +36,7 @@ interface ShardMark {
   readonly all: string;
 }
 
-const READ_MARK = createRangeQuery(createPrefixRange(MARK));
+const READ_MARK = createRangeQuery(createPrefixRange(MARK_PREFIX));
 
 /**
  * Maps shard numbers, in ascending order, to these clusters. An unreachable cluster is represented by its error. New clusters are
@@ -57,11 +57,11 @@ export async function discoverShards<T extends ShardHost>(
     clusters.map(async (cluster, i) => marks[i]?.number ?? (await assignShardNumber(cluster, i))),
   );
   if (new Set(numbers).size < numbers.length) rejectClusters('one of them is given twice');
-  const order = numbers.toSorted((a, b) => a - b);
-  const shards = new Map(order.map((number) => [number, at(clusters, numbers.indexOf(number))]));
+  const sortedNumbers = numbers.toSorted((a, b) => a - b);
+  const shards = new Map(sortedNumbers.map((number) => [number, at(clusters, numbers.indexOf(number))]));
   const protocol = new TwoPhaseCommit(shards, { findShard: parseShardNumber, clock });
   try {
-    await protocol.transact((tx) => agreeOnShards(tx, numbers, order.join(' ')));
+    await protocol.transact((tx) => agreeOnShards(tx, numbers, sortedNumbers.join(' ')));
     return shards;
   } catch (error) {
     // A client that died with the same wrong list may have left locks, which no client with the right list could resolve.
@@ -82,23 +82,26 @@ function inferShardsFromMarks<T>(
   failures: readonly OxideError[],
 ): ReadonlyMap<number, T | OxideError> {
   const failure = at(failures, 0);
-  const all = marks.map((mark) => mark?.all ?? '').find((text) => text !== '') ?? '';
-  const known = marks.map((mark) => (mark?.all === all ? mark.number : undefined));
-  const numbers = all.split(' ').map(Number);
-  const shards = new Map(numbers.map((number) => [number, clusters[known.indexOf(number)] ?? failure]));
-  const missing = numbers.filter((number) => !known.includes(number));
+  const shardList = marks.map((mark) => mark?.all ?? '').find((text) => text !== '') ?? '';
+  const knownNumbers = marks.map((mark) => (mark?.all === shardList ? mark.number : undefined));
+  const numbers = shardList.split(' ').map(Number);
+  const shards = new Map(
+    numbers.map((number) => [number, clusters[knownNumbers.indexOf(number)] ?? failure]),
+  );
+  const missing = numbers.filter((number) => !knownNumbers.includes(number));
   if (numbers.length !== clusters.length || missing.length !== failures.length) throw failure;
   return shards;
 }
 
-async function agreeOnShards(tx: Attempt, numbers: readonly number[], all: string): Promise<void> {
-  const marks = await Promise.all(numbers.map((number) => tx.getText(MARK + number)));
-  const [unmarked, other] = [marks.indexOf(''), marks.findIndex((mark) => mark !== all)];
-  if (marks.every((mark) => mark === '')) for (const number of numbers) tx.set(MARK + number, all);
-  else if (unmarked >= 0) rejectClusters(`cluster ${unmarked + 1} is not a shard, but others are`);
-  else if (other >= 0)
+async function agreeOnShards(tx: Attempt, numbers: readonly number[], shardList: string): Promise<void> {
+  const marks = await Promise.all(numbers.map((number) => tx.getText(MARK_PREFIX + number)));
+  const [unmarkedIndex, mismatchIndex] = [marks.indexOf(''), marks.findIndex((mark) => mark !== shardList)];
+  if (marks.every((mark) => mark === ''))
+    for (const number of numbers) tx.set(MARK_PREFIX + number, shardList);
+  else if (unmarkedIndex >= 0) rejectClusters(`cluster ${unmarkedIndex + 1} is not a shard, but others are`);
+  else if (mismatchIndex >= 0)
     rejectClusters(
-      `cluster ${other + 1} belongs to a different set of shards: list exactly the clusters of that set`,
+      `cluster ${mismatchIndex + 1} belongs to a different set of shards: list exactly the clusters of that set`,
     );
 }
 
@@ -115,7 +118,7 @@ async function readMark(cluster: ShardHost): Promise<ShardMark | OxideError | un
 
 /** Assigns a shard number to an empty cluster. @param i the cluster's index in the user's list, for error messages */
 async function assignShardNumber(cluster: ShardHost, i: number): Promise<number> {
-  const mark = createPut(`${MARK}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
+  const mark = createPut(`${MARK_PREFIX}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
   const txn = {
     ...createTxn([compareEmpty(createPrefixRange(''))], [mark, READ_MARK]),
     failure: [READ_MARK],
@@ -131,12 +134,12 @@ async function assignShardNumber(cluster: ShardHost, i: number): Promise<number>
 
 function parseMark(result: QueryResult | OperationResult): ShardMark | undefined {
   if (result.kind !== 'txn') throw createRejectionError(result);
-  const [row] = collectKeyValues(result);
-  return row && { number: parseShardNumber({ start: row.key }), all: toLatin1(row.value) };
+  const [keyValue] = collectKeyValues(result);
+  return keyValue && { number: parseShardNumber({ start: keyValue.key }), all: toLatin1(keyValue.value) };
 }
 
 function parseShardNumber({ start }: Pick<KeyRange, 'start'>): number {
-  return Number(start.slice(MARK.length));
+  return Number(start.slice(MARK_PREFIX.length));
 }
 
 function rejectClusters(why: string): never {

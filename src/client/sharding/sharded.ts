@@ -36,7 +36,7 @@ import { checkWatch } from '../watch.ts';
 /** How often each client sweeps the locks and records of dead clients. */
 const SWEEP_MS = 300_000;
 /** How often a client with a watch looks for committed transactions that their clients have not finished. */
-const SETTLE_MS = 1000;
+const APPLY_COMMITTED_MS = 1000;
 const CLOSE_MS_MAX = 1000;
 /** The text in the first braces of a key decides its shard. */
 const TAG = /^[^{]*\{([^}]+)\}/;
@@ -82,9 +82,9 @@ class Shards {
   /** The number of watches that wait for their next change. */
   #waitingWatches = 0;
   /** Whether the timer of {@link settleWhile} is running. */
-  #isSettleDue = false;
-  /** The shards on which the last {@link TwoPhaseCommit.settle} has not returned yet. */
-  readonly #settling: Set<number> = new Set();
+  #isTimerScheduled = false;
+  /** The shards on which the last {@link TwoPhaseCommit.applyOnAllShards} has not returned yet. */
+  readonly #applyingShards: Set<number> = new Set();
 
   constructor(clients: readonly StoreClient[]) {
     this.clients = clients;
@@ -104,7 +104,7 @@ class Shards {
   async open(range?: KeyRange): Promise<this> {
     if (this.#hosts.size === 0) await this.#discover();
     for (const shard of range === undefined ? [] : this.listShards(range))
-      if (!(this.#hosts.get(shard) instanceof StoreClient)) await this.#reach(shard);
+      if (!(this.#hosts.get(shard) instanceof StoreClient)) await this.#connectShard(shard);
     return this;
   }
 
@@ -127,13 +127,13 @@ class Shards {
    */
   #createPlaceholder(shard: number): TransactionHost {
     return {
-      query: async (query) => (await this.#reach(shard)).query(query),
-      operate: async (operation) => (await this.#reach(shard)).operate(operation),
+      query: async (query) => (await this.#connectShard(shard)).query(query),
+      operate: async (operation) => (await this.#connectShard(shard)).operate(operation),
     };
   }
 
   /** @throws OxideError if the shard is unreachable */
-  async #reach(shard: number): Promise<StoreClient> {
+  async #connectShard(shard: number): Promise<StoreClient> {
     const found = defined((await this.#discover()).get(shard), 'shard');
     return found instanceof StoreClient ? found : rethrow(found);
   }
@@ -144,26 +144,27 @@ class Shards {
    */
   settleWhile<T>(next: Promise<T>): Promise<T> {
     this.#waitingWatches += 1;
-    if (!this.#isSettleDue) this.#settleLater();
+    if (!this.#isTimerScheduled) this.#scheduleApplyCommitted();
     return next.finally(() => (this.#waitingWatches -= 1));
   }
 
-  #settleLater(): void {
-    this.#isSettleDue = true;
-    const settle = (): void => {
+  #scheduleApplyCommitted(): void {
+    this.#isTimerScheduled = true;
+    const applyOnAllShards = (): void => {
       stop();
-      this.#isSettleDue = false;
-      for (const [shard, host] of this.#hosts) if (host instanceof StoreClient) void this.#settle(shard);
-      if (this.#waitingWatches > 0) this.#settleLater();
+      this.#isTimerScheduled = false;
+      for (const [shard, host] of this.#hosts)
+        if (host instanceof StoreClient) void this.#applyCommitted(shard);
+      if (this.#waitingWatches > 0) this.#scheduleApplyCommitted();
     };
-    const stop = this.clock.every(SETTLE_MS, settle, false);
+    const stop = this.clock.every(APPLY_COMMITTED_MS, applyOnAllShards, false);
   }
 
-  async #settle(shard: number): Promise<void> {
-    if (this.#settling.has(shard)) return;
-    this.#settling.add(shard);
+  async #applyCommitted(shard: number): Promise<void> {
+    if (this.#applyingShards.has(shard)) return;
+    this.#applyingShards.add(shard);
     await this.protocol.settle(shard, excludeReservedKeys(createPrefixRange(''))).catch(ignoreExpectedError);
-    this.#settling.delete(shard);
+    this.#applyingShards.delete(shard);
   }
 
   /** Returns the client of a shard, which must have responded before. */
@@ -178,11 +179,13 @@ class Shards {
     const { start, end } = range;
     const key = getSingleKey(range);
     if (key === undefined ? start.startsWith('\0') : !isValidShardedKey(key)) rejectKey();
-    const [tagged = '', tag] = TAG.exec(start) ?? [];
-    const isOfTag = end !== undefined && end <= (getPrefixEnd(tagged) ?? '');
-    const hashed = isOfTag ? tag : key;
-    const all = [...this.#hosts.keys()];
-    return hashed === undefined ? all : [at(all, crc32(fromLatin1(hashed)) % all.length)];
+    const [taggedPrefix = '', tag] = TAG.exec(start) ?? [];
+    const isWithinOneTag = end !== undefined && end <= (getPrefixEnd(taggedPrefix) ?? '');
+    const routingKey = isWithinOneTag ? tag : key;
+    const shardNumbers = [...this.#hosts.keys()];
+    return routingKey === undefined
+      ? shardNumbers
+      : [at(shardNumbers, crc32(fromLatin1(routingKey)) % shardNumbers.length)];
   }
 }
 
@@ -277,7 +280,7 @@ class ShardedKeys implements FencedClient {
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
     this.#shards.protocol.checkNoSelfConflict(deletion);
     const shards = await this.#shards.open();
-    const cleared = shards.listShards(range).map((shard) =>
+    const deletedCounts = shards.listShards(range).map((shard) =>
       deleteInBatches(
         range,
         (query) => shards.getClient(shard).query(query),
@@ -287,31 +290,32 @@ class ShardedKeys implements FencedClient {
         },
       ),
     );
-    return (await Promise.all(cleared)).reduce((sum, count) => sum + count, 0);
+    return (await Promise.all(deletedCounts)).reduce((sum, count) => sum + count, 0);
   }
 
   scan(prefix: Data, options: ScanOptions = {}): Scan {
     warnIfLockEnded();
-    const given = captureScanArguments(prefix, options);
-    const scans = (): ReturnType<ShardedKeys['scans']> => this.scans(given().range, given().limit);
+    const getArguments = captureScanArguments(prefix, options);
+    const startShardScans = (): ReturnType<ShardedKeys['scans']> =>
+      this.scans(getArguments().range, getArguments().limit);
     return new PagedScan(async function* merged() {
-      let left = given().limit ?? Infinity;
-      for await (const row of mergeSorted(
-        (await scans()).map(({ pages }) => flattenPages(pages)),
+      let remainingCount = getArguments().limit ?? Infinity;
+      for await (const keyValue of mergeSorted(
+        (await startShardScans()).map(({ pages }) => flattenPages(pages)),
         ({ key }) => key,
       )) {
-        yield { revision: 0, rows: [row] };
-        if (--left === 0) return;
+        yield { revision: 0, rows: [keyValue] };
+        if (--remainingCount === 0) return;
       }
     });
   }
 
   /**
-   * Starts one scan per shard (see {@link StoreClient.scans}), after applying the committed transactions that still lock these
+   * Starts one scan per shard (see {@link StoreClient.startShardScans}), after applying the committed transactions that still lock these
    * keys.
    */
-  async scans(given: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
-    const range = excludeReservedKeys(given);
+  async scans(requestedRange: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
+    const range = excludeReservedKeys(requestedRange);
     const shards = await this.#shards.open(range);
     const scans = shards.listShards(range).map(async (shard) => {
       await shards.protocol.settle(shard, range);
@@ -325,21 +329,21 @@ class ShardedKeys implements FencedClient {
       checkWatch(options);
       const name = parseData(prefix, 'prefix');
       const [start, range] = [fromLatin1(name), excludeReservedKeys(createPrefixRange(name))];
-      const among = (await this.#shards.open(range)).listShards(range);
-      if (among.length > 1 && (options.after ?? 0) !== 0)
+      const shardNumbers = (await this.#shards.open(range)).listShards(range);
+      if (shardNumbers.length > 1 && (options.after ?? 0) !== 0)
         throwBadRequest(
           'watch() over shards can resume after a revision only if the prefix contains a complete {tag}',
         );
-      return among.map((shard) =>
+      return shardNumbers.map((shard) =>
         this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator](),
       );
     };
     const changes = mergeByArrival(begin(), ({ key }) => key[0] !== 0);
-    const settled: AsyncIterableIterator<KeyChange> = {
+    const applyingIterator: AsyncIterableIterator<KeyChange> = {
       ...changes,
       next: () => this.#shards.settleWhile(changes.next()),
     };
-    return iterateAbortable(options, settled);
+    return iterateAbortable(options, applyingIterator);
   }
 }
 
@@ -347,7 +351,7 @@ class ShardedKeys implements FencedClient {
 export class ShardedClient extends ShardedKeys implements ClusterClient {
   readonly #shards: Shards;
   readonly #locks: Locks;
-  readonly #endSweeps: () => void;
+  readonly #stopSweepTimer: () => void;
 
   constructor(clients: readonly StoreClient[]) {
     const shards = new Shards(clients);
@@ -361,10 +365,11 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
         return protocol.write(shard, range, txn);
       },
       subscribe: (request) => shards.getClient(at(shards.listShards(request.range), 0)).subscribe(request),
-      createFencedClient: (key, token, lose) => new ShardedKeys(shards, { key, token, lose }),
+      createFencedClient: (key, token, markLockLost) =>
+        new ShardedKeys(shards, { key, token, lose: markLockLost }),
       clock,
     });
-    this.#endSweeps = clock.every(SWEEP_MS, () => void this.sweep().catch(ignoreExpectedError), false);
+    this.#stopSweepTimer = clock.every(SWEEP_MS, () => void this.sweep().catch(ignoreExpectedError), false);
   }
 
   /** Checks now that the clusters belong together. @throws OxideError `bad_request` if they do not */
@@ -382,7 +387,7 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
   }
 
   async close(): Promise<void> {
-    this.#endSweeps();
+    this.#stopSweepTimer();
     await this.#locks.close();
     // If this times out, other clients resolve the remaining locks.
     await waitAtMost(CLOSE_MS_MAX, this.#shards.protocol.close());

@@ -52,7 +52,7 @@ import {
   parseLocks,
   buildLeasePuts,
 } from './key-locks.ts';
-import { LOCK, RECORD, TIME } from './reserved-keys.ts';
+import { LOCK, RECORD_PREFIX, LEASE_PREFIX } from './reserved-keys.ts';
 import {
   type Attempt,
   type Committed,
@@ -115,13 +115,13 @@ class ShardConflict extends Conflict {
 export class TwoPhaseCommit {
   readonly #shards: ReadonlyMap<number, TransactionHost>;
   readonly #options: TwoPhaseOptions;
-  readonly #turns: KeyQueues = new KeyQueues();
+  readonly #keyQueues: KeyQueues = new KeyQueues();
   /** The coordinators that are not running a transaction. */
   readonly #idle: Coordinator[] = [];
   /** The third phases that are still running after their callers got a response. */
-  readonly #finishing: Set<Promise<void>> = new Set();
+  readonly #pendingFinishes: Set<Promise<void>> = new Set();
   /** The revision of each coordinator record at the last sweep. */
-  #swept: ReadonlyMap<string, number> = new Map();
+  #revisionsAtLastSweep: ReadonlyMap<string, number> = new Map();
 
   /** @param shards the shards by number. The numbers are the same for all clients, and never change */
   constructor(shards: ReadonlyMap<number, TransactionHost>, options: TwoPhaseOptions) {
@@ -131,7 +131,10 @@ export class TwoPhaseCommit {
 
   /** Runs {@link transact} across the shards. The returned revision belongs to the shard of the first key that is written. */
   transact<T>(run: (transaction: Attempt) => T | Promise<T>): Promise<Committed<T>> {
-    return transact((attempt) => this.#createView(attempt), run, { ...this.#options, queues: this.#turns });
+    return transact((attempt) => this.#createView(attempt), run, {
+      ...this.#options,
+      queues: this.#keyQueues,
+    });
   }
 
   #createView(attempt: number): View {
@@ -139,9 +142,9 @@ export class TwoPhaseCommit {
       isFixed: false,
       checkRange: (range) => void this.#options.findShard(range),
       read: (range) => this.#readCommitted(this.#options.findShard(range), [range]),
-      commit: async (footprint) => {
+      commit: async (readWriteSet) => {
         try {
-          return await this.#commit(footprint, attempt);
+          return await this.#commit(readWriteSet, attempt);
         } catch (error) {
           // The transaction holds no locks any more, so waiting cannot deadlock.
           if (error instanceof ShardConflict) await this.#waitForLocks(error);
@@ -153,7 +156,7 @@ export class TwoPhaseCommit {
 
   /** See {@link checkNoSelfConflict}. */
   checkNoSelfConflict(write: DeleteRange): void {
-    checkNoSelfConflict(this.#turns, write);
+    checkNoSelfConflict(this.#keyQueues, write);
   }
 
   /** Writes to a range of one shard, as soon as nothing there is locked. */
@@ -169,18 +172,18 @@ export class TwoPhaseCommit {
     }
   }
 
-  async #commit(footprint: ReadWriteSet, attempt: number): Promise<number> {
-    const parts = this.#splitByShard(footprint);
+  async #commit(readWriteSet: ReadWriteSet, attempt: number): Promise<number> {
+    const parts = this.#splitByShard(readWriteSet);
     const home = parts.at(-1);
     if (home === undefined) return 0;
-    if (footprint.writes.size === 0 && (await this.#validateReads(parts, footprint, attempt))) return 0;
+    if (readWriteSet.writes.size === 0 && (await this.#validateReads(parts, readWriteSet, attempt))) return 0;
     if (parts.length === 1) return (await this.#write(home)).revision;
     const last = await this.#acquireCoordinator(home.shard);
     const id = { ...last, number: last.number + 1 };
-    const locks = await this.#prepare(parts.slice(0, -1), id, footprint, attempt);
+    const locks = await this.#prepare(parts.slice(0, -1), id, readWriteSet, attempt);
     const revision = await this.#decide(home, id, locks);
     // If the first key is not on the home shard, the revision of its lock is returned, which comes before its write.
-    const [first] = footprint.writes.keys();
+    const [first] = readWriteSet.writes.keys();
     return locks.find(({ key }) => key === first)?.lockedAt ?? revision;
   }
 
@@ -190,14 +193,14 @@ export class TwoPhaseCommit {
   async #prepare(
     parts: readonly ShardPart[],
     id: Coordinator,
-    footprint: ReadWriteSet,
+    readWriteSet: ReadWriteSet,
     attempt: number,
   ): Promise<readonly Lock[]> {
     const locks: Lock[] = [];
     const lock = async (part: ShardPart): Promise<void> => {
-      const writes = part.ranges.map(({ start }) => buildLockPut(id, start, footprint));
-      const times = part.ranges.flatMap(({ start }) => buildLeasePuts(start, footprint));
-      const { revision } = await this.#write({ ...part, writes: [...writes, ...times] });
+      const writes = part.ranges.map(({ start }) => buildLockPut(id, start, readWriteSet));
+      const leaseHolders = part.ranges.flatMap(({ start }) => buildLeasePuts(start, readWriteSet));
+      const { revision } = await this.#write({ ...part, writes: [...writes, ...leaseHolders] });
       locks.push(...writes.map(({ key, value }) => parseLock(part.shard, key, value, revision)));
     };
     // The first attempt locks all shards in parallel. Retries lock them in order, so that one of two conflicting transactions
@@ -208,7 +211,7 @@ export class TwoPhaseCommit {
       if (no === undefined) continue;
       // The transaction number is used up, so that a lock that arrives late is not mistaken for one of the next transaction.
       this.#idle.push(id);
-      await this.#undo(locks);
+      await this.#rollBack(locks);
       rethrowAsUncommitted(no.reason);
     }
     return locks;
@@ -216,7 +219,7 @@ export class TwoPhaseCommit {
 
   /** The second phase writes the decision together with all writes on the home shard, and returns their revision. */
   async #decide(home: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
-    const record = RECORD + id.coordinator;
+    const record = RECORD_PREFIX + id.coordinator;
     const compares = [compareModRevision(record, id.revision), ...home.compares];
     const writes = [...home.writes, createPut(record, `${id.number} committed`)];
     try {
@@ -229,7 +232,7 @@ export class TwoPhaseCommit {
         this.#finish(locks);
         return id.revision;
       }
-      await this.#undo(locks);
+      await this.#rollBack(locks);
       // Another client may have written "aborted" to the record, or swept it.
       const row = error instanceof ShardConflict ? error.rows.find(({ key }) => key === record) : undefined;
       if (row !== undefined) this.#idle.push({ ...id, revision: row.modRevision });
@@ -249,23 +252,23 @@ export class TwoPhaseCommit {
     };
     const done = finish()
       .catch(ignoreExpectedError)
-      .finally(() => this.#finishing.delete(done));
-    this.#finishing.add(done);
+      .finally(() => this.#pendingFinishes.delete(done));
+    this.#pendingFinishes.add(done);
   }
 
   /** Rolls locks back. If that fails, the clients that find the locks roll them back. */
-  async #undo(locks: readonly Lock[]): Promise<void> {
+  async #rollBack(locks: readonly Lock[]): Promise<void> {
     await this.#end(locks, false).catch(ignoreExpectedError);
   }
 
   /** Applies or rolls back locks, with one transaction per shard. Locks that are already gone are skipped. */
   async #end(locks: readonly Lock[], isCommitted: boolean): Promise<void> {
     const end = async (shard: number): Promise<void> => {
-      const own = locks.filter((lock) => lock.shard === shard);
-      const timed = own.filter(({ isTimed }) => isCommitted && isTimed === true);
-      const ranges = timed.map(({ key }) => createSingleKeyRange(TIME + key));
-      const times = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).rows;
-      const steps = own.map((lock) => buildReleaseTxn(lock, isCommitted ? times : undefined));
+      const shardLocks = locks.filter((lock) => lock.shard === shard);
+      const locksWithTtl = shardLocks.filter(({ isTimed }) => isCommitted && isTimed === true);
+      const ranges = locksWithTtl.map(({ key }) => createSingleKeyRange(LEASE_PREFIX + key));
+      const leaseHolders = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).rows;
+      const steps = shardLocks.map((lock) => buildReleaseTxn(lock, isCommitted ? leaseHolders : undefined));
       await this.#operate(shard, createTxn([], steps));
     };
     await Promise.all(Array.from(new Set(locks.map(({ shard }) => shard)), end));
@@ -349,7 +352,8 @@ export class TwoPhaseCommit {
   /** Reads the state of a transaction from its record. @param shouldAbort whether to abort an undecided transaction */
   async #readOutcome(id: TransactionId, shouldAbort: boolean): Promise<CommitState> {
     for (;;) {
-      const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD + id.coordinator)])).rows;
+      const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD_PREFIX + id.coordinator)]))
+        .rows;
       if (record === undefined) return 'forgotten';
       const [, last, outcome] =
         /^(\d+)(?: (committed|aborted))?$/.exec(toLatin1(record.value)) ?? throwUnreadableKey(record);
@@ -367,8 +371,8 @@ export class TwoPhaseCommit {
    * @throws OxideError `unknown` if the outcome cannot be determined
    */
   async #isCommitted(id: TransactionId): Promise<boolean> {
-    const [answer] = await Promise.allSettled([this.#readOutcome(id, true)]);
-    const outcome = answer.status === 'fulfilled' ? answer.value : 'undecided';
+    const [settledRead] = await Promise.allSettled([this.#readOutcome(id, true)]);
+    const outcome = settledRead.status === 'fulfilled' ? settledRead.value : 'undecided';
     if (outcome === 'committed' || outcome === 'aborted') return outcome === 'committed';
     const message = 'The transaction may or may not have happened: the shard that decides does not answer';
     throw new OxideError('unknown', message);
@@ -379,7 +383,7 @@ export class TwoPhaseCommit {
     const idle = this.#idle.findIndex((each) => each.home === home);
     if (idle >= 0) return at(this.#idle.splice(idle, 1), 0);
     const coordinator = this.#options.newName?.() ?? crypto.randomUUID().slice(0, 13);
-    const record = createTxn([], [createPut(RECORD + coordinator, '0')]);
+    const record = createTxn([], [createPut(RECORD_PREFIX + coordinator, '0')]);
     const { revision } = await this.#operate(home, record).catch(rethrowAsUncommitted);
     return { coordinator, number: 0, home, revision };
   }
@@ -409,9 +413,12 @@ export class TwoPhaseCommit {
       );
     if (prefixes.size > 0 && parts.size > 1)
       throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
-    const most = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
-    if (most > KEYS_MAX)
-      throw new OxideError('too_large', `A transaction has ${most} keys on one shard, at most ${KEYS_MAX}`);
+    const maxKeyCount = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
+    if (maxKeyCount > KEYS_MAX)
+      throw new OxideError(
+        'too_large',
+        `A transaction has ${maxKeyCount} keys on one shard, at most ${KEYS_MAX}`,
+      );
     return Array.from(parts, ([shard, part]) => ({ shard, ...part })).toSorted((a, b) => b.shard - a.shard);
   }
 
@@ -435,26 +442,26 @@ export class TwoPhaseCommit {
       });
       return (await Promise.all(found)).flat();
     };
-    const records = await all(RECORD);
+    const records = await all(RECORD_PREFIX);
     const locks = await all(LOCK);
     const ended = locks.map(async ({ key, shard }) => {
       await this.#waitForLocks({ shard, rows: (await this.#read(shard, [createSingleKeyRange(key)])).rows });
     });
     await Promise.all(ended);
-    const last = this.#swept;
-    this.#swept = new Map(records.map(({ key, modRevision }) => [key, modRevision]));
-    const unused = records.filter(({ key, modRevision }) => last.get(key) === modRevision);
+    const last = this.#revisionsAtLastSweep;
+    this.#revisionsAtLastSweep = new Map(records.map(({ key, modRevision }) => [key, modRevision]));
+    const unusedRecords = records.filter(({ key, modRevision }) => last.get(key) === modRevision);
     await Promise.all(
-      unused.map(({ shard, key, modRevision }) => this.#deleteRecord(shard, key, modRevision)),
+      unusedRecords.map(({ shard, key, modRevision }) => this.#deleteRecord(shard, key, modRevision)),
     );
   }
 
   /** Waits for the third phases that are still running, and deletes this client's records. */
   async close(): Promise<void> {
-    await Promise.all(this.#finishing);
+    await Promise.all(this.#pendingFinishes);
     const idle = this.#idle.splice(0);
     await Promise.all(
-      idle.map((each) => this.#deleteRecord(each.home, RECORD + each.coordinator, each.revision)),
+      idle.map((each) => this.#deleteRecord(each.home, RECORD_PREFIX + each.coordinator, each.revision)),
     );
   }
 
@@ -466,13 +473,13 @@ export class TwoPhaseCommit {
   /**
    * Writes one shard's part of a transaction.
    *
-   * @param also the ranges to read besides the locks if the write is rejected
+   * @param extraRanges the ranges to read besides the locks if the write is rejected
    * @throws Refused if a key has changed or is locked
    */
-  async #write(part: ShardPart, also: readonly KeyRange[] = []): Promise<TxnResult> {
+  async #write(part: ShardPart, extraRanges: readonly KeyRange[] = []): Promise<TxnResult> {
     const { shard, ranges, writes: success } = part;
     const compares = [...ranges.map(buildUnlockedCompare), ...part.compares];
-    const failure = [...ranges.map(getLockRange), ...also].map(createRangeQuery);
+    const failure = [...ranges.map(getLockRange), ...extraRanges].map(createRangeQuery);
     const result = await this.#operate(shard, { kind: 'txn', compares, success, failure });
     if (!result.succeeded) throw new ShardConflict(shard, collectKeyValues(result));
     return result;

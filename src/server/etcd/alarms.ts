@@ -20,16 +20,16 @@ export const Alarm = unary(
   m.AlarmRequest,
   m.AlarmResponse,
   (context, { action, memberID, alarm }, output) => {
-    const raised = context.service.tests?.noSpaceAlarms;
+    const raisedAlarms = context.service.tests?.noSpaceAlarms;
     let members: readonly bigint[] = [];
     if (action === 'ACTIVATE') {
-      if (raised === undefined || alarm !== 'NOSPACE') throw CANNOT_RAISE;
-      if (raised.size >= ALARMS_MAX) throw TOO_MANY_REQUESTS;
-      raised.add(memberID);
+      if (raisedAlarms === undefined || alarm !== 'NOSPACE') throw CANNOT_RAISE;
+      if (raisedAlarms.size >= ALARMS_MAX) throw TOO_MANY_REQUESTS;
+      raisedAlarms.add(memberID);
       members = [memberID];
     } else if (action === 'DEACTIVATE') {
-      if (alarm === 'NOSPACE' && raised?.delete(memberID) === true) members = [memberID];
-    } else if (alarm === 'NONE' || alarm === 'NOSPACE') members = [...(raised ?? [])];
+      if (alarm === 'NOSPACE' && raisedAlarms?.delete(memberID) === true) members = [memberID];
+    } else if (alarm === 'NONE' || alarm === 'NOSPACE') members = [...(raisedAlarms ?? [])];
     const alarms = members.map((id) => ({ memberID: id, alarm: 'NOSPACE' as const }));
     respond(output, { header: context.header(), alarms });
   },

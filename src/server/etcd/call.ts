@@ -34,29 +34,29 @@ export function getOverloadError({ budget }: ConnectionAdmission): EtcdError {
 class StepRunner {
   readonly #runInTurn: Client['runInTurn'];
   /** The connection hands over no further input while work waits, which bounds this queue. */
-  readonly #waiting: Deque<() => void> = new Deque(Infinity);
-  #leftCount = MESSAGES_PER_STEP;
+  readonly #waitingTasks: Deque<() => void> = new Deque(Infinity);
+  #remainingCount = MESSAGES_PER_STEP;
 
   constructor(runInTurn: Client['runInTurn']) {
     this.#runInTurn = runInTurn;
   }
 
   run(work: () => void): void {
-    if (this.#leftCount > 0) {
-      this.#leftCount -= 1;
+    if (this.#remainingCount > 0) {
+      this.#remainingCount -= 1;
       return work();
     }
-    this.#waiting.push(work);
-    if (this.#waiting.length === 1) this.#runInTurn(() => this.#runStep());
+    this.#waitingTasks.push(work);
+    if (this.#waitingTasks.length === 1) this.#runInTurn(() => this.#runStep());
   }
 
   #runStep(): void {
-    for (this.#leftCount = MESSAGES_PER_STEP; this.#leftCount > 0; this.#leftCount -= 1) {
-      const work = this.#waiting.shift();
+    for (this.#remainingCount = MESSAGES_PER_STEP; this.#remainingCount > 0; this.#remainingCount -= 1) {
+      const work = this.#waitingTasks.shift();
       if (work === undefined) return;
       work();
     }
-    if (this.#waiting.length > 0) this.#runInTurn(() => this.#runStep());
+    if (this.#waitingTasks.length > 0) this.#runInTurn(() => this.#runStep());
   }
 }
 

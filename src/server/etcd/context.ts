@@ -37,8 +37,8 @@ export interface Output<A> extends Caller {
    * another.
    */
   readonly admission: AdmissionController;
-  /** Calls `then` once when no response is left unsent, which may be at once. */
-  whenSent(then: () => void): void;
+  /** Calls `callback` once when no response is left unsent, which may be at once. */
+  whenSent(callback: () => void): void;
   /** Whether the call has ended, so that the client no longer waits. */
   readonly isOver: boolean;
   send(message: Sparse<A>): void;
@@ -120,7 +120,7 @@ export class Context {
   authority: string | undefined;
   readonly #clusterId: bigint;
   /** The local address that the client connected to, and the URL scheme. */
-  readonly #dialled: string;
+  readonly #dialledAddress: string;
   readonly #scheme: 'http' | 'https';
 
   /**
@@ -137,31 +137,31 @@ export class Context {
     this.metrics = metrics;
     this.forward = forward;
     const { localAddress = '127.0.0.1', localPort = 1 } = socket;
-    this.#dialled = formatAddress({ host: localAddress.replace(/^::ffff:/, ''), port: localPort });
+    this.#dialledAddress = formatAddress({ host: localAddress.replace(/^::ffff:/, ''), port: localPort });
     this.#scheme = 'encrypted' in socket ? 'https' : 'http';
     this.#clusterId = fnv64(encodeUtf8(service.facts.cluster));
   }
 
   /** Builds a response header. The revision defaults to the newest that this node has. */
   header(revision?: number): TypeOf<typeof Header> {
-    const { id, term, revision: newest } = this.service.facts;
+    const { id, term, revision: newestRevision } = this.service.facts;
     return {
       cluster_id: this.#clusterId,
       member_id: BigInt(id),
-      revision: revision ?? newest,
+      revision: revision ?? newestRevision,
       raft_term: term,
     };
   }
 
   /** Returns the URL at which this client reaches a node that listens on `address`, which may be a wildcard address. */
   buildUrl(address: string): string {
-    return `${this.#scheme}://${resolveReportedAddress(this.#dialled, address)}`;
+    return `${this.#scheme}://${resolveReportedAddress(this.#dialledAddress, address)}`;
   }
 
   /** The URL at which this client has reached the server. */
   get dialledUrl(): string {
     const { authority = '' } = this;
-    return `${this.#scheme}://${tryParseAddress(authority) === undefined ? this.#dialled : authority}`;
+    return `${this.#scheme}://${tryParseAddress(authority) === undefined ? this.#dialledAddress : authority}`;
   }
 
   getSubmitOptions({ timeoutMs, isInternal }: Caller): SubmitOptions {
@@ -179,7 +179,7 @@ export class Context {
     const options = { forward: this.forward, timeoutMs, repeat: this.forward, isInternal };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'done')
-        this.#settle<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);
+        this.#deliverResult<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);
       else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED);
     };
     if (caller.admission === undefined) this.service.submit(createWriteRequest(operation), options, onReply);
@@ -197,14 +197,15 @@ export class Context {
       ? { kind: 'query', query, serializable: true }
       : { kind: 'query', query };
     const onReply = (reply: Reply): void => {
-      if (reply.kind === 'read') this.#settle<QueryResult, Q['kind']>(query.kind, reply.result, caller, done);
+      if (reply.kind === 'read')
+        this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, done);
       else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED);
     };
     if (caller.admission === undefined) this.service.submit(request, this.getSubmitOptions(caller), onReply);
     else caller.admission.submit(this.service, request, this.getSubmitOptions(caller), onReply);
   }
 
-  #settle<R extends OperationResult | QueryResult, K extends string>(
+  #deliverResult<R extends OperationResult | QueryResult, K extends string>(
     kind: K,
     result: R,
     caller: Caller,

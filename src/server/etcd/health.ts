@@ -93,8 +93,8 @@ class Monitor {
 
   #poll(): void {
     checkHealth(this.#service, this.#probe, (status) => {
-      for (const [listener, last] of this.#listeners) {
-        if (last === status) continue;
+      for (const [listener, lastStatus] of this.#listeners) {
+        if (lastStatus === status) continue;
         this.#listeners.set(listener, status);
         listener(status);
       }
@@ -105,9 +105,9 @@ class Monitor {
 const monitors: WeakMap<NodeService, Map<ProbeKind, Monitor>> = new WeakMap();
 
 function getMonitor(service: NodeService, probe: ProbeKind): Monitor {
-  const all = monitors.get(service) ?? new Map<ProbeKind, Monitor>();
-  monitors.set(service, all);
-  const monitor = all.get(probe) ?? new Monitor(service, probe);
-  all.set(probe, monitor);
+  const monitorsByProbe = monitors.get(service) ?? new Map<ProbeKind, Monitor>();
+  monitors.set(service, monitorsByProbe);
+  const monitor = monitorsByProbe.get(probe) ?? new Monitor(service, probe);
+  monitorsByProbe.set(probe, monitor);
   return monitor;
 }

@@ -22,7 +22,7 @@ const LAST_MEMBER = new EtcdError(
   'failedPrecondition',
   'etcdserver: re-configuration failed due to not enough started members',
 );
-const MOVED = new EtcdError(
+const ADDRESS_CANNOT_CHANGE = new EtcdError(
   'unimplemented',
   'the address of a member cannot change: run "oxide-kv member remove", then add it with the new address',
 );
@@ -77,7 +77,7 @@ export const Cluster = {
     readStatus(context, output, (status) => {
       const member = status.members.find(({ id }) => BigInt(id) === ID);
       if (member === undefined) output.fail(NO_MEMBER);
-      else if (member.address !== address) output.fail(MOVED);
+      else if (member.address !== address) output.fail(ADDRESS_CANNOT_CHANGE);
       else
         respond(output, {
           header: context.header(0),
@@ -123,18 +123,18 @@ function toEtcdMember(context: Context, { id, role, address, client }: MemberSta
 function changeMembers(
   context: Context,
   output: Output<never>,
-  wanted: MemberChange,
+  change: MemberChange,
   done: (members: readonly Member[]) => void,
 ): void {
   const untilMs = performance.now() + Math.min(CHANGE_WAIT_MS, (output.timeoutMs ?? Infinity) / 2);
   const attempt = (): void => {
     if (output.isOver) return;
-    const request = { kind: 'changeMembers', changes: [wanted] } as const;
+    const request = { kind: 'changeMembers', changes: [change] } as const;
     context.service.submit(request, context.getSubmitOptions(output), (reply) => {
       if (reply.kind === 'ok') listMembers(context, output, done);
       else if (reply.kind !== 'error') output.fail(UNEXPECTED);
       else if (reply.code === 'change_pending' && performance.now() < untilMs) setTimeout(attempt, RETRY_MS);
-      else output.fail(toMemberChangeError(reply, wanted));
+      else output.fail(toMemberChangeError(reply, change));
     });
   };
   attempt();

@@ -32,7 +32,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   readonly #output: Output<TypeOf<typeof LeaderResponse>>;
   #name: string | undefined;
   /** The key-value that was sent last. */
-  #sent: Pick<KeyValue, 'key' | 'modRevision'> | undefined;
+  #lastSent: Pick<KeyValue, 'key' | 'modRevision'> | undefined;
   #watch = ENDED_WATCH;
   /** The permit for the read that finds the leader. */
   #permit: Permit | undefined;
@@ -62,7 +62,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
         if (this.#output.isOver) return;
         if (leader !== undefined) this.#send(leader, revision);
         this.#releasePermit();
-        this.#follow(name, leader?.key, revision);
+        this.#watchLeader(name, leader?.key, revision);
       }),
     );
     this.#permit = permit;
@@ -79,13 +79,13 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
 
   #send(leader: KeyValue, revision: number): void {
     const { key, modRevision } = leader;
-    if (this.#sent?.key === key && this.#sent.modRevision === modRevision) return;
-    this.#sent = { key, modRevision };
+    if (this.#lastSent?.key === key && this.#lastSent.modRevision === modRevision) return;
+    this.#lastSent = { key, modRevision };
     this.#output.send({ header: this.#context.header(revision), kv: toEtcdKeyValue(leader) });
   }
 
   /** Watches for changes after a revision. `leader` is the leader's key, or undefined while there is no leader. */
-  #follow(name: string, leader: string | undefined, after: number): void {
+  #watchLeader(name: string, leader: string | undefined, after: number): void {
     const { service, forward } = this.#context;
     const range = leader === undefined ? createPrefixRange(`${name}/`) : createSingleKeyRange(leader);
     const watch = this.#output.admission.watch(
@@ -107,8 +107,8 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
     if (event.kind === 'refused') return this.#readLeader(name);
     for (const change of event.changes) {
       const { unsentBytes, admission } = this.#output;
-      const isNext = leader !== undefined && change.version !== 0 && unsentBytes < UNREAD_BYTES_MAX;
-      if (!isNext || !admission.reserve(measureChange(change))) return this.#readLeader(name);
+      const canSend = leader !== undefined && change.version !== 0 && unsentBytes < UNREAD_BYTES_MAX;
+      if (!canSend || !admission.reserve(measureChange(change))) return this.#readLeader(name);
       this.#send(change, event.revision);
     }
     this.#watch.more();

@@ -20,7 +20,7 @@ import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 
 /** The TTL of the lease for a client that supplies none. The client does not know this lease, so it cannot renew it. */
 const TTL_SECONDS = 60;
-const EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
+const SESSION_EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
 /** The caller for the cleanup after a canceled call, whose errors are ignored. */
 const CLEANUP_CALLER: Caller = { timeoutMs: undefined, isInternal: true, fail: () => undefined };
 
@@ -88,8 +88,12 @@ export class QueueWaiter implements Input<Candidate> {
     if (entry === undefined) return;
     // Another call with the same lease, perhaps at another node, may have taken over the key. That call has then rewritten the
     // key.
-    const isOurs = compareModRevision(entry.key, entry.enteredRevision);
-    this.#context.write(createTxn([isOurs], [createDelete(entry.key)]), CLEANUP_CALLER, () => undefined);
+    const ownershipCompare = compareModRevision(entry.key, entry.enteredRevision);
+    this.#context.write(
+      createTxn([ownershipCompare], [createDelete(entry.key)]),
+      CLEANUP_CALLER,
+      () => undefined,
+    );
   }
 
   /**
@@ -101,22 +105,26 @@ export class QueueWaiter implements Input<Candidate> {
     const put = createPut(key, value, lease);
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];
     const txn = { ...createTxn([compareEmpty(createPrefixRange(`${name}/`))], [put]), failure };
-    this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, own] }) => {
-      const keyValue = own?.kind === 'range' ? own.rows[0] : undefined;
-      const createRevision = keyValue?.createRevision ?? revision;
-      const entry = { name, key, lease, createRevision, enteredRevision: revision };
-      // An existing key may already hold the lock from an earlier call, so this call must not delete it.
-      if (createRevision === revision) this.#entry = entry;
-      if (this.#output.isOver) this.close();
-      else if (isFirst) this.#finish(entry, revision);
-      else this.#checkPredecessor(entry, false);
-    });
+    this.#context.write(
+      txn,
+      this.#caller,
+      ({ revision, succeeded: isFirst, responses: [, ownKeyResult] }) => {
+        const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.rows[0] : undefined;
+        const createRevision = keyValue?.createRevision ?? revision;
+        const entry = { name, key, lease, createRevision, enteredRevision: revision };
+        // An existing key may already hold the lock from an earlier call, so this call must not delete it.
+        if (createRevision === revision) this.#entry = entry;
+        if (this.#output.isOver) this.close();
+        else if (isFirst) this.#finish(entry, revision);
+        else this.#checkPredecessor(entry, false);
+      },
+    );
   }
 
   /** Finds the preceding key in the queue, and waits until that key or the call's own key is deleted. */
   #checkPredecessor(entry: QueueEntry, hasWaited: boolean): void {
-    const own = { ...createRangeQuery(createSingleKeyRange(entry.key)), keysOnly: true };
-    const ahead = {
+    const ownKeyQuery = { ...createRangeQuery(createSingleKeyRange(entry.key)), keysOnly: true };
+    const predecessorQuery = {
       ...createRangeQuery(createPrefixRange(`${entry.name}/`)),
       maxCreateRevision: entry.createRevision - 1,
       sortTarget: 'createRevision',
@@ -125,17 +133,27 @@ export class QueueWaiter implements Input<Candidate> {
       keysOnly: true,
     } as const;
     const caller = { ...this.#caller, isInternal: true };
-    this.#context.read(createTxn([], [own, ahead]), false, caller, ({ revision, responses }) => {
-      if (this.#output.isOver) return;
-      const [mine, next] = responses.map((found) => (found.kind === 'range' ? found.rows[0] : undefined));
-      if (mine?.createRevision !== entry.createRevision) {
-        this.#entry = undefined;
-        return this.#output.fail(EXPIRED);
-      }
-      if (next === undefined) return this.#finish(entry, hasWaited ? revision : entry.enteredRevision);
-      this.#entry = entry;
-      this.#wait([entry.key, next.key], revision, () => this.#checkPredecessor(entry, true));
-    });
+    this.#context.read(
+      createTxn([], [ownKeyQuery, predecessorQuery]),
+      false,
+      caller,
+      ({ revision, responses }) => {
+        if (this.#output.isOver) return;
+        const [ownKey, predecessor] = responses.map((found) =>
+          found.kind === 'range' ? found.rows[0] : undefined,
+        );
+        if (ownKey?.createRevision !== entry.createRevision) {
+          this.#entry = undefined;
+          return this.#output.fail(SESSION_EXPIRED);
+        }
+        if (predecessor === undefined)
+          return this.#finish(entry, hasWaited ? revision : entry.enteredRevision);
+        this.#entry = entry;
+        this.#waitForDeletion([entry.key, predecessor.key], revision, () =>
+          this.#checkPredecessor(entry, true),
+        );
+      },
+    );
   }
 
   /** Completes the call and leaves its key in the store. */
@@ -144,8 +162,8 @@ export class QueueWaiter implements Input<Candidate> {
     this.#done(entry, revision);
   }
 
-  /** Calls `then` once one of the keys is deleted after a revision. */
-  #wait(keys: readonly string[], after: number, then: () => void): void {
+  /** Calls `onDeleted` once one of the keys is deleted after a revision. */
+  #waitForDeletion(keys: readonly string[], after: number, onDeleted: () => void): void {
     const watches: Watch[] = [];
     let isOver = false;
     this.#endWait = () => {
@@ -156,7 +174,7 @@ export class QueueWaiter implements Input<Candidate> {
       if (isOver || event.kind === 'begun') return;
       if (event.kind === 'changes' && event.changes.every(({ version }) => version > 0)) return watch?.more();
       this.#endWait();
-      if (event.kind !== 'error') then();
+      if (event.kind !== 'error') onDeleted();
       else this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
     };
     for (const [i, key] of keys.entries()) {

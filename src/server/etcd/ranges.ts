@@ -13,7 +13,7 @@ import { toEtcdKeyValue } from './operations.ts';
 type Response = TypeOf<typeof RangeResponse>;
 type RangeOutput = Output<Response>;
 
-const NOTHING = new Uint8Array(0);
+const EMPTY_VALUE = new Uint8Array(0);
 
 /** Answers a range query. @param isLocal see {@link Context.read} */
 export function readRange(context: Context, query: RangeQuery, isLocal: boolean, output: RangeOutput): void {
@@ -38,28 +38,30 @@ function isInKeyOrder(query: RangeQuery): boolean {
 }
 
 function readInPages(context: Context, query: RangeQuery, isLocal: boolean, output: RangeOutput): void {
-  context.read({ ...query, countOnly: true }, isLocal, output, ({ revision: newest, count }) => {
-    const revision = query.revision > 0 ? query.revision : newest;
-    const rowCount = query.limit > 0 ? Math.min(query.limit, count) : count;
-    const head = { header: context.header(newest), count, more: rowCount < count };
-    const readParts = (take: (part: Sparse<Response>) => void, done: () => void): void => {
-      const readFrom = (start: string, rowsLeft: number): void => {
+  context.read({ ...query, countOnly: true }, isLocal, output, ({ revision: newestRevision, count }) => {
+    const revision = query.revision > 0 ? query.revision : newestRevision;
+    const keyCount = query.limit > 0 ? Math.min(query.limit, count) : count;
+    const head = { header: context.header(newestRevision), count, more: keyCount < count };
+    const readParts = (onPart: (part: Sparse<Response>) => void, done: () => void): void => {
+      const readFrom = (start: string, keysLeft: number): void => {
         const range = { start, end: query.range.end };
-        const limit = Math.min(rowsLeft, PAGE_KEYS_MAX);
+        const limit = Math.min(keysLeft, PAGE_KEYS_MAX);
         context.read({ kind: 'page', range, revision, limit }, isLocal, output, ({ rows }) => {
           if (output.isOver) return;
           const kvs = rows.map(toEtcdKeyValue);
-          take({ kvs: query.keysOnly ? kvs.map((row) => ({ ...row, value: NOTHING })) : kvs });
+          onPart({
+            kvs: query.keysOnly ? kvs.map((keyValue) => ({ ...keyValue, value: EMPTY_VALUE })) : kvs,
+          });
           const lastKey = rows.at(-1)?.key;
-          const restCount = rowsLeft - rows.length;
-          if (lastKey === undefined || restCount === 0) done();
+          const remainingCount = keysLeft - rows.length;
+          if (lastKey === undefined || remainingCount === 0) done();
           // A closure would retain the key-values of this page until the client reads.
-          else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, restCount));
+          else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, remainingCount));
         });
       };
-      take(head);
-      if (rowCount === 0) done();
-      else readFrom(query.range.start, rowCount);
+      onPart(head);
+      if (keyCount === 0) done();
+      else readFrom(query.range.start, keyCount);
     };
     const send = (): void =>
       readParts(

@@ -23,7 +23,7 @@ const STALLED = new EtcdError(
   'deadlineExceeded',
   'etcdserver: the client has read nothing of the snapshot for five minutes',
 );
-const IN_VIRTUAL_TIME = new EtcdError(
+const UNSUPPORTED_IN_DEMO = new EtcdError(
   'unimplemented',
   'the demo cannot stream a snapshot: use "oxide-kv export"',
 );
@@ -62,21 +62,21 @@ export class Snapshot implements Input<unknown> {
   #begin(): void {
     if (this.#output.isOver) return;
     this.#backup = this.#context.service.backup?.();
-    if (this.#backup === undefined) this.#output.fail(IN_VIRTUAL_TIME);
-    else this.#continue(this.#backup);
+    if (this.#backup === undefined) this.#output.fail(UNSUPPORTED_IN_DEMO);
+    else this.#scheduleNextPart(this.#backup);
   }
 
-  /** @param restMs the pause that lets other work use the thread; callers pass the duration of the last slice */
-  #continue(backup: Backup, restMs = 0): void {
+  /** @param pauseMs the pause that lets other work use the thread; callers pass the duration of the last slice */
+  #scheduleNextPart(backup: Backup, pauseMs = 0): void {
     clearTimeout(this.#timer);
-    if (!this.#output.isOver) this.#timer = setTimeout(() => this.#work(backup), restMs);
+    if (!this.#output.isOver) this.#timer = setTimeout(() => this.#readNextPart(backup), pauseMs);
   }
 
-  #work(backup: Backup): void {
-    const begunMs = performance.now();
+  #readNextPart(backup: Backup): void {
+    const startMs = performance.now();
     const step = backup.next();
-    const tookMs = performance.now() - begunMs;
-    if (step === undefined) return this.#continue(backup, tookMs);
+    const elapsedMs = performance.now() - startMs;
+    if (step === undefined) return this.#scheduleNextPart(backup, elapsedMs);
     if (step.kind === 'error') return this.#output.fail(toEtcdError(step));
     // A part cannot be read again, so each backup keeps one part while it waits. A node runs only a few backups at once.
     this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_MS).unref();
@@ -84,20 +84,20 @@ export class Snapshot implements Input<unknown> {
     const permit: Permit = new Permit(() => {
       admission.reserve(permit.bytes, permit);
       admission.leave(permit);
-      this.#send(backup, step, tookMs);
+      this.#send(backup, step, elapsedMs);
     }, step.bytes.length);
     this.#permit = permit;
     admission.enter(permit);
   }
 
-  #send(backup: Backup, { bytes: blob, remainingBytes }: BackupPart, tookMs: number): void {
+  #send(backup: Backup, { bytes: blob, remainingBytes }: BackupPart, elapsedMs: number): void {
     this.#hash.update(blob);
     this.#output.send({ remaining_bytes: BigInt(remainingBytes), blob });
     if (remainingBytes === 0) {
       this.#output.send({ blob: this.#hash.digest() });
       return this.#output.finish();
     }
-    if (this.#output.unsentBytes < UNREAD_BYTES_MAX) return this.#continue(backup, tookMs);
-    this.#output.whenSent(() => this.#continue(backup));
+    if (this.#output.unsentBytes < UNREAD_BYTES_MAX) return this.#scheduleNextPart(backup, elapsedMs);
+    this.#output.whenSent(() => this.#scheduleNextPart(backup));
   }
 }

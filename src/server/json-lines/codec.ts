@@ -88,7 +88,7 @@ import { encodeReply } from './replies.ts';
 import { abortTx, beginTx, decideTx } from './named-transactions.ts';
 
 /** The default limit of a `Scan`. */
-const SCAN_ROWS_DEFAULT = 1000;
+const SCAN_LIMIT_DEFAULT = 1000;
 
 const anyText = expectText();
 
@@ -98,7 +98,7 @@ const base64: Validator<Uint8Array> = (value, name) => {
   if (bytes.toString('base64') !== value) throwValidationError(value, name, 'canonical base64');
   return new Uint8Array(bytes); // Copy, because small buffers are views of Node's shared pool.
 };
-const plain: Validator<Uint8Array> = (value, name) => encodeUtf8(anyText(value, name));
+const plainText: Validator<Uint8Array> = (value, name) => encodeUtf8(anyText(value, name));
 
 function limitSize<T>(
   validator: Validator<T>,
@@ -189,7 +189,7 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
     ),
     Scan: mapValidator(
       expectFields({ prefix: key, after: allowMissing(key), limit, serializable, ...commonOptions }),
-      (body) => createScanRequest({ limit: SCAN_ROWS_DEFAULT, ...body }, isBase64),
+      (body) => createScanRequest({ limit: SCAN_LIMIT_DEFAULT, ...body }, isBase64),
     ),
     Cas: mapValidator(
       expectFields({
@@ -201,11 +201,11 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
         ...commonOptions,
       }),
       (body) => {
-        const { key: name, value: wanted, lease } = toPut(body);
+        const { key: name, value: newValue, lease } = toPut(body);
         const expected = body.expected === null ? undefined : toLatin1(body.expected);
         // A failed comparison reports the current value.
         return createParsedWrite(
-          { ...createCas(name, expected, wanted, lease), prevKv: true },
+          { ...createCas(name, expected, newValue, lease), prevKv: true },
           body.session,
           isBase64,
         );
@@ -230,7 +230,7 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
 function createNamedTxnValidators(key: Validator<Uint8Array>, value: Validator<Uint8Array>): Operations {
   const writes: Readonly<Record<string, Validator<Put | DeleteRange>>> = {
     Put: mapValidator(expectFields({ key, value }), toPut),
-    Delete: mapValidator(expectFields({ key }), (it) => createDelete(toLatin1(it.key))),
+    Delete: mapValidator(expectFields({ key }), (fields) => createDelete(toLatin1(fields.key))),
   };
   return {
     BeginTx: mapValidator(
@@ -275,8 +275,8 @@ function createLockValidators(key: Validator<Uint8Array>): Operations {
 
 /** Builds a validator for an externally tagged value, such as `{"Put":{…}}`. */
 function createTaggedValidator<T>(kinds: Readonly<Record<string, Validator<T>>>): Validator<T> {
-  return (of, name) => {
-    const { operation, body } = splitTag(of);
+  return (input, name) => {
+    const { operation, body } = splitTag(input);
     const names = Object.keys(kinds)
       .join(', ')
       .replace(/, (\w+)$/, ' or $1');
@@ -294,21 +294,21 @@ function createTxnValidator(
   { key, value }: Readonly<Record<'key' | 'value', Validator<Uint8Array>>>,
   isBase64: boolean,
 ): Validator<ParsedRequest> {
-  const valued = mapValidator(expectFields({ key, value: allowNull(value) }), (it) =>
-    compareValue(toLatin1(it.key), it.value === null ? undefined : toLatin1(it.value)),
+  const valueCompare = mapValidator(expectFields({ key, value: allowNull(value) }), (fields) =>
+    compareValue(toLatin1(fields.key), fields.value === null ? undefined : toLatin1(fields.value)),
   );
-  const held = mapValidator(expectFields({ key, token: expectNatural(1) }), (it) =>
-    compareLockToken(toLatin1(it.key), it.token),
+  const tokenCompare = mapValidator(expectFields({ key, token: expectNatural(1) }), (fields) =>
+    compareLockToken(toLatin1(fields.key), fields.token),
   );
-  const compare: Validator<Compare> = (of, name) =>
-    (isObject(of) && of['token'] !== undefined ? held : valued)(of, name);
+  const compare: Validator<Compare> = (input, name) =>
+    (isObject(input) && input['token'] !== undefined ? tokenCompare : valueCompare)(input, name);
   /** Each step has the same form as the request of the same name. */
   const steps: Readonly<Record<string, Validator<TxnStep>>> = {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), toPut),
-    Get: mapValidator(expectFields({ key }), (it) =>
-      createRangeQuery(createSingleKeyRange(toLatin1(it.key))),
+    Get: mapValidator(expectFields({ key }), (fields) =>
+      createRangeQuery(createSingleKeyRange(toLatin1(fields.key))),
     ),
-    Delete: mapValidator(expectFields({ key }), (it) => createDelete(toLatin1(it.key))),
+    Delete: mapValidator(expectFields({ key }), (fields) => createDelete(toLatin1(fields.key))),
   };
   const branch = expectList(createTaggedValidator(steps), TXN_OPERATIONS_MAX);
   const txn = expectFields({
@@ -320,12 +320,12 @@ function createTxnValidator(
     ...commonOptions,
   });
   return mapValidator(txn, (body) => {
-    const all = { compares: body.if ?? [], success: body.then, failure: body.else ?? [] };
-    return createParsedWrite({ kind: 'txn', ...all }, body.session, isBase64);
+    const branches = { compares: body.if ?? [], success: body.then, failure: body.else ?? [] };
+    return createParsedWrite({ kind: 'txn', ...branches }, body.session, isBase64);
   });
 }
 
-const addition: Validator<Request> = mapValidator(
+const addNodeValidator: Validator<Request> = mapValidator(
   expectFields({
     server: expectFields({ node_id: node, addr: address }),
     learner: allowMissing(expectBoolean),
@@ -342,22 +342,22 @@ const CLUSTER_OPERATIONS: Operations = {
   OpenSession: mapValidator(expectFields({}), () => OPEN_SESSION),
   Status: mapValidator(expectFields({}), () => ({ kind: 'status' })),
   Ready: mapValidator(expectFields({}), () => ({ kind: 'ready' })),
-  AddNode: addition,
-  PromoteNode: mapValidator(expectFields({ node_id: node }), (it) =>
-    createMemberChange({ kind: 'promote', node: it.node_id }),
+  AddNode: addNodeValidator,
+  PromoteNode: mapValidator(expectFields({ node_id: node }), (fields) =>
+    createMemberChange({ kind: 'promote', node: fields.node_id }),
   ),
-  RemoveNode: mapValidator(expectFields({ node_id: node }), (it) =>
-    createMemberChange({ kind: 'remove', node: it.node_id }),
+  RemoveNode: mapValidator(expectFields({ node_id: node }), (fields) =>
+    createMemberChange({ kind: 'remove', node: fields.node_id }),
   ),
-  TransferLeader: mapValidator(expectFields({ node_id: allowMissing(node) }), (it) => ({
+  TransferLeader: mapValidator(expectFields({ node_id: allowMissing(node) }), (fields) => ({
     kind: 'transferLeader',
-    to: it.node_id ?? 0,
+    to: fields.node_id ?? 0,
   })),
   Compact: mapValidator(expectFields({}), () => ({ kind: 'compact' })),
 };
 
 const OPERATIONS = {
-  text: createOperationValidators(plain, false),
+  text: createOperationValidators(plainText, false),
   base64: createOperationValidators(base64, true),
 };
 

@@ -60,9 +60,9 @@ export class JsonConnection implements Connection {
   readonly #lines: LineSplitter;
   readonly #slots: Deque<Slot>;
   /** Requests that wait for those before them. */
-  readonly #waiting: { readonly parsed: ParsedRequest; readonly slot: Slot }[] = [];
+  readonly #waitingRequests: { readonly parsed: ParsedRequest; readonly slot: Slot }[] = [];
   /** The number of requests in flight at the node, not counting concurrent ones. They all belong to one {@link Phase}. */
-  #inFlight = 0;
+  #inFlightCount = 0;
   #phase: Phase = 'write';
   #requestBytes = 0;
   /** Whether the connection is waiting in admission control. */
@@ -70,19 +70,19 @@ export class JsonConnection implements Connection {
   #input: Input = 'open';
   #peerEnded = false;
   #outputEnded = false;
-  #destroyed = false;
+  #isDestroyed = false;
   /** The length of the replies that are complete but not yet written. */
   #waitingChars = 0;
-  #writing = false;
+  #isWriting = false;
   /** The rest of a batch that is longer than one write. */
-  #unwritten: Buffer | undefined;
+  #unwrittenRest: Buffer | undefined;
   #watch: Watch | undefined;
   #beginWatch: (() => void) | undefined;
   /**
    * Whether changes of the watch are still unwritten. The watch gets no more until then, so a slow reader costs no extra memory.
    */
   #hasUnwrittenChanges = false;
-  #flushQueued = false;
+  #isFlushScheduled = false;
   #activeAtMs: number;
   #lineBegunAtMs: number | undefined;
   /** The part of the memory budget that the unfinished line takes. */
@@ -109,8 +109,8 @@ export class JsonConnection implements Connection {
       // A client may reset its connection. The 'close' event follows and cleans up.
     });
     socket.on('close', () => {
-      this.#destroyed = true;
-      this.#hold(0);
+      this.#isDestroyed = true;
+      this.#reserveLineBytes(0);
       host.budget.release(this.#requestBytes);
       this.#admission.close();
       this.#watch?.cancel();
@@ -134,7 +134,7 @@ export class JsonConnection implements Connection {
 
   get #unsentBytes(): number {
     // The unwritten rest of a batch retains the whole batch in memory.
-    const batchBytes = this.#unwritten?.buffer.byteLength ?? 0;
+    const batchBytes = this.#unwrittenRest?.buffer.byteLength ?? 0;
     return this.#waitingChars + batchBytes + this.#socket.writableLength;
   }
 
@@ -145,7 +145,7 @@ export class JsonConnection implements Connection {
     this.#admission.poll();
     if (this.#outputEnded) {
       if (nowMs - this.#endedAtMs > limits.lingerMs) this.destroy();
-    } else if (this.#writing) {
+    } else if (this.#isWriting) {
       if (nowMs - this.#writeBegunAtMs > limits.writeStallMs) this.destroy();
     } else if (this.#input === 'open' && this.#lineBegunAtMs !== undefined) {
       if (inputMs - this.#lineBegunAtMs > limits.lineMs)
@@ -168,18 +168,18 @@ export class JsonConnection implements Connection {
     this.#activeAtMs = this.#host.nowMs();
     if (this.#input !== 'open') return; // Discard it: unread bytes would turn the close into a reset.
     this.#lines.push(chunk);
-    this.#pump();
+    this.#processLines();
   }
 
   #onEnd(): void {
     this.#peerEnded = true;
-    this.#pump();
+    this.#processLines();
     this.#endIfDone();
   }
 
   /** Processes requests while the limits allow, and otherwise pauses the socket. */
-  #pump(): void {
-    if (this.#destroyed) return;
+  #processLines(): void {
+    if (this.#isDestroyed) return;
     while (this.#input === 'open' && this.#canAcceptRequest()) {
       const line = this.#lines.next();
       if (line === undefined) {
@@ -187,8 +187,8 @@ export class JsonConnection implements Connection {
         break;
       }
       this.#lineBegunAtMs = undefined;
-      this.#handle(line);
-      this.#hold(0);
+      this.#handleLine(line);
+      this.#reserveLineBytes(0);
     }
     if (this.#input === 'open' && !this.#canAcceptRequest()) {
       this.#lineBegunAtMs = undefined; // The client is not late while the server does not read.
@@ -207,7 +207,7 @@ export class JsonConnection implements Connection {
       this.#isAwaitingAdmission = false;
       admission.leave(permit);
       // The permit may be granted while a line is being handled.
-      queueMicrotask(() => this.#pump());
+      queueMicrotask(() => this.#processLines());
     });
     admission.enter(permit);
   }
@@ -220,17 +220,18 @@ export class JsonConnection implements Connection {
       return this.#rejectInput('too_large', message);
     }
     const rest = this.#lines.unfinished;
-    if (!this.#hold(rest.length)) return this.#rejectInput(MEMORY_EXHAUSTED.code, MEMORY_EXHAUSTED.message);
+    if (!this.#reserveLineBytes(rest.length))
+      return this.#rejectInput(MEMORY_EXHAUSTED.code, MEMORY_EXHAUSTED.message);
     if (rest.length === 0) this.#lineBegunAtMs = undefined;
     else if (!canBeginLine(rest[0])) return this.#fail(describeUnknownProtocol(rest));
     else this.#lineBegunAtMs ??= this.#readInputClock();
     if (!this.#peerEnded) return;
     // `printf '"Status"' | nc` sends no newline. Accepting the line is safe, because a truncated request does not parse.
-    this.#handle(rest);
+    this.#handleLine(rest);
     if (this.#input === 'open') this.#input = 'ended';
   }
 
-  #handle(line: Uint8Array): void {
+  #handleLine(line: Uint8Array): void {
     if (line.every(isSpace)) return;
     if (!canBeginLine(line[0])) return this.#fail(describeUnknownProtocol(line));
     const parsed = this.#decode(line);
@@ -239,17 +240,17 @@ export class JsonConnection implements Connection {
     const isExempt = this.#heldBytes > 0 || ('request' in parsed && isProbeRequest(parsed.request));
     const { budget } = this.#host;
     if (!isExempt && budget.isFull) return this.#respond(MEMORY_EXHAUSTED);
-    if ('watch' in parsed) return this.#awaitWatch(parsed, this.#claim());
-    this.#hold(0);
+    if ('watch' in parsed) return this.#awaitWatch(parsed, this.#claimSlot());
+    this.#reserveLineBytes(0);
     const requestBytes = isProbeRequest(parsed.request) ? 0 : line.length;
     if (requestBytes > 0 && !budget.hold(requestBytes, this.#requestBytes))
       return this.#respond(MEMORY_EXHAUSTED);
     this.#requestBytes += requestBytes;
-    this.#submit(parsed, this.#claim(requestBytes));
+    this.#submit(parsed, this.#claimSlot(requestBytes));
   }
 
   /** Replaces the reservation for the unfinished line. Returns false if the memory budget is exhausted. */
-  #hold(lineBytes: number): boolean {
+  #reserveLineBytes(lineBytes: number): boolean {
     const { budget } = this.#host;
     budget.release(this.#heldBytes);
     const isHeld = budget.hold(lineBytes, this.#requestBytes);
@@ -280,7 +281,7 @@ export class JsonConnection implements Connection {
         sent = { after: event.revision, skip: event.skip ?? 0 };
       } else if (event.kind === 'begun') sent ??= { after: event.revision };
       else this.#input = 'ended';
-      this.#complete(slot ?? this.#claim(), encode(event));
+      this.#complete(slot ?? this.#claimSlot(), encode(event));
       slot = undefined;
     };
     const measure = (): number => this.#unsentBytes;
@@ -291,7 +292,7 @@ export class JsonConnection implements Connection {
           return measure();
         },
       });
-      if (!this.#destroyed) this.#watch = admission.watch(service, watch, { forward }, onEvent);
+      if (!this.#isDestroyed) this.#watch = admission.watch(service, watch, { forward }, onEvent);
     };
     this.#submitNext();
   }
@@ -302,7 +303,7 @@ export class JsonConnection implements Connection {
       return this.#admission.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) =>
         this.#complete(slot, parsed.encode(reply)),
       );
-    this.#waiting.push({ parsed, slot });
+    this.#waitingRequests.push({ parsed, slot });
     this.#submitNext();
   }
 
@@ -312,20 +313,20 @@ export class JsonConnection implements Connection {
    */
   #submitNext(): void {
     const { service, forward } = this.#host;
-    for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
+    for (let next = this.#waitingRequests[0]; next !== undefined; next = this.#waitingRequests[0]) {
       const { parsed, slot } = next;
       const phase = classify(parsed.request);
-      if (this.#inFlight > 0 && phase !== this.#phase) return;
-      this.#waiting.shift();
+      if (this.#inFlightCount > 0 && phase !== this.#phase) return;
+      this.#waitingRequests.shift();
       this.#phase = phase;
-      this.#inFlight += 1;
+      this.#inFlightCount += 1;
       this.#admission.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) => {
-        this.#inFlight -= 1;
+        this.#inFlightCount -= 1;
         this.#complete(slot, parsed.encode(reply));
         this.#submitNext();
       });
     }
-    if (this.#inFlight === 0) this.#beginWatch?.();
+    if (this.#inFlightCount === 0) this.#beginWatch?.();
   }
 
   /** Decodes a line. If the line is invalid, sends the error and returns undefined. */
@@ -341,10 +342,10 @@ export class JsonConnection implements Connection {
   }
 
   /** Takes the next slot in the order of replies. */
-  #claim(requestBytes = 0): Slot {
+  #claimSlot(requestBytes = 0): Slot {
     const slot: Slot = { text: undefined, requestBytes };
-    const claimed = this.#slots.push(slot);
-    assert(claimed, 'A request was taken beyond the limit of replies');
+    const isClaimed = this.#slots.push(slot);
+    assert(isClaimed, 'A request was taken beyond the limit of replies');
     return slot;
   }
 
@@ -360,27 +361,27 @@ export class JsonConnection implements Connection {
 
   /** Sends a reply that does not come from the node. */
   #respond(reply: Reply): void {
-    this.#complete(this.#claim(), encodeReply(reply));
+    this.#complete(this.#claimSlot(), encodeReply(reply));
   }
 
   #complete(slot: Slot, text: string): void {
     assert(slot.text === undefined, 'A request was answered twice');
-    if (this.#destroyed) return;
+    if (this.#isDestroyed) return;
     this.#requestBytes -= slot.requestBytes;
     this.#host.budget.release(slot.requestBytes);
     slot.text = text;
     this.#waitingChars += text.length;
-    if (this.#flushQueued) return;
-    this.#flushQueued = true;
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
     queueMicrotask(() => {
-      this.#flushQueued = false;
+      this.#isFlushScheduled = false;
       this.#flush();
     });
   }
 
   /** Writes all replies that are ready and next in order as one batch. Only one write is in progress at a time. */
   #flush(): void {
-    if (this.#writing || this.#destroyed) return;
+    if (this.#isWriting || this.#isDestroyed) return;
     let batch = '';
     while (batch.length < WRITE_BYTES_MAX) {
       const slot = this.#slots.peek();
@@ -396,14 +397,14 @@ export class JsonConnection implements Connection {
       return this.#watch?.more();
     }
     this.#write(batch.length <= WRITE_BYTES_MAX ? batch : Buffer.from(batch));
-    this.#pump();
+    this.#processLines();
   }
 
   /** Writes a batch in chunks, so that a slow reader of a long reply still shows progress. */
   #write(batch: string | Buffer): void {
     const isLong = typeof batch !== 'string' && batch.length > WRITE_BYTES_MAX;
-    this.#unwritten = isLong ? batch.subarray(WRITE_BYTES_MAX) : undefined;
-    this.#writing = true;
+    this.#unwrittenRest = isLong ? batch.subarray(WRITE_BYTES_MAX) : undefined;
+    this.#isWriting = true;
     this.#writeBegunAtMs = this.#host.nowMs();
     this.#socket.write(isLong ? batch.subarray(0, WRITE_BYTES_MAX) : batch, (error) =>
       this.#onWritten(error),
@@ -411,19 +412,19 @@ export class JsonConnection implements Connection {
   }
 
   #onWritten(error: Error | null | undefined): void {
-    this.#writing = false;
+    this.#isWriting = false;
     if (error) return; // The socket is being destroyed.
     this.#activeAtMs = this.#host.nowMs();
-    const rest = this.#unwritten;
+    const rest = this.#unwrittenRest;
     if (rest === undefined) return this.#flush();
     // With a fast reader every write completes at once, so the connection must yield or it would block the thread's other work.
-    this.#writing = true;
+    this.#isWriting = true;
     setImmediate(() => this.#write(rest));
   }
 
   #endIfDone(): void {
     if (this.#input === 'open' || this.#input === 'watching') return;
-    if (this.#outputEnded || this.#writing || this.#slots.length > 0) return;
+    if (this.#outputEnded || this.#isWriting || this.#slots.length > 0) return;
     this.#outputEnded = true;
     this.#endedAtMs = this.#host.nowMs();
     this.#socket.end();
@@ -455,9 +456,9 @@ function isSpace(byte: number | undefined): boolean {
 
 /** Returns the error message for a client whose protocol the server does not know. */
 function describeUnknownProtocol(bytes: Uint8Array): string {
-  const begin = Buffer.from(bytes.subarray(0, 16)).toString('latin1');
-  if (begin.startsWith('\u0016\u0003')) return 'this port does not use TLS';
-  if (begin.startsWith('\u00ef\u00bb\u00bf'))
+  const firstBytes = Buffer.from(bytes.subarray(0, 16)).toString('latin1');
+  if (firstBytes.startsWith('\u0016\u0003')) return 'this port does not use TLS';
+  if (firstBytes.startsWith('\u00ef\u00bb\u00bf'))
     return 'it begins with a byte order mark, which JSON does not allow';
   return 'this port speaks gRPC, HTTP and JSON lines, and a line begins with { or "';
 }

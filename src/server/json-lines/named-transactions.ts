@@ -15,7 +15,7 @@ import {
 } from '../../kv/operation.ts';
 import { type ParsedRequest, createParsedWrite } from './operations.ts';
 
-const RECORD_MS = 86_400_000;
+const RECORD_TTL_MS = 86_400_000;
 
 type Decision = 'committed' | 'aborted';
 
@@ -32,7 +32,7 @@ function decide(
   buildResponse: (found: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${textToLatin1(id)}`;
-  const record = outcome === undefined ? [] : [createPut(key, outcome, encodeKeyLeaseTtl(RECORD_MS))];
+  const record = outcome === undefined ? [] : [createPut(key, outcome, encodeKeyLeaseTtl(RECORD_TTL_MS))];
   const txn = {
     kind: 'txn',
     compares: [compareValue(key, undefined)],
@@ -41,18 +41,20 @@ function decide(
   } as const;
   return createParsedWrite(txn, undefined, false, ({ responses, succeeded, revision }) => {
     const [found] = responses;
-    const row = !succeeded && found?.kind === 'range' ? found.rows[0] : undefined;
-    if (row === undefined) return JSON.stringify(buildResponse(outcome, revision));
+    const keyValue = !succeeded && found?.kind === 'range' ? found.rows[0] : undefined;
+    if (keyValue === undefined) return JSON.stringify(buildResponse(outcome, revision));
     return JSON.stringify(
-      buildResponse(toLatin1(row.value) === 'aborted' ? 'aborted' : 'committed', row.modRevision),
+      buildResponse(toLatin1(keyValue.value) === 'aborted' ? 'aborted' : 'committed', keyValue.modRevision),
     );
   });
 }
 
 /** Implements `BeginTx`. If a key is written several times, the last write wins. */
 export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): ParsedRequest {
-  const last = new Map(writes.map((write) => [write.kind === 'put' ? write.key : write.range.start, write]));
-  return decide(id, 'committed', [...last.values()], (found, revision) =>
+  const lastWrites = new Map(
+    writes.map((write) => [write.kind === 'put' ? write.key : write.range.start, write]),
+  );
+  return decide(id, 'committed', [...lastWrites.values()], (found, revision) =>
     found === 'aborted'
       ? { status: 'aborted', tx_id: id, reason: 'It was aborted before' }
       : { status: 'ok', tx_id: id, decision: 'commit', begin_index: revision, decide_index: revision },
@@ -60,9 +62,9 @@ export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): Par
 }
 
 /** Implements `DecideTx`, which aborts a transaction before it commits, or confirms that it has committed. */
-export function decideTx(id: string, wanted: Decision): ParsedRequest {
-  return decide(id, wanted === 'aborted' ? wanted : undefined, [], (found, index) =>
-    found === wanted ? { status: 'ok', index } : createRejection(id, found),
+export function decideTx(id: string, requestedDecision: Decision): ParsedRequest {
+  return decide(id, requestedDecision === 'aborted' ? requestedDecision : undefined, [], (found, index) =>
+    found === requestedDecision ? { status: 'ok', index } : createRejection(id, found),
   );
 }
 

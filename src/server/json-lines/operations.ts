@@ -62,11 +62,11 @@ function encodeResult(result: OperationResult | TxnStepResult, index: number, is
   if (result.kind === 'range') return encodeValue(result.rows[0]?.value, isBase64);
   if (result.kind === 'put' && result.isUnmet === true)
     return encodeMismatch(result.previous?.value, isBase64);
-  const done = `{"status":"ok","index":${index},"revision":${result.revision}`;
-  if (result.kind === 'deleteRange') return `${done},"existed":${result.deleted > 0}}`;
-  if (result.kind !== 'txn') return `${done}}`;
+  const okPrefix = `{"status":"ok","index":${index},"revision":${result.revision}`;
+  if (result.kind === 'deleteRange') return `${okPrefix},"existed":${result.deleted > 0}}`;
+  if (result.kind !== 'txn') return `${okPrefix}}`;
   const results = result.responses.map((response) => encodeResult(response, index, isBase64));
-  return `${done},"succeeded":${result.succeeded},"results":[${results.join(',')}]}`;
+  return `${okPrefix},"succeeded":${result.succeeded},"results":[${results.join(',')}]}`;
 }
 
 /**
@@ -158,13 +158,15 @@ function encodeChange(change: Change, isBase64: boolean, hasPrevious: boolean): 
   const data = [fromLatin1(change.key), version === 0 ? undefined : change.value, previous?.value];
   const texts = data.map((bytes) => (bytes === undefined ? null : decodeUtf8(bytes)));
   const inBase64 = isBase64 || texts.includes(undefined);
-  const [key, value, before] = inBase64 ? data.map((bytes) => (bytes ? toBase64(bytes) : null)) : texts;
+  const [key, value, previousValue] = inBase64
+    ? data.map((bytes) => (bytes ? toBase64(bytes) : null))
+    : texts;
   return JSON.stringify({
     revision,
     key,
     value,
     ...facts,
-    ...(hasPrevious ? { previous: before } : {}),
+    ...(hasPrevious ? { previous: previousValue } : {}),
     ...(inBase64 ? { encoding: 'base64' } : {}),
   });
 }

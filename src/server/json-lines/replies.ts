@@ -26,36 +26,36 @@ export function encodeReply(reply: Reply): string {
   }
 }
 
-export function encodeValue(value: Uint8Array | undefined, base64: boolean): string {
+export function encodeValue(value: Uint8Array | undefined, isBase64: boolean): string {
   if (value === undefined) return '{"status":"not_found"}';
-  const text = base64 ? undefined : decodeUtf8(value);
+  const text = isBase64 ? undefined : decodeUtf8(value);
   if (text === undefined) return `{"status":"ok","data":"${toBase64(value)}","encoding":"base64"}`;
   return `{"status":"ok","data":${JSON.stringify(text)}}`;
 }
 
 /** Encodes a page of key-values. If any key or value is not UTF-8, all of them are in base64. */
-export function encodePage(page: PageResult, base64: boolean): string {
+export function encodePage(page: PageResult, isBase64: boolean): string {
   const lines: string[] = [];
-  for (const row of page.rows) {
-    const bytes = fromLatin1(row.key);
-    const [key, value] = base64
-      ? [toBase64(bytes), toBase64(row.value)]
-      : [decodeUtf8(bytes), decodeUtf8(row.value)];
+  for (const keyValue of page.rows) {
+    const bytes = fromLatin1(keyValue.key);
+    const [key, value] = isBase64
+      ? [toBase64(bytes), toBase64(keyValue.value)]
+      : [decodeUtf8(bytes), decodeUtf8(keyValue.value)];
     if (key === undefined || value === undefined) return encodePage(page, true);
-    lines.push(JSON.stringify({ key, value, ...toKeyMetadata(row) }));
+    lines.push(JSON.stringify({ key, value, ...toKeyMetadata(keyValue) }));
   }
-  const encoding = base64 ? ',"encoding":"base64"' : '';
+  const encoding = isBase64 ? ',"encoding":"base64"' : '';
   return `{"status":"ok","revision":${page.revision},"data":[${lines.join(',')}],"more":${page.more}${encoding}}`;
 }
 
 /** Encodes the error of a failed compare-and-set. `actual` is the key's value, or undefined if the key is absent. */
-export function encodeMismatch(actual: Uint8Array | undefined, base64: boolean): string {
+export function encodeMismatch(actual: Uint8Array | undefined, isBase64: boolean): string {
   const error = { status: 'error', code: 'compare_failed' };
   if (actual === undefined) {
     return JSON.stringify({ ...error, message: 'Cannot compare and set: the key is absent', actual: null });
   }
   const message = 'Cannot compare and set: the key holds another value';
-  const text = base64 ? undefined : decodeUtf8(actual);
+  const text = isBase64 ? undefined : decodeUtf8(actual);
   if (text !== undefined) return JSON.stringify({ ...error, message, actual: text });
   return JSON.stringify({ ...error, message, actual: toBase64(actual), encoding: 'base64' });
 }
@@ -85,7 +85,7 @@ function toJsonLinesStatus(status: NodeStatus): object {
 
 function convertFieldsToSnakeCase(object: object): Readonly<Record<string, unknown>> {
   return Object.fromEntries(
-    Object.entries(object).map(([name, of]) => [toSnakeCase(name), convertToSnakeCase(of)]),
+    Object.entries(object).map(([name, fieldValue]) => [toSnakeCase(name), convertToSnakeCase(fieldValue)]),
   );
 }
 

@@ -41,19 +41,19 @@ export interface NativeHandlerOptions {
 export class NativeHandler {
   readonly #service: Pick<NodeService, 'submit' | 'watch'>;
   readonly #options: NativeHandlerOptions;
-  readonly #submit: SubmitOptions;
+  readonly #submitOptions: SubmitOptions;
   readonly #watches: Map<number, OpenWatch> = new Map();
   /** The watches that dropped their last changes because the client reads too slowly, with the size of those changes. */
-  readonly #paused: Map<OpenWatch, number> = new Map();
-  /** The watches in `#paused` wait for this permit, and those in `#resumed` read their changes again under it. */
+  readonly #pausedWatches: Map<OpenWatch, number> = new Map();
+  /** The watches in `#pausedWatches` wait for this permit, and those in `#resumedWatches` read their changes again under it. */
   #permit: Permit | undefined;
-  readonly #resumed: Set<OpenWatch> = new Set();
+  readonly #resumedWatches: Set<OpenWatch> = new Set();
   #items: NodeItem[] = [];
 
   constructor(service: Pick<NodeService, 'submit' | 'watch'>, options: NativeHandlerOptions) {
     this.#service = service;
     this.#options = options;
-    this.#submit = options.submit ?? { forward: true };
+    this.#submitOptions = options.submit ?? { forward: true };
   }
 
   get watchCount(): number {
@@ -62,19 +62,19 @@ export class NativeHandler {
 
   /** Processes the items that the client has sent. */
   take(items: readonly ClientItem[]): void {
-    for (const item of items) this.#take(item);
+    for (const item of items) this.#handleItem(item);
   }
 
-  #take(item: ClientItem): void {
+  #handleItem(item: ClientItem): void {
     const { id } = item;
     if (item.kind === 'request')
-      return this.#service.submit(item.request, this.#submit, (reply) =>
+      return this.#service.submit(item.request, this.#submitOptions, (reply) =>
         this.enqueue({ kind: 'reply', id, reply }),
       );
     if (item.kind === 'watch') return this.#open(id, item.watch);
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
-    if (item.kind === 'more') return this.#paused.has(watch) ? undefined : watch.source.more();
+    if (item.kind === 'more') return this.#pausedWatches.has(watch) ? undefined : watch.source.more();
     this.#forget(watch);
     watch.source.cancel();
   }
@@ -84,9 +84,9 @@ export class NativeHandler {
     const sent = after === undefined ? undefined : { after, skip };
     const watch: OpenWatch = { id, source: ENDED_WATCH, sent };
     // If a client gives two watches the same id, the second replaces the first.
-    this.#take({ kind: 'cancel', id });
+    this.#handleItem({ kind: 'cancel', id });
     this.#watches.set(id, watch);
-    const source = this.#service.watch(request, this.#submit, (event) => this.#onEvent(watch, event));
+    const source = this.#service.watch(request, this.#submitOptions, (event) => this.#onEvent(watch, event));
     if (this.#watches.get(id) === watch) watch.source = source;
   }
 
@@ -106,16 +106,16 @@ export class NativeHandler {
     const { admission, isFull } = this.#options;
     if (admission === undefined) return true;
     const bytes = measureChanges(changes);
-    const permit = this.#resumed.has(watch) ? this.#permit : undefined;
+    const permit = this.#resumedWatches.has(watch) ? this.#permit : undefined;
     const isReserved = isFull?.() !== true && admission.reserve(bytes, permit);
-    if (!isReserved) this.#paused.set(watch, bytes);
-    this.#settle(watch);
+    if (!isReserved) this.#pausedWatches.set(watch, bytes);
+    this.#finishResume(watch);
     return isReserved;
   }
 
   /** Records that a watch got its next event or has ended, and releases the permit after the last resumed watch. */
-  #settle(watch: OpenWatch): void {
-    if (this.#resumed.delete(watch) && this.#resumed.size === 0) this.#releasePermit();
+  #finishResume(watch: OpenWatch): void {
+    if (this.#resumedWatches.delete(watch) && this.#resumedWatches.size === 0) this.#releasePermit();
   }
 
   #releasePermit(): void {
@@ -126,21 +126,22 @@ export class NativeHandler {
 
   #forget(watch: OpenWatch): void {
     this.#watches.delete(watch.id);
-    this.#paused.delete(watch);
-    this.#settle(watch);
+    this.#pausedWatches.delete(watch);
+    this.#finishResume(watch);
     this.resume();
   }
 
   /** Resumes some of the paused watches, once the client has caught up. Call it again after their next events. */
   resume(): void {
-    if (this.#paused.size === 0 || this.#permit !== undefined || this.#options.isFull?.() === true) return;
-    const { watches, bytes } = selectBatch(this.#paused);
+    if (this.#pausedWatches.size === 0 || this.#permit !== undefined || this.#options.isFull?.() === true)
+      return;
+    const { watches, bytes } = selectBatch(this.#pausedWatches);
     this.#permit = new Permit(() => {
-      for (const watch of watches.filter((each) => this.#paused.delete(each))) {
-        this.#resumed.add(watch);
+      for (const watch of watches.filter((each) => this.#pausedWatches.delete(each))) {
+        this.#resumedWatches.add(watch);
         watch.source.more(watch.sent);
       }
-      if (this.#resumed.size > 0) return;
+      if (this.#resumedWatches.size > 0) return;
       this.#releasePermit();
       this.resume();
     }, bytes);
@@ -163,8 +164,8 @@ export class NativeHandler {
   close(): void {
     for (const { source } of this.#watches.values()) source.cancel();
     this.#watches.clear();
-    this.#paused.clear();
-    this.#resumed.clear();
+    this.#pausedWatches.clear();
+    this.#resumedWatches.clear();
     this.#releasePermit();
   }
 }

@@ -31,7 +31,7 @@ import { toStatusDocument } from '../json-lines/replies.ts';
 const UNREAD_BYTES_MAX = 1_048_576;
 /** How many items are processed before other connections get their turn. One message can hold many thousands. */
 const ITEMS_PER_STEP = 64;
-const HEAD = encodeFields([
+const RESPONSE_HEADERS = encodeFields([
   { name: ':status', value: '200' },
   { name: 'content-type', value: 'application/grpc' },
 ]);
@@ -50,16 +50,16 @@ export class NativeCall implements StreamListener {
   #items: readonly ClientItem[] = [];
   #takenCount = 0;
   /** The queued messages, each with the reservation to pass to `ConnectionAdmission.release`. */
-  readonly #waiting: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(
+  readonly #waitingMessages: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(
     Infinity,
   );
   /** The number of requests whose responses are not handed to the connection yet. */
-  #inFlight = 0;
+  #inFlightCount = 0;
   /** The part of the unsent bytes that may be events of watches. */
   #eventBytes = 0;
   /** The permit with which the call waits in admission control. */
   #permit: Permit | undefined;
-  #isDue = false;
+  #isFlushScheduled = false;
   /** How many more items may be taken before the call waits for its next turn. */
   #stepItemsLeft = ITEMS_PER_STEP;
   /** In state `ended`, the client sends nothing more. In state `stopping`, the node accepts no further requests. */
@@ -91,7 +91,7 @@ export class NativeCall implements StreamListener {
       isFull: () => stream.unsentBytes >= UNREAD_BYTES_MAX,
       submit: { forward, repeat: true },
     });
-    stream.sendHeaders(HEAD);
+    stream.sendHeaders(RESPONSE_HEADERS);
     stream.onDrained = () => this.#continue();
     const { cluster } = service.facts;
     if (isSecond) this.#reject(DUPLICATE_CALL);
@@ -102,7 +102,7 @@ export class NativeCall implements StreamListener {
   }
 
   get isIdle(): boolean {
-    return this.#inFlight === 0 && this.#handler.watchCount === 0;
+    return this.#inFlightCount === 0 && this.#handler.watchCount === 0;
   }
 
   /** The unread bytes that are attributed to watches. The rest count as responses. */
@@ -114,7 +114,7 @@ export class NativeCall implements StreamListener {
   /** Fails the call if the rest of a message does not arrive in time. */
   check(): void {
     // While items wait, the stream is paused, and its flow-control window may end in the middle of a message.
-    if (this.#isBehind) this.#readDeadline.postpone();
+    if (this.#hasUnprocessedItems) this.#readDeadline.postpone();
     if (this.#readDeadline.isLate) this.#fail('Timed out waiting for the rest of a message');
     else this.#continue();
   }
@@ -145,7 +145,7 @@ export class NativeCall implements StreamListener {
     this.#readDeadline.release();
     this.#client.admission.closeStream(this);
     this.#releasePermit();
-    for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
+    for (let next = this.#waitingMessages.shift(); next !== undefined; next = this.#waitingMessages.shift())
       this.#client.admission.release(next.heldBytes);
     this.#handler.close();
   }
@@ -155,34 +155,34 @@ export class NativeCall implements StreamListener {
     if (this.#state === 'over') return;
     // Log entries are views of the message, and would retain the whole receive buffer without this copy.
     const copy = new Uint8Array(message);
-    if (!this.#isBehind) {
+    if (!this.#hasUnprocessedItems) {
       this.#items = decodeClientItems(copy);
       this.#takenCount = 0;
-      return this.#work();
+      return this.#processItems();
     }
     const heldBytes = this.#client.admission.hold(copy.length);
     if (heldBytes === undefined) return this.#fail(MEMORY_EXHAUSTED.message);
-    this.#waiting.push({ message: copy, heldBytes });
+    this.#waitingMessages.push({ message: copy, heldBytes });
   }
 
   /** Processes the client's items while the limits allow. */
-  #work(): void {
+  #processItems(): void {
     while (this.#stepItemsLeft > 0 && this.#canAcceptRequest) {
       const item = this.#items[this.#takenCount];
       if (item !== undefined) {
         this.#takenCount += 1;
-        this.#take(item);
+        this.#handleItem(item);
         this.#stepItemsLeft -= 1;
         if (this.#stepItemsLeft === 0) queueMicrotask(() => this.#client.runInTurn(() => this.#beginStep()));
         continue;
       }
-      const next = this.#waiting.shift();
+      const next = this.#waitingMessages.shift();
       if (next === undefined) return this.#stream.resume();
       this.#client.admission.release(next.heldBytes);
       this.#items = decodeClientItems(next.message);
       this.#takenCount = 0;
     }
-    if (!this.#isBehind) return;
+    if (!this.#hasUnprocessedItems) return;
     this.#stream.pause();
     const admission = this.#client.admission.requests;
     if (admission.isOpen || this.#permit !== undefined) return;
@@ -194,25 +194,25 @@ export class NativeCall implements StreamListener {
   }
 
   #releasePermit(): void {
-    const pass = this.#permit;
+    const permit = this.#permit;
     this.#permit = undefined;
-    if (pass !== undefined) this.#client.admission.requests.leave(pass);
+    if (permit !== undefined) this.#client.admission.requests.leave(permit);
   }
 
   get #canAcceptRequest(): boolean {
     const { limits, requests } = this.#client.admission;
-    return this.#inFlight < limits.inFlightMax && requests.isOpen;
+    return this.#inFlightCount < limits.inFlightMax && requests.isOpen;
   }
 
   /** Whether some received items are not processed yet. */
-  get #isBehind(): boolean {
-    return this.#takenCount < this.#items.length || this.#waiting.length > 0;
+  get #hasUnprocessedItems(): boolean {
+    return this.#takenCount < this.#items.length || this.#waitingMessages.length > 0;
   }
 
-  #take(item: ClientItem): void {
+  #handleItem(item: ClientItem): void {
     const { kind, id } = item;
     const why = this.#findRejection(item);
-    if (kind === 'request') this.#inFlight += 1;
+    if (kind === 'request') this.#inFlightCount += 1;
     if (why === undefined) this.#handler.take([item]);
     else if (kind === 'request') this.#handler.enqueue({ kind: 'reply', id, reply: why });
     else this.#handler.enqueue({ kind: 'event', id, event: why });
@@ -227,10 +227,10 @@ export class NativeCall implements StreamListener {
 
   /** Sends all items of the node's current turn together, at the end of that turn. */
   #flushSoon(): void {
-    if (this.#isDue) return;
-    this.#isDue = true;
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
     queueMicrotask(() => {
-      this.#isDue = false;
+      this.#isFlushScheduled = false;
       this.#flush();
     });
   }
@@ -242,7 +242,7 @@ export class NativeCall implements StreamListener {
     this.#send(replies);
     if (replies.length < items.length)
       this.#eventBytes = this.unsentBytes + this.#send(items.filter(({ kind }) => kind === 'event'));
-    this.#inFlight -= replies.length;
+    this.#inFlightCount -= replies.length;
     this.#continue();
   }
 
@@ -266,7 +266,7 @@ export class NativeCall implements StreamListener {
     if (this.#state === 'over') return;
     this.#handler.resume();
     try {
-      this.#work();
+      this.#processItems();
     } catch (error) {
       this.#failWithError(error);
     }
@@ -274,7 +274,7 @@ export class NativeCall implements StreamListener {
   }
 
   #endIfDone(): void {
-    const isDone = this.#inFlight === 0 && !this.#isBehind && !this.#isDue;
+    const isDone = this.#inFlightCount === 0 && !this.#hasUnprocessedItems && !this.#isFlushScheduled;
     if (isDone && (this.#state === 'ended' || this.#state === 'stopping')) this.#finish(createTrailers(0));
   }
 

@@ -7,7 +7,7 @@ import * as m from '../../../src/net/etcd-messages.ts';
 import { encodeWithPrefix } from '../../../src/net/grpc-call.ts';
 import { MessageSplitter, createTrailers } from '../../../src/net/grpc-frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
-import { at, openRaw } from '../servers.ts';
+import { getServerEndpoint, openRaw } from '../servers.ts';
 
 type AnyMessage = ProtobufCodec<unknown>;
 
@@ -52,7 +52,7 @@ export class FakeEtcd {
       const http2 = new Http2Connection(socket, { role: 'server', open: etcd.#open.bind(etcd) });
       socket.once('close', () => http2.finish());
     });
-    etcd.endpoint = `etcd://${at(server)}`;
+    etcd.endpoint = `etcd://${getServerEndpoint(server)}`;
     etcd.cut = server.cut;
     return etcd;
   }

@@ -5,10 +5,10 @@ import type { TransactionHost } from '../../../src/client/transaction.ts';
 import type { Operation, Query } from '../../../src/kv/operation.ts';
 import { ModelShard } from './model-shard.ts';
 
-export class Bench {
+export class VirtualShards {
   readonly #shards: readonly ModelShard[];
   readonly #requestMs: () => number;
-  readonly #late: { readonly dueMs: number; readonly run: () => void }[] = [];
+  readonly #timers: { readonly dueMs: number; readonly run: () => void }[] = [];
   #nowMs = 0;
   /** The total number of log entries on all shards. */
   entries = 0;
@@ -16,8 +16,8 @@ export class Bench {
   readonly clock: Clock = {
     nowMs: () => this.#nowMs,
     soon: (run) => void setImmediate(run),
-    every: (ms, run, holds = true) => {
-      if (holds) this.#late.push({ dueMs: this.#nowMs + ms, run });
+    every: (ms, run, keepsProcessAlive = true) => {
+      if (keepsProcessAlive) this.#timers.push({ dueMs: this.#nowMs + ms, run });
       return () => undefined;
     },
   };
@@ -30,21 +30,21 @@ export class Bench {
 
   /** Returns the shards as one client sees them. @param writes the number of writes after which the client dies */
   createHosts(writes = Infinity): readonly TransactionHost[] {
-    let left = writes;
+    let writesLeft = writes;
     return this.#shards.map((shard) => {
-      const send = (asked: Operation | Query): Promise<ReturnType<ModelShard['run']>> =>
+      const send = (request: Operation | Query): Promise<ReturnType<ModelShard['run']>> =>
         new Promise((resolve) => {
-          if (asked.kind !== 'txn') throw new Error(`A shard is asked for ${asked.kind}`);
+          if (request.kind !== 'txn') throw new Error(`A shard is asked for ${request.kind}`);
           this.clock.every(this.#requestMs(), () => {
-            const result = shard.run(asked);
-            if (left >= 0) resolve(result);
+            const result = shard.run(request);
+            if (writesLeft >= 0) resolve(result);
           });
         });
       return {
         query: send,
         operate: (operation) => {
-          left -= 1;
-          if (left < 0) return new Promise(() => {});
+          writesLeft -= 1;
+          if (writesLeft < 0) return new Promise(() => {});
           this.entries += 1;
           return send(operation);
         },
@@ -63,10 +63,10 @@ export class Bench {
     );
     for (;;) {
       await turn();
-      const next = this.#late.toSorted((a, b) => a.dueMs - b.dueMs)[0];
+      const next = this.#timers.toSorted((a, b) => a.dueMs - b.dueMs)[0];
       if (failure !== undefined) throw failure;
       if (next === undefined) return tookMs;
-      this.#late.splice(this.#late.indexOf(next), 1);
+      this.#timers.splice(this.#timers.indexOf(next), 1);
       this.#nowMs = Math.max(this.#nowMs, next.dueMs);
       next.run();
     }

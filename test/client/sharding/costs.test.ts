@@ -5,17 +5,17 @@
 import { describe, expect, test } from 'vitest';
 import type { Attempt } from '../../../src/client/transaction.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
-import { Bench } from './bench.ts';
+import { VirtualShards } from './bench.ts';
 
 /** Each request takes this long, and so does a round of parallel requests. */
 const REQUEST_MS = 5;
 
-function createBench(): Bench {
-  return new Bench(2, () => REQUEST_MS);
+function createBench(): VirtualShards {
+  return new VirtualShards(2, () => REQUEST_MS);
 }
 
 /** Creates a client that puts each key on the shard that its first character names. It dies after `writes` writes. */
-function client(bench: Bench, name: string, writes?: number): TwoPhaseCommit {
+function client(bench: VirtualShards, name: string, writes?: number): TwoPhaseCommit {
   return new TwoPhaseCommit(new Map(bench.createHosts(writes).entries()), {
     findShard: ({ start }) => Number(start[0]),
     newName: () => name,

@@ -4,9 +4,9 @@ import { toLatin1 } from '../../../src/lib/bytes.ts';
 
 /** Formats a value as JSON, with dots for the zero bytes in keys. */
 export function formatJson(value: unknown): string {
-  const text = JSON.stringify(value, (_, of: unknown) => {
-    if (typeof of === 'bigint') return String(of);
-    return of instanceof Uint8Array ? Buffer.from(of).toString('latin1') : of;
+  const text = JSON.stringify(value, (_, item: unknown) => {
+    if (typeof item === 'bigint') return String(item);
+    return item instanceof Uint8Array ? Buffer.from(item).toString('latin1') : item;
   });
   return text.replaceAll('\\u0000', '·');
 }
@@ -25,15 +25,17 @@ export function formatTxn({ compares, success }: Txn): string {
 const NAMES = new WeakMap<KeyValue, string>();
 
 /** Returns a string that identifies a key-value, also across runs. */
-export function identifyKeyValue(row: KeyValue): string {
-  const name = NAMES.get(row) ?? `${row.key}@${row.modRevision}=${toLatin1(row.value)}`;
-  NAMES.set(row, name);
+export function identifyKeyValue(keyValue: KeyValue): string {
+  const name = NAMES.get(keyValue) ?? `${keyValue.key}@${keyValue.modRevision}=${toLatin1(keyValue.value)}`;
+  NAMES.set(keyValue, name);
   return name;
 }
 
 /** Returns a string that identifies a response. */
 export function identifyResponse({ succeeded, revision, responses }: TxnResult): string {
-  const found = responses.map((of) => (of.kind === 'range' ? of.rows.map(identifyKeyValue).join() : of.kind));
+  const found = responses.map((response) =>
+    response.kind === 'range' ? response.rows.map(identifyKeyValue).join() : response.kind,
+  );
   return `${succeeded}${revision}:${found.join('|')}`;
 }
 

@@ -7,7 +7,7 @@ import type { TransactionHost } from '../../../src/client/transaction.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { Bench } from './bench.ts';
+import { VirtualShards } from './bench.ts';
 
 /** The lists of shards that clients use, as indexes into three clusters. */
 const LISTS: readonly (readonly number[])[] = [
@@ -37,7 +37,7 @@ afterEach(() => {
 
 /** Resolves with whether these clusters are shards of one store. It never resolves if the client dies. */
 async function use(
-  bench: Bench,
+  bench: VirtualShards,
   clusters: readonly TransactionHost[],
   list: readonly number[],
 ): Promise<boolean> {
@@ -58,7 +58,7 @@ const formatList = (list: readonly number[]): string => list.toSorted((a, b) => 
 test('at whichever step a client dies, the next client finishes marking the shards', async () => {
   const outcomes: boolean[] = [];
   for (let writes = 0; writes < 12; writes++) {
-    const bench = new Bench(3, () => 5);
+    const bench = new VirtualShards(3, () => 5);
     const tookMs = await bench.run(() => use(bench, bench.createHosts(writes), [0, 1, 2]));
     outcomes.push(tookMs < Infinity);
     expect(await bench.run(() => discoverShards(bench.createHosts().toReversed(), bench.clock))).toBeLessThan(
@@ -77,7 +77,7 @@ test('while one cluster is unreachable, either the others know its shard number 
   const known: boolean[] = [];
   for (let writes = 0; writes < 12; writes++)
     for (const missing of [0, 1, 2]) {
-      const bench = new Bench(3, () => 5);
+      const bench = new VirtualShards(3, () => 5);
       await bench.run(() => use(bench, bench.createHosts(writes), [0, 1, 2]));
       const all = bench.createHosts();
       const some = all.with(missing, { query: away, operate: away });
@@ -102,7 +102,7 @@ test('while one cluster is unreachable, either the others know its shard number 
 test('concurrent clients agree on the shards, and wrong lists leave no cluster unusable', async () => {
   for (let seed = 1; seed <= scaleIterations(450); seed++) {
     state = seed;
-    const bench = new Bench(4, () => 1 + below(20));
+    const bench = new VirtualShards(4, () => 1 + below(20));
     const used: string[] = [];
     const client = async (): Promise<void> => {
       const list = at(LISTS, below(LISTS.length));

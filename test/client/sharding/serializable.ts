@@ -24,17 +24,19 @@ type State = ReadonlyMap<string, string | undefined>;
 
 export function isSerializable(history: readonly ObservedTransaction[]): boolean {
   const seen = new Set<string>();
-  const search = (left: readonly ObservedTransaction[], state: State): boolean => {
-    if (left.every(({ isCertain }) => !isCertain)) return true;
-    const rows = Array.from(state, ([key, value]) => `${key}=${value}`).toSorted();
-    const name = `${left.map((each) => history.indexOf(each)).join()};${rows.join()}`;
+  const search = (remainingTransactions: readonly ObservedTransaction[], state: State): boolean => {
+    if (remainingTransactions.every(({ isCertain }) => !isCertain)) return true;
+    const keyValues = Array.from(state, ([key, value]) => `${key}=${value}`).toSorted();
+    const name = `${remainingTransactions.map((each) => history.indexOf(each)).join()};${keyValues.join()}`;
     if (seen.has(name)) return false;
     seen.add(name);
-    const firstEnd = Math.min(...left.filter(({ isCertain }) => isCertain).map(({ ended }) => ended));
-    return left.some((each) => {
+    const firstEnd = Math.min(
+      ...remainingTransactions.filter(({ isCertain }) => isCertain).map(({ ended }) => ended),
+    );
+    return remainingTransactions.some((each) => {
       if (each.begun > firstEnd || each.reads.some(([key, value]) => state.get(key) !== value)) return false;
       return search(
-        left.filter((other) => other !== each),
+        remainingTransactions.filter((other) => other !== each),
         applyTransaction(each, state),
       );
     });
