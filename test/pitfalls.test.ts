@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { MUTANTS } from '../src/sim/mutants/index.ts';
-import { type Catch, runMutantScript } from './support/mutant-scripts.ts';
+import { type Detection, runMutantScript } from './support/mutant-scripts.ts';
 
 const PITFALLS = 85;
 
@@ -22,7 +22,7 @@ interface Lesson {
   readonly script: string;
   /** The rule or safety hook that is broken. */
   readonly broken: string;
-  readonly by: Catch;
+  readonly by: Detection;
 }
 
 /** The pitfalls that are shown by re-introducing the bug. */
@@ -101,7 +101,7 @@ const LESSONS: readonly Lesson[] = [
 const MARKED: readonly string[] =
   'P01 P02 P09 P17 P18 P23 P25 P26 P34 P41 P42 P43 P46 P47 P48 P51 P57 P69 P81 P83'.split(' ');
 
-function lesson(pitfall: string, script: string, broken: string, by: Catch): Lesson {
+function lesson(pitfall: string, script: string, broken: string, by: Detection): Lesson {
   return { pitfall, script, broken, by };
 }
 

@@ -40,8 +40,8 @@ export const PROBES_OPTION: Options = {
 export function parseProbeAddress(args: Args): { readonly probes?: string } {
   const url = args.text('listen-metrics-urls');
   if (url === undefined) return {};
-  const place = url.replace(/^http:\/\//, '').replace(/\/$/, '');
-  const probes = /^\d+$/.test(place) ? `127.0.0.1:${place}` : place;
+  const hostAndPort = url.replace(/^http:\/\//, '').replace(/\/$/, '');
+  const probes = /^\d+$/.test(hostAndPort) ? `127.0.0.1:${hostAndPort}` : hostAndPort;
   if (tryParseAddress(probes) !== undefined) return { probes };
   throw new UsageError(
     `Option --listen-metrics-urls is "${url}", expected one http://HOST:PORT with a port from 1 to 65535`,
@@ -71,10 +71,10 @@ export function parseAddress(text: string, what: string): Address {
   throw new UsageError(`${what} is "${text}", expected HOST:PORT with a port from 1 to 65535`);
 }
 
-/** Parses `HOST` or `HOST:PORT`, with defaults from `otherwise`. An IPv6 host without a port needs no brackets. */
-export function parseListenAddress(text: string | undefined, otherwise: Address, what: string): Address {
-  if (text === undefined) return otherwise;
-  const address = tryParseAddress(text) ?? createAddress(text, otherwise.port);
+/** Parses `HOST` or `HOST:PORT`, with defaults from `defaults`. An IPv6 host without a port needs no brackets. */
+export function parseListenAddress(text: string | undefined, defaults: Address, what: string): Address {
+  if (text === undefined) return defaults;
+  const address = tryParseAddress(text) ?? createAddress(text, defaults.port);
   if (address !== undefined) return address;
   throw new UsageError(`${what} is "${text}", expected HOST or HOST:PORT with a port from 1 to 65535`);
 }
@@ -101,10 +101,10 @@ export function checkListen(
   isAllowed: boolean,
   remedy = 'Add --insecure-listen if the network is private',
 ): void {
-  const open = hosts.find((host) => !isLoopback(host));
-  if (open === undefined || isAllowed) return;
+  const publicHost = hosts.find((host) => !isLoopback(host));
+  if (publicHost === undefined || isAllowed) return;
   throw new UsageError(
-    `Refused to listen on ${open}: everyone who can reach it could read and change all data`,
+    `Refused to listen on ${publicHost}: everyone who can reach it could read and change all data`,
     remedy,
   );
 }
@@ -132,40 +132,40 @@ export async function waitUntilResolvable(
  * - with `ownId`: the peers get the other ids from 1 up, in the same order;
  * - with every peer as `ID=HOST:PORT`: as given. The own id is `ownId`, or in the list.
  *
- * @param own the address of this node, which may be among the peers, so that all nodes can have the same list
+ * @param ownAddr the address of this node, which may be among the peers, so that all nodes can have the same list
  */
 export function assignIds(
-  own: string,
+  ownAddr: string,
   peers: readonly string[],
   ownId: number | undefined,
 ): { readonly self: Member; readonly peers: readonly Member[] } {
-  const ownAddress = parseAddress(own, 'Option --addr');
+  const ownAddress = parseAddress(ownAddr, 'Option --addr');
   const ownText = formatAddress(ownAddress);
-  const listed = checkDistinct(peers.map(parsePeer));
-  const named = listed.filter((peer) => formatAddress(peer.address) !== ownText);
-  if (named.length > 0 && isWildcardHost(ownAddress.host)) {
+  const listedPeers = checkDistinct(peers.map(parsePeer));
+  const otherPeers = listedPeers.filter((peer) => formatAddress(peer.address) !== ownText);
+  if (otherPeers.length > 0 && isWildcardHost(ownAddress.host)) {
     // The set of all addresses identifies the cluster, so the peers would reject a node that uses a different set.
     throw new UsageError(
       `Address ${ownText} does not distinguish this node from its peers`,
       'Set --addr to the address that the peers use, and --listen to the address to listen on',
     );
   }
-  const explicitCount = named.filter((peer) => peer.id !== undefined).length;
+  const explicitCount = otherPeers.filter((peer) => peer.id !== undefined).length;
   if (explicitCount > 0) {
-    const listedId = listed.find((peer) => formatAddress(peer.address) === ownText)?.id;
+    const listedId = listedPeers.find((peer) => formatAddress(peer.address) === ownText)?.id;
     if (listedId !== undefined && ownId !== undefined && ownId !== listedId) {
       throw new UsageError(`Option --id is ${ownId}, but the peers give ${ownText} id ${listedId}`);
     }
-    return useExplicitIds(ownText, named, ownId ?? listedId);
+    return useExplicitIds(ownText, otherPeers, ownId ?? listedId);
   }
-  const before = named.filter((peer) => compareAddresses(peer.address, ownAddress) < 0);
-  const id = ownId ?? before.length + 1;
-  if (id > named.length + 1)
+  const earlierPeers = otherPeers.filter((peer) => compareAddresses(peer.address, ownAddress) < 0);
+  const id = ownId ?? earlierPeers.length + 1;
+  if (id > otherPeers.length + 1)
     throw new UsageError(
-      `Option --id is ${id}, but there are ${named.length + 1} nodes`,
+      `Option --id is ${id}, but there are ${otherPeers.length + 1} nodes`,
       'Write the peers as ID=HOST:PORT',
     );
-  return { self: { id, addr: ownText }, peers: numberPeers(named, id) };
+  return { self: { id, addr: ownText }, peers: numberPeers(otherPeers, id) };
 }
 
 /**
@@ -174,39 +174,39 @@ export function assignIds(
  * its `--id` is missing or at most the number of peers. Any other node has a new id, which the numbering of the peers skips.
  */
 export function assignJoinIds(
-  own: string,
+  ownAddr: string,
   peers: readonly string[],
   ownId: number | undefined,
 ): { readonly self: Member; readonly peers: readonly Member[]; readonly wasFounder?: boolean } {
-  const ownText = formatAddress(parseAddress(own, 'Option --addr'));
-  const listed = peers.map(parsePeer);
-  const hasIds = listed.some((peer) => peer.id !== undefined);
-  const isListed = listed.some((peer) => formatAddress(peer.address) === ownText);
+  const ownText = formatAddress(parseAddress(ownAddr, 'Option --addr'));
+  const listedPeers = peers.map(parsePeer);
+  const hasIds = listedPeers.some((peer) => peer.id !== undefined);
+  const isListed = listedPeers.some((peer) => formatAddress(peer.address) === ownText);
   // The initial member of a single-node cluster has no peers.
-  const isCounted = !hasIds && (ownId ?? 1) <= Math.max(1, listed.length);
-  if (isListed || isCounted) return { ...assignIds(own, peers, ownId), wasFounder: true };
-  if (listed.length === 0)
+  const hasInitialId = !hasIds && (ownId ?? 1) <= Math.max(1, listedPeers.length);
+  if (isListed || hasInitialId) return { ...assignIds(ownAddr, peers, ownId), wasFounder: true };
+  if (listedPeers.length === 0)
     throw new UsageError('Option --join needs --peers', 'List nodes of the cluster to join');
-  const named = checkDistinct(listed);
-  if (hasIds || ownId === undefined) return useExplicitIds(ownText, named, ownId);
-  return { self: { id: ownId, addr: ownText }, peers: numberPeers(named, ownId) };
+  const otherPeers = checkDistinct(listedPeers);
+  if (hasIds || ownId === undefined) return useExplicitIds(ownText, otherPeers, ownId);
+  return { self: { id: ownId, addr: ownText }, peers: numberPeers(otherPeers, ownId) };
 }
 
-interface NamedPeer {
+interface ParsedPeer {
   readonly id: number | undefined;
   readonly address: Address;
 }
 
-/** Numbers the peers from 1 in the order of their addresses, skipping the id `taken`. */
-function numberPeers(peers: readonly NamedPeer[], taken: number): readonly Member[] {
+/** Numbers the peers from 1 in the order of their addresses, skipping the id `skippedId`. */
+function numberPeers(peers: readonly ParsedPeer[], skippedId: number): readonly Member[] {
   return peers
     .map((peer) => peer.address)
     .toSorted(compareAddresses)
-    .map((address, i) => ({ id: i + 1 < taken ? i + 1 : i + 2, addr: formatAddress(address) }));
+    .map((address, i) => ({ id: i + 1 < skippedId ? i + 1 : i + 2, addr: formatAddress(address) }));
 }
 
 /** Returns the peers unchanged, or throws if an address occurs twice. */
-function checkDistinct(peers: readonly NamedPeer[]): readonly NamedPeer[] {
+function checkDistinct(peers: readonly ParsedPeer[]): readonly ParsedPeer[] {
   const seen = new Set<string>();
   for (const { address } of peers) {
     const text = formatAddress(address);
@@ -216,7 +216,7 @@ function checkDistinct(peers: readonly NamedPeer[]): readonly NamedPeer[] {
   return peers;
 }
 
-function parsePeer(text: string): NamedPeer {
+function parsePeer(text: string): ParsedPeer {
   const match = /^([0-9]{1,9})=(.*)$/.exec(text);
   if (match === null) return { id: undefined, address: parseAddress(text, 'A peer') };
   return { id: Number(match[1]), address: parseAddress(match[2] ?? '', 'A peer') };
@@ -224,12 +224,12 @@ function parsePeer(text: string): NamedPeer {
 
 function useExplicitIds(
   ownText: string,
-  named: readonly NamedPeer[],
+  otherPeers: readonly ParsedPeer[],
   ownId: number | undefined,
 ): { readonly self: Member; readonly peers: readonly Member[] } {
   if (ownId === undefined) throw new UsageError('Peers with ids need --id for this node too');
   const used = new Set([ownId]);
-  const peers = named.map((peer) => {
+  const peers = otherPeers.map((peer) => {
     const addr = formatAddress(peer.address);
     if (peer.id === undefined)
       throw new UsageError(`Peer ${addr} has no id, but others have one`, 'Write ID=HOST:PORT');

@@ -21,9 +21,10 @@ interface OptionSpec {
 }
 
 function parseOptionSpecs(options: Options): readonly OptionSpec[] {
-  return Object.keys(options).map((shown) => {
-    const [, short, name = '', value, more] = /^(?:-(\w), )?--([\w-]+)(?: (.+?)(…)?)?$/.exec(shown) ?? [];
-    return { name, short, value, isVariadic: more !== undefined };
+  return Object.keys(options).map((optionSyntax) => {
+    const [, short, name = '', value, ellipsis] =
+      /^(?:-(\w), )?--([\w-]+)(?: (.+?)(…)?)?$/.exec(optionSyntax) ?? [];
+    return { name, short, value, isVariadic: ellipsis !== undefined };
   });
 }
 
@@ -73,10 +74,10 @@ export class Args {
     return splitList(this.#values.get(name) ?? []);
   }
 
-  /** Parses an option as an integer, or returns `otherwise` if it is absent. Throws a {@link UsageError} outside the limits. */
-  integer<T>(name: string, limits: { readonly min: number; readonly max: number }, otherwise: T): number | T {
+  /** Parses an option as an integer, or returns `fallback` if it is absent. Throws a {@link UsageError} outside the limits. */
+  integer<T>(name: string, limits: { readonly min: number; readonly max: number }, fallback: T): number | T {
     const text = this.text(name);
-    if (text === undefined) return otherwise;
+    if (text === undefined) return fallback;
     const value = /^-?[0-9]{1,15}$/.test(text) ? Number(text) : Number.NaN;
     if (value >= limits.min && value <= limits.max) return value;
     throw new UsageError(
@@ -178,11 +179,11 @@ function readOptionValue(spec: OptionSpec, token: OptionToken): string {
 function createUnknownOptionError(syntax: Syntax, rawName: string): UsageError {
   const names = parseOptionSpecs(syntax.options).map(({ name }) => name);
   const word = rawName.replace(/^--/, '');
-  const near = rawName.startsWith('--')
+  const suggestion = rawName.startsWith('--')
     ? (findNearestWord(word, names) ?? names.find((name) => name.split('-').includes(word)))
     : undefined;
-  if (near !== undefined) {
-    return new UsageError(`Unknown option ${rawName} for "${syntax.name}"`, `Did you mean --${near}?`);
+  if (suggestion !== undefined) {
+    return new UsageError(`Unknown option ${rawName} for "${syntax.name}"`, `Did you mean --${suggestion}?`);
   }
   const help = `See: oxide-kv help ${syntax.name}`;
   return new UsageError(

@@ -56,7 +56,11 @@ export function readCertificates(files: {
   readonly [Name in keyof Certificates]: string | undefined;
 }): Certificates {
   try {
-    const certificates = omitUndefined({ ca: load(files.ca), cert: load(files.cert), key: load(files.key) });
+    const certificates = omitUndefined({
+      ca: readPemFile(files.ca),
+      cert: readPemFile(files.cert),
+      key: readPemFile(files.key),
+    });
     checkCertificates(certificates);
     return certificates;
   } catch (error) {
@@ -68,6 +72,6 @@ export function readCertificates(files: {
   }
 }
 
-function load(path: string | undefined): string | undefined {
+function readPemFile(path: string | undefined): string | undefined {
   return path === undefined || path === '' ? undefined : readFileSync(path, 'utf8');
 }

@@ -47,8 +47,8 @@ function createProcessContext(): Context {
 
 /** Uses Node's own stream for terminals, pipes and sockets, and a {@link FileSink} for all others. */
 function createSink(stream: Sink, descriptor: number): Sink {
-  const found = fstatSync(descriptor);
-  const isStream = isatty(descriptor) || found.isFIFO() || found.isSocket();
+  const stats = fstatSync(descriptor);
+  const isStream = isatty(descriptor) || stats.isFIFO() || stats.isSocket();
   return isStream ? stream : new FileSink(descriptor);
 }
 
@@ -78,20 +78,20 @@ function hasNohup(terminals: readonly number[]): boolean {
  * Calls back when the parent npx process has ended, because npx does not forward signals. Other parents are not watched, since
  * they may end on purpose. Returns a function that stops watching.
  */
-function watchParentExit(callBack: () => void): () => void {
+function watchParentExit(onExit: () => void): () => void {
   if (process.env['npm_command'] !== 'exec') return () => undefined;
   const parent = process.ppid;
   const timer = setInterval(() => {
     if (process.ppid === parent) return;
     clearInterval(timer);
-    callBack();
+    onExit();
   }, ORPHAN_CHECK_MS);
   timer.unref();
   return () => clearInterval(timer);
 }
 
 function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
-  const listening = new AbortController();
+  const listenerController = new AbortController();
   let isStopped = false;
   const stopped = new Promise<void>((resolve) => {
     let count = 0;
@@ -105,7 +105,7 @@ function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
     };
     for (const signal of signals) process.on(signal, onSignal);
     const stopWatching = watchParentExit(() => onSignal('SIGTERM'));
-    listening.signal.addEventListener('abort', () => {
+    listenerController.signal.addEventListener('abort', () => {
       stopWatching();
       for (const signal of signals) process.off(signal, onSignal);
     });
@@ -115,6 +115,6 @@ function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
     get isStopped() {
       return isStopped;
     },
-    release: () => listening.abort(),
+    release: () => listenerController.abort(),
   };
 }

@@ -18,13 +18,13 @@ import { LIMITS } from '../net/protocol.ts';
 /**
  * A node without a leader would send its own state, which may be stale. This linearizable read brings the node up to date first.
  */
-const CATCH_UP: Call<undefined> = {
+const CATCH_UP_READ: Call<undefined> = {
   path: '/etcdserverpb.KV/Range',
   message: (reservedBytes) =>
     createProtobufCodec(RangeRequest).encode({ key: '\0', count_only: true }, reservedBytes),
   read: () => undefined,
 };
-const PART = createProtobufCodec(SnapshotResponse);
+const PART_CODEC = createProtobufCodec(SnapshotResponse);
 
 export interface DownloadedPart {
   readonly bytes: Uint8Array;
@@ -69,7 +69,7 @@ export async function* downloadBackup(
 class BackupConnection {
   readonly #socket: GrpcSocket;
   readonly #signal: AbortSignal;
-  readonly #probe: NodeJS.Timeout;
+  readonly #keepAliveTimer: NodeJS.Timeout;
   readonly #interrupt = (): void => this.close();
   #calls: EtcdCalls | undefined;
   #failure: Error | undefined;
@@ -98,14 +98,14 @@ class BackupConnection {
       },
     );
     // A node may sort its data for minutes before it sends the first part. It is alive as long as it answers other calls.
-    this.#probe = setInterval(() => void this.#calls?.invoke(STATUS), timeoutMs);
+    this.#keepAliveTimer = setInterval(() => void this.#calls?.invoke(STATUS), timeoutMs);
     this.#signal = signal;
     signal.addEventListener('abort', this.#interrupt);
   }
 
   async *download(): AsyncGenerator<DownloadedPart> {
     while (this.#calls === undefined) await this.#wait();
-    for (const outcome of [await this.#calls.renew(), await this.#calls.invoke(CATCH_UP)]) {
+    for (const outcome of [await this.#calls.renew(), await this.#calls.invoke(CATCH_UP_READ)]) {
       if (outcome.kind === 'failed') throw new Error(outcome.text);
       if (outcome.kind !== 'answered') throw this.#failure ?? new Error('the call was cut off');
     }
@@ -113,7 +113,7 @@ class BackupConnection {
     const hash = createHash('sha256');
     let last: Uint8Array = new Uint8Array();
     for await (const message of this.#receive(this.#calls)) {
-      const { blob, remaining_bytes: remaining } = PART.decode(message);
+      const { blob, remaining_bytes: remaining } = PART_CODEC.decode(message);
       hash.update(last);
       last = blob;
       yield { bytes: blob, remainingBytes: Number(remaining) };
@@ -122,7 +122,7 @@ class BackupConnection {
   }
 
   close(): void {
-    clearInterval(this.#probe);
+    clearInterval(this.#keepAliveTimer);
     this.#signal.removeEventListener('abort', this.#interrupt);
     this.#socket.close(new Error('the connection was closed'));
   }

@@ -9,20 +9,20 @@ import type { CliOutput } from './output.ts';
 type Source = Pick<ClusterHandle, 'onEvent'>;
 
 /** The kinds of events that are printed on standard error. */
-const WARNINGS: ReadonlySet<string> = new Set(['disk', 'ports']);
+const WARNING_KINDS: ReadonlySet<string> = new Set(['disk', 'ports']);
 
 /** Prints warnings about ports and disks. `startedMs` has the same meaning as in {@link printEvents}. */
 export function printWarnings(source: Source, startedMs: number, err: CliOutput): void {
   source.onEvent((event) => {
-    if (!WARNINGS.has(event.kind)) return;
+    if (!WARNING_KINDS.has(event.kind)) return;
     err.line(event.node === 0 ? `Warning: ${event.text}` : formatEventLine(event, startedMs));
   });
 }
 
 /** Formats a line such as `2026-01-31T12:00:00.000Z n2 candidate ⇒ leader in term 1: …`. */
 function formatEventLine(event: ClusterEvent, startedMs: number): string {
-  const who = event.node === 0 ? '' : `n${event.node} `;
-  return `${new Date(startedMs + event.atMs).toISOString()} ${who}${formatEvent(event)}`;
+  const nodePrefix = event.node === 0 ? '' : `n${event.node} `;
+  return `${new Date(startedMs + event.atMs).toISOString()} ${nodePrefix}${formatEvent(event)}`;
 }
 
 export const JSON_OPTIONS: Options = {
@@ -45,7 +45,7 @@ export function printJsonEvents(source: Source, out: CliOutput): void {
 export function printEvents(source: Source, startedMs: number, args: Args, context: Context): () => void {
   const out = args.has('json') ? context.err : context.out;
   return source.onEvent((event) => {
-    if (event.level <= 1 && !WARNINGS.has(event.kind) && shouldPrintEvent(event))
+    if (event.level <= 1 && !WARNING_KINDS.has(event.kind) && shouldPrintEvent(event))
       out.line(formatEventLine(event, startedMs));
   });
 }

@@ -74,7 +74,7 @@ function formatErrorMessage(error: OxideError): string {
   return `Outcome unknown, it may or may not have happened: ${error.message}`;
 }
 
-const BUGS: ReadonlySet<string> = new Set([
+const BUG_ERROR_NAMES: ReadonlySet<string> = new Set([
   'AssertionError',
   'TypeError',
   'ReferenceError',
@@ -89,7 +89,7 @@ const BUGS: ReadonlySet<string> = new Set([
 export function convertStartError(error: unknown): unknown {
   if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError)
     return error;
-  if (!(error instanceof Error) || BUGS.has(error.name)) return error;
+  if (!(error instanceof Error) || BUG_ERROR_NAMES.has(error.name)) return error;
   return new CommandError('start_failed', error.message, { cause: error });
 }
 

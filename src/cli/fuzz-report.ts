@@ -4,15 +4,15 @@ import type { ShrinkResult } from '../sim/fuzz/shrink.ts';
 import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
 
 /** At most this many seeds are listed in a summary. */
-const NAMES_MAX = 12;
+const LISTED_SEEDS_MAX = 12;
 
 export function formatProgress(totals: Totals, seedCount: number, elapsedMs: number): string {
   const share = totals.seeds / seedCount;
   const filled = Math.round(share * 24);
   const leftSeconds = Math.round((elapsedMs / 1000) * (1 / Math.max(share, 1e-9) - 1));
   const bar = '█'.repeat(filled).padEnd(24, '░');
-  const found = totals.failures.length === 0 ? '' : `, ${totals.failures.length} found`;
-  return `${bar} ${totals.seeds} of ${seedCount} seeds, ${leftSeconds} s left${found}`;
+  const failuresText = totals.failures.length === 0 ? '' : `, ${totals.failures.length} found`;
+  return `${bar} ${totals.seeds} of ${seedCount} seeds, ${leftSeconds} s left${failuresText}`;
 }
 
 export function describeTotals(
@@ -24,7 +24,7 @@ export function describeTotals(
   const perMinute = Math.round((totals.seeds / seconds) * 60);
   const hours = totals.simulatedMs / 3_600_000;
   const speed = Math.round(totals.simulatedMs / 1000 / seconds / jobs);
-  const vacuous = ((100 * totals.vacuous) / Math.max(1, totals.seeds)).toFixed(1);
+  const vacuousPercent = ((100 * totals.vacuous) / Math.max(1, totals.seeds)).toFixed(1);
   const lines = [
     `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${perMinute} a minute), ${hours.toFixed(2)} cluster-hours, ${speed} × real time on each of ${jobs} threads`,
     `  events      ${totals.events}`,
@@ -33,14 +33,14 @@ export function describeTotals(
     `  faults      ${formatCounts([...totals.faults].toSorted(([a], [b]) => (a < b ? -1 : 1)))}`,
     `  rare paths  ${totals.paths.size} reached; least often: ${formatRarest(totals.paths)}`,
     `  run twice   ${totals.doubled} seeds, compared event by event`,
-    `  vacuous     ${totals.vacuous} seeds (${vacuous} %)`,
+    `  vacuous     ${totals.vacuous} seeds (${vacuousPercent} %)`,
   ];
   if (totals.failures.length === 0) lines.push('  every invariant held');
   else
     lines.push(
       `  ${totals.failures.length} seeds found a violation: ${totals.failures
         .map(({ seed }) => seed)
-        .slice(0, NAMES_MAX)
+        .slice(0, LISTED_SEEDS_MAX)
         .join(' ')}`,
     );
   return lines;
@@ -48,29 +48,30 @@ export function describeTotals(
 
 /** Describes the violation, the shortest script that reproduces it, and the command that repeats the run. */
 export function describeFailure(
-  found: SeedFailure,
+  seedFailure: SeedFailure,
   shrunk: ShrinkResult | undefined,
-  campaign: {
+  fuzzRun: {
     readonly profile: ProfileName;
     readonly broken: string | undefined;
     readonly omit: ReadonlySet<number>;
   },
 ): readonly string[] {
-  const { seed, failure } = found;
+  const { seed, failure } = seedFailure;
   const { invariant, message, atMs, event, script } = shrunk?.failure ?? failure;
-  const omit = shrunk?.omit ?? [...campaign.omit];
+  const omit = shrunk?.omit ?? [...fuzzRun.omit];
   const lines = [
     '',
     `Seed ${seed} violates ${invariant}`,
     `  ${message}`,
     `  at ${(atMs / 1000).toFixed(3)} s, event ${event}`,
   ];
-  const of = shrunk === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrunk.runs} runs`;
-  lines.push(`Script (${script.length} faults${of}):`);
+  const shrinkText =
+    shrunk === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrunk.runs} runs`;
+  lines.push(`Script (${script.length} faults${shrinkText}):`);
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
   const options = [
-    `--profile ${campaign.profile}`,
-    ...(campaign.broken === undefined ? [] : [`--broken ${campaign.broken}`]),
+    `--profile ${fuzzRun.profile}`,
+    ...(fuzzRun.broken === undefined ? [] : [`--broken ${fuzzRun.broken}`]),
     ...(omit.length === 0 ? [] : [`--omit ${omit.join(',')}`]),
   ];
   lines.push(`To reproduce: oxide-kv sim --seed ${seed} ${options.join(' ')} --trace`);

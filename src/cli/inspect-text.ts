@@ -57,19 +57,19 @@ export function convertInspectionToJson(report: NodeReport, holder: Holder | und
 function formatOwner({ identity }: NodeReport): string {
   if (identity === undefined) return 'unknown';
   const { nodeId, cluster, incarnation } = identity;
-  const of = cluster === undefined ? '' : ` of cluster "${cluster}"`;
-  return `node ${nodeId}${of}, incarnation ${incarnation}`;
+  const clusterText = cluster === undefined ? '' : ` of cluster "${cluster}"`;
+  return `node ${nodeId}${clusterText}, incarnation ${incarnation}`;
 }
 
 function formatLog(log: LogReport | undefined, isRunning: boolean): readonly string[] {
   if (log === undefined || log.segments.length === 0) return [`  ${'log'.padEnd(12)}empty`];
   const bytes = log.segments.reduce((sum, segment) => sum + segment.bytes, 0);
-  const held =
+  const entriesText =
     log.lastIndex === 0
       ? 'no entries'
       : `entries ${log.firstIndex} to ${log.lastIndex}, ${formatTerms(log.firstTerm, log.lastTerm)}`;
   return [
-    `  ${'log'.padEnd(12)}${held}, ${formatCount(log.segments.length, 'segment')}, ${formatBytes(bytes)}`,
+    `  ${'log'.padEnd(12)}${entriesText}, ${formatCount(log.segments.length, 'segment')}, ${formatBytes(bytes)}`,
     ...log.segments.flatMap((segment) => formatSegment(segment, isRunning)),
   ];
 }
@@ -80,8 +80,8 @@ function formatSegment(segment: SegmentReport, isRunning: boolean): readonly str
   const terms = formatTerms(firstTerm, lastTerm);
   if (entries > 0)
     lines.push(`      ${formatCount(entries, 'entry', 'entries')}, ${firstIndex} to ${lastIndex}, ${terms}`);
-  const what = isRunning ? 'still being written' : 'never durable, removed at the next start';
-  if (tornBytes > 0) lines.push(`      ${formatCount(tornBytes, 'byte')} at the end: ${what}`);
+  const tornText = isRunning ? 'still being written' : 'never durable, removed at the next start';
+  if (tornBytes > 0) lines.push(`      ${formatCount(tornBytes, 'byte')} at the end: ${tornText}`);
   return lines;
 }
 
@@ -90,8 +90,8 @@ function formatTerms(first: number, last: number): string {
 }
 
 function formatSnapshot({ name, bytes, format, index, term, versions }: SnapshotReport): string {
-  const held = versions === undefined ? '' : `, ${formatCount(versions, 'version')}`;
-  return `${name}: index ${index}, term ${term}${held}, ${formatBytes(bytes)}, format ${format}`;
+  const versionsText = versions === undefined ? '' : `, ${formatCount(versions, 'version')}`;
+  return `${name}: index ${index}, term ${term}${versionsText}, ${formatBytes(bytes)}, format ${format}`;
 }
 
 function formatTree(tree: TreeReport | undefined): readonly string[] {

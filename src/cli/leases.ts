@@ -3,20 +3,20 @@ import type { StoreScan } from '../client/scan.ts';
 import { createRejectionError } from '../net/rejection.ts';
 
 /** Leases are queried in batches, because every key with a time to live has its own lease and there may be 100,000 of them. */
-const LEASES_AT_ONCE = 1000;
+const LEASES_PER_BATCH = 1000;
 
 /**
- * Fetches the leases of `rows`, by id. A lease that has expired meanwhile gets 1 ms, so that the copies of its keys expire, too.
+ * Fetches the leases of `keyValues`, by id. A lease that has expired meanwhile gets 1 ms, so that the copies of its keys expire, too.
  */
 export async function fetchLeases(
-  rows: readonly { readonly lease: bigint }[],
+  keyValues: readonly { readonly lease: bigint }[],
   store: StoreScan['store'],
 ): Promise<Map<bigint, { readonly ttlMs: number }>> {
   const leases = new Map<bigint, { readonly ttlMs: number }>();
-  const wanted = [...new Set(rows.map(({ lease }) => lease))].filter((id) => id !== 0n);
-  for (let i = 0; i < wanted.length; i += LEASES_AT_ONCE) {
-    const queries = wanted
-      .slice(i, i + LEASES_AT_ONCE)
+  const leaseIds = [...new Set(keyValues.map(({ lease }) => lease))].filter((id) => id !== 0n);
+  for (let i = 0; i < leaseIds.length; i += LEASES_PER_BATCH) {
+    const queries = leaseIds
+      .slice(i, i + LEASES_PER_BATCH)
       .map((id) => store.query({ kind: 'leaseTimeToLive', id, keys: false }));
     for (const result of await Promise.all(queries)) {
       if (result.kind !== 'leaseTimeToLive') throw createRejectionError(result);

@@ -46,12 +46,12 @@ export interface OutputFile {
 export function openOutput(path: string, context: Context, signal: StopSignal): OutputFile {
   if (path === '') throw new UsageError('FILE is empty');
   if (STANDARD_OUTPUT.has(path)) return openStandardOutput(context);
-  const found = attempt('open', path, () => statSync(path, { throwIfNoEntry: false }));
+  const stats = wrapSystemCall('open', path, () => statSync(path, { throwIfNoEntry: false }));
   // A file below /dev is not replaced because it is already in use. For example, a shell may have redirected /dev/stderr to it.
-  const isReplaced = found === undefined || (found.isFile() && !/^\/(?:dev|proc)\//.test(path));
+  const isReplaced = stats === undefined || (stats.isFile() && !/^\/(?:dev|proc)\//.test(path));
   if (!isReplaced) return new StreamFile(path, context, signal);
-  if (found !== undefined) attempt('write', path, () => accessSync(path, constants.W_OK));
-  return new PartFile(resolveLinks(path), found, context);
+  if (stats !== undefined) wrapSystemCall('write', path, () => accessSync(path, constants.W_OK));
+  return new AtomicFile(resolveLinks(path), stats, context);
 }
 
 /** Follows all symbolic links to a file or directory, which need not exist. */
@@ -92,8 +92,8 @@ function openStandardOutput({ out, err }: Context): OutputFile {
   return {
     report: err,
     async write(chunk) {
-      const hasRoom = out.write(chunk);
-      if (!hasRoom && !out.isClosed)
+      const hasBufferSpace = out.write(chunk);
+      if (!hasBufferSpace && !out.isClosed)
         await Promise.race([out.closed, new Promise<void>((resolve) => out.once('drain', () => resolve()))]);
       check();
     },
@@ -124,7 +124,7 @@ class StreamFile implements OutputFile {
     let waitMs = 1;
     // The loop runs even without data, because the reader of a named pipe waits until the pipe is opened.
     while ((rest.length > 0 || this.#descriptor === undefined) && !this.#signal.isStopped) {
-      const written = attempt('write to', this.#path, () => this.#writeSome(rest));
+      const written = wrapSystemCall('write to', this.#path, () => this.#writeSome(rest));
       rest = rest.subarray(written);
       waitMs = written > 0 ? 1 : Math.min(2 * waitMs, RETRY_MS_MAX);
       if (written === 0) await new Promise<void>((resolve) => void setTimeout(resolve, waitMs));
@@ -155,11 +155,11 @@ class StreamFile implements OutputFile {
   }
 }
 
-class PartFile implements OutputFile {
+class AtomicFile implements OutputFile {
   readonly report: CliOutput;
   readonly #path: string;
-  readonly #part: string;
-  readonly #old: Stats | undefined;
+  readonly #temporaryPath: string;
+  readonly #oldStats: Stats | undefined;
   readonly #remove: () => void;
   readonly #descriptor: number;
   #isOpen = true;
@@ -168,31 +168,31 @@ class PartFile implements OutputFile {
   constructor(path: string, old: Stats | undefined, { out }: Context) {
     this.report = out;
     this.#path = path;
-    this.#old = old;
+    this.#oldStats = old;
     // The name is unique because two commands may write the same file at the same time.
-    this.#part = `${path}.part-${crypto.randomUUID().slice(0, 8)}`;
-    this.#descriptor = attempt('create', path, () => openSync(this.#part, 'wx', 0o600));
-    this.#remove = removeOnExit(this.#part);
+    this.#temporaryPath = `${path}.part-${crypto.randomUUID().slice(0, 8)}`;
+    this.#descriptor = wrapSystemCall('create', path, () => openSync(this.#temporaryPath, 'wx', 0o600));
+    this.#remove = removeOnExit(this.#temporaryPath);
   }
 
   async write(chunk: string | Uint8Array): Promise<void> {
-    attempt('write', this.#path, () => writeAll(this.#descriptor, chunk));
+    wrapSystemCall('write', this.#path, () => writeAll(this.#descriptor, chunk));
     // Yielding to the event loop lets it handle signals and sockets.
     await new Promise<void>((resolve) => void setImmediate(resolve));
   }
 
   async commit(): Promise<void> {
-    attempt('finish', this.#path, () => {
-      if (this.#old !== undefined) keepAccess(this.#descriptor, this.#old);
+    wrapSystemCall('finish', this.#path, () => {
+      if (this.#oldStats !== undefined) copyPermissions(this.#descriptor, this.#oldStats);
       fsyncSync(this.#descriptor);
       closeSync(this.#descriptor);
       this.#isOpen = false;
       try {
-        renameSync(this.#part, this.#path);
+        renameSync(this.#temporaryPath, this.#path);
       } catch (error) {
         // A file that is a mount point, as in a container, can be written but not replaced.
         if (getErrorCode(error) !== 'EBUSY') throw error;
-        copyFileSync(this.#part, this.#path);
+        copyFileSync(this.#temporaryPath, this.#path);
       }
     });
   }
@@ -205,7 +205,7 @@ class PartFile implements OutputFile {
 }
 
 /** Gives the new file the access rights of the old one. */
-function keepAccess(descriptor: number, { mode, uid, gid }: Stats): void {
+function copyPermissions(descriptor: number, { mode, uid, gid }: Stats): void {
   try {
     fchownSync(descriptor, uid, gid);
   } catch {
@@ -214,7 +214,7 @@ function keepAccess(descriptor: number, { mode, uid, gid }: Stats): void {
   fchmodSync(descriptor, mode);
 }
 
-function attempt<T>(action: string, path: string, call: () => T): T {
+function wrapSystemCall<T>(action: string, path: string, call: () => T): T {
   try {
     return call();
   } catch (error) {

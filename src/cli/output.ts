@@ -3,7 +3,7 @@ import { writeSync } from 'node:fs';
 import { getErrorCode } from '../lib/errors.ts';
 import { replaceUnsafe, sanitize } from '../lib/text.ts';
 
-const READER_GONE: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
+const CLOSED_PIPE_CODES: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
 
 /** The methods that this file needs of a stream such as `process.stdout`. */
 export interface Sink {
@@ -70,7 +70,7 @@ export class CliOutput {
       this.#close = resolve;
     });
     sink.on('error', (error) => {
-      if (this.isTty || READER_GONE.has(getErrorCode(error))) {
+      if (this.isTty || CLOSED_PIPE_CODES.has(getErrorCode(error))) {
         this.#isClosed = true;
         this.#close();
       } else {
@@ -107,8 +107,8 @@ export class CliOutput {
 
   /** Writes one line of text, sanitized. */
   line(text: string): void {
-    const typed = this.#isStartedByNpm ? text.replaceAll(COMMAND_PATTERN, 'npx $&') : text;
-    this.write(`${sanitize(typed)}\n`);
+    const adjustedText = this.#isStartedByNpm ? text.replaceAll(COMMAND_PATTERN, 'npx $&') : text;
+    this.write(`${sanitize(adjustedText)}\n`);
   }
 
   json(value: unknown): void {

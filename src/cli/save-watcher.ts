@@ -38,9 +38,9 @@ export class SaveWatcher {
 
   async #poll(): Promise<boolean> {
     let hasChanged = false;
-    for (const [path, known] of this.#versions) {
+    for (const [path, knownVersion] of this.#versions) {
       const { version } = await readVersion(path);
-      hasChanged ||= version !== known;
+      hasChanged ||= version !== knownVersion;
       this.#versions.set(path, version);
     }
     return hasChanged;
@@ -48,8 +48,8 @@ export class SaveWatcher {
 }
 
 async function readVersion(path: string): Promise<{ version: string; changedAtMs: number }> {
-  const found = await stat(path).catch(() => undefined);
-  if (found === undefined) return { version: 'missing', changedAtMs: 0 };
-  const { ino, size, mtimeMs, ctimeMs } = found;
+  const stats = await stat(path).catch(() => undefined);
+  if (stats === undefined) return { version: 'missing', changedAtMs: 0 };
+  const { ino, size, mtimeMs, ctimeMs } = stats;
   return { version: `${ino} ${size} ${mtimeMs} ${ctimeMs}`, changedAtMs: ctimeMs };
 }

@@ -12,7 +12,7 @@ import { CommandError, UsageError } from './failure.ts';
 
 const SCRIPT_BYTES_MAX = 1024 * 1024;
 /** This level includes elections, commits and log truncations. Only the JSON output also has rejections and pre-votes. */
-const LEVEL: EventLevel = 2;
+const PRINTED_LEVEL_MAX: EventLevel = 2;
 
 /** Reads and parses a script. @throws UsageError if the script cannot be read or has an invalid line */
 export async function openScript(path: string, context: Context): Promise<readonly ScriptLine[]> {
@@ -52,10 +52,10 @@ export async function playScript(options: {
 }): Promise<void> {
   const { script, json, context } = options;
   const cluster = await options.cluster;
-  const isDone = runScript(script, cluster, (what) => print(what, json, context));
+  const scriptRun = runScript(script, cluster, (what) => print(what, json, context));
   try {
     await Promise.race([
-      isDone,
+      scriptRun,
       options.stopped.then(() => Promise.reject(new CommandError('stopped', 'The script was stopped'))),
     ]);
   } catch (error) {
@@ -68,12 +68,12 @@ export async function playScript(options: {
   else context.err.line(`The script completed in ${(atMs / 1000).toFixed(3)} s, and all expectations held`);
 }
 
-function print(what: ScriptLine | ClusterEvent, json: boolean, { out }: Context): void {
-  if ('number' in what) {
-    if (!json) out.line(what.text);
-    else if (what.action !== undefined) out.json({ line: what.number, command: what.text });
-  } else if (shouldPrintEvent(what)) {
-    if (json) out.write(`${formatJsonLine(what)}\n`);
-    else if (what.level <= LEVEL) out.line(`  ${formatPlainLine(what)}`);
+function print(item: ScriptLine | ClusterEvent, json: boolean, { out }: Context): void {
+  if ('number' in item) {
+    if (!json) out.line(item.text);
+    else if (item.action !== undefined) out.json({ line: item.number, command: item.text });
+  } else if (shouldPrintEvent(item)) {
+    if (json) out.write(`${formatJsonLine(item)}\n`);
+    else if (item.level <= PRINTED_LEVEL_MAX) out.line(`  ${formatPlainLine(item)}`);
   }
 }

@@ -33,17 +33,17 @@ export async function servePage(args: Args, context: Context, fragment?: string)
     const link = fragment === undefined ? address : `${address}#${fragment}`;
     const teacherFragment = `#teacher=${server.teacherToken}`;
     const teacherLink = address + teacherFragment;
-    const isClass = name !== undefined || !isLoopback(host);
+    const isForClassroom = name !== undefined || !isLoopback(host);
     if (args.has('json')) {
       out.json({ link, teacherLink });
     } else {
       if (out.isTty && !isLoopback(host)) out.write(drawQrCode(address));
-      out.line(`${isClass ? 'Learners open' : 'Open'} ${link}`);
+      out.line(`${isForClassroom ? 'Learners open' : 'Open'} ${link}`);
       for (const other of otherAddresses) out.line(`On another network of this machine: ${other}`);
-      if (isClass) out.line(`The teacher's view (keep this link to yourself): ${teacherLink}`);
+      if (isForClassroom) out.line(`The teacher's view (keep this link to yourself): ${teacherLink}`);
       if (name !== undefined) out.line(`Through ${name}, append ${teacherFragment} to the page's address.`);
       out.line('Press Ctrl-C to stop the server.');
-      if (out.isTty) openBrowser(isClass && fragment === undefined ? teacherLink : link, context.env);
+      if (out.isTty) openBrowser(isForClassroom && fragment === undefined ? teacherLink : link, context.env);
     }
     await stopped;
     return EXIT.ok;

@@ -17,11 +17,11 @@ import { parseSingleCluster, readConnectOptions, parseTimeoutMs, withCluster } f
 import { formatBytes, formatCount } from '../lib/units.ts';
 
 const NODES_DEFAULT = 3;
-const HAD_USERS =
+const HAD_USERS_WARNING =
   'Warning: the backup is from an etcd with authentication, but this store has no users or roles. To require client certificates, use --client-ca';
-const LACKS_CHECKSUM =
+const NO_CHECKSUM_WARNING =
   'Warning: the file has no checksum, so damage to its values cannot be detected. The database of an etcd that was killed may also lack its last writes';
-const DISK_FULL =
+const DISK_FULL_HINT =
   '`oxide-kv export` needs less space, since it writes no history, and its output can be compressed';
 /** Signals are handled between slices of work of this length. */
 const SLICE_MS = 50;
@@ -47,10 +47,12 @@ export async function save(args: Args, context: Context): Promise<number> {
   try {
     // The client checks that the endpoints belong to one cluster, and explains why a connection fails or waits.
     await withCluster(args, context, async () => {
-      for await (const part of downloadBackup(endpoints, options)) {
-        await file.write(part.bytes);
-        bytes += part.bytes.length;
-        progress.show(formatProgressBar(bytes, bytes + part.remainingBytes, formatBytes(bytes)));
+      for await (const temporaryDirectory of downloadBackup(endpoints, options)) {
+        await file.write(temporaryDirectory.bytes);
+        bytes += temporaryDirectory.bytes.length;
+        progress.show(
+          formatProgressBar(bytes, bytes + temporaryDirectory.remainingBytes, formatBytes(bytes)),
+        );
       }
     });
     if (signal.isStopped) return EXIT.interrupted;
@@ -62,7 +64,7 @@ export async function save(args: Args, context: Context): Promise<number> {
   } catch (error) {
     if (signal.isStopped) return EXIT.interrupted;
     if (!(error instanceof CommandError) || getExhaustedResource(error.cause) !== 'space') throw error;
-    throw new CommandError('storage_failed', `${error.message}. ${DISK_FULL}`, { cause: error });
+    throw new CommandError('storage_failed', `${error.message}. ${DISK_FULL_HINT}`, { cause: error });
   } finally {
     progress.clear();
     file.abort();
@@ -81,16 +83,16 @@ export async function restore(args: Args, context: Context): Promise<number> {
   const name = parseClusterName(args);
   const isTaken = (): boolean =>
     existsSync(directory) && (!statSync(directory).isDirectory() || readdirSync(directory).length > 0);
-  const taken = `Cannot restore to "${directory}": it exists, and is not an empty directory`;
-  if (isTaken()) throw new CommandError('bad_request', taken);
+  const takenMessage = `Cannot restore to "${directory}": it exists, and is not an empty directory`;
+  if (isTaken()) throw new CommandError('bad_request', takenMessage);
   const path = args.positional(1);
   const bytes = await readIfStream(path, 'restore', context);
   if (bytes === undefined) checkClock(path);
   const source = new SnapshotToRestore(bytes === undefined ? realpathSync(path) : path, undefined, bytes);
   const signal = context.watchSignals();
   // The directory gets its final name once it is complete. The suffix is random, since process ids repeat in containers.
-  const part = `${directory}.part-${crypto.randomUUID().slice(0, 8)}`;
-  const remove = removeOnExit(part);
+  const temporaryDirectory = `${directory}.part-${crypto.randomUUID().slice(0, 8)}`;
+  const remove = removeOnExit(temporaryDirectory);
   const progress = new ProgressLine(context, args);
   let done = 0;
   const show = ({ bytes: more, file }: ReadProgress): void => {
@@ -98,8 +100,8 @@ export async function restore(args: Args, context: Context): Promise<number> {
     progress.show(formatProgressBar(done, source.totalBytes * (nodes + 1), file));
   };
   try {
-    const found = await run(source.verify(), signal, show);
-    const identity = ClusterIdentity.open(new NodeFileSystem(), part, nodes, engine, name);
+    const summary = await runInSlices(source.verify(), signal, show);
+    const identity = ClusterIdentity.open(new NodeFileSystem(), temporaryDirectory, nodes, engine, name);
     const epochMs = Date.now();
     for (const nodeId of identity.initialMembers) {
       const work = source.restore({
@@ -111,18 +113,18 @@ export async function restore(args: Args, context: Context): Promise<number> {
         epochMs,
         newIncarnation: () => crypto.randomUUID(),
       });
-      await run(work, signal, show);
+      await runInSlices(work, signal, show);
     }
     // The check is repeated because a store may have been started there in the meantime.
-    if (isTaken()) throw new CommandError('bad_request', taken);
+    if (isTaken()) throw new CommandError('bad_request', takenMessage);
     if (existsSync(directory)) rmdirSync(directory);
-    renameSync(part, directory);
+    renameSync(temporaryDirectory, directory);
     progress.clear();
     const { cluster } = identity;
-    if (args.has('json')) context.out.json({ ok: true, data: directory, cluster, nodes, engine, ...found });
-    else report(context, { directory, cluster, nodes, engine, ...found });
-    if (found.hadUsers) context.err.line(HAD_USERS);
-    if (found.lacksChecksum) context.err.line(LACKS_CHECKSUM);
+    if (args.has('json')) context.out.json({ ok: true, data: directory, cluster, nodes, engine, ...summary });
+    else printRestoreSummary(context, { directory, cluster, nodes, engine, ...summary });
+    if (summary.hadUsers) context.err.line(HAD_USERS_WARNING);
+    if (summary.lacksChecksum) context.err.line(NO_CHECKSUM_WARNING);
     return EXIT.ok;
   } catch (error) {
     if (signal.isStopped) return EXIT.interrupted;
@@ -144,7 +146,7 @@ function checkClock(path: string): void {
   throw new CommandError('bad_request', `Cannot restore "${path}": ${why}`);
 }
 
-function report(
+function printRestoreSummary(
   { out }: Context,
   restored: {
     readonly directory: string;
@@ -163,10 +165,10 @@ function report(
   if (nodes === 1) return;
   const peers = Array.from({ length: nodes - 1 }, (_, i) => `${i + 2}=HOST:PORT`).join(' ');
   // The directory records its engine, but the same command must also work on an empty directory after the loss of a disk.
-  const kept = engine === 'memory' ? '' : ` --engine ${engine}`;
-  const first = `--data ${quoteForShell(`${directory}/node-1`)} --id 1 --cluster ${cluster}${kept}`;
+  const engineOption = engine === 'memory' ? '' : ` --engine ${engine}`;
+  const firstNodeOptions = `--data ${quoteForShell(`${directory}/node-1`)} --id 1 --cluster ${cluster}${engineOption}`;
   out.line(
-    `Or start each node on its own machine, the first with: oxide-kv node ${first} --addr HOST:PORT --peers ${peers}`,
+    `Or start each node on its own machine, the first with: oxide-kv node ${firstNodeOptions} --addr HOST:PORT --peers ${peers}`,
   );
 }
 
@@ -175,19 +177,19 @@ function quoteForShell(text: string): string {
 }
 
 /** Runs the work in slices, so that signals are handled in between. Throws if the command is stopped. */
-async function run<T>(
+async function runInSlices<T>(
   work: Generator<ReadProgress, T>,
   signal: StopSignal,
   onStep: (step: ReadProgress) => void,
 ): Promise<T> {
-  let sliceMs = performance.now();
+  let sliceStartMs = performance.now();
   for (;;) {
     const step = work.next();
     if (step.done === true) return step.value;
     onStep(step.value);
-    if (performance.now() - sliceMs > SLICE_MS) {
+    if (performance.now() - sliceStartMs > SLICE_MS) {
       await new Promise<void>((done) => void setImmediate(done));
-      sliceMs = performance.now();
+      sliceStartMs = performance.now();
     }
     // Throwing into the generator lets it close its files.
     if (signal.isStopped) work.throw(new Error('It was interrupted'));

@@ -31,8 +31,8 @@ export function parseClusters(args: Args, env: Context['env']): readonly (readon
   const fromEnv = splitList([env['OXIDE_KV_ENDPOINT'] ?? '']);
   if (!args.has('endpoint') && fromEnv.length === 0) return [[DEFAULT_ENDPOINT]];
   const what = args.has('endpoint') ? 'Option --endpoint' : 'OXIDE_KV_ENDPOINT';
-  const given = args.has('endpoint') ? args.list('endpoint') : fromEnv;
-  return given
+  const endpointTexts = args.has('endpoint') ? args.list('endpoint') : fromEnv;
+  return endpointTexts
     .join(',')
     .split('+')
     .map((cluster) => {
@@ -89,7 +89,7 @@ export async function withStore<T>(
   };
   const stopWaiting = reportWait(context, findReason);
   try {
-    client = await open(clusters, readConnectOptions(args, context)).catch((error: unknown) => {
+    client = await openClient(clusters, readConnectOptions(args, context)).catch((error: unknown) => {
       throw convertConnectError(error) ?? error;
     });
     return await use(client);
@@ -98,8 +98,8 @@ export async function withStore<T>(
     if (!(error instanceof OxideError) || exitCode === undefined) throw error;
     // A cluster without a majority only times out, so the message points to `status`, which shows more.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
-    const where = args.has('endpoint') ? ` -e ${endpoints}` : '';
-    const message = `${explainError(error).message}. For the state of the nodes, run \`oxide-kv status${where}\``;
+    const endpointOption = args.has('endpoint') ? ` -e ${endpoints}` : '';
+    const message = `${explainError(error).message}. For the state of the nodes, run \`oxide-kv status${endpointOption}\``;
     throw new CommandError(error.code, message, { cause: error, exitCode });
   } finally {
     stopWaiting();
@@ -113,7 +113,7 @@ async function findUnavailableReason(
   options: ConnectOptions,
 ): Promise<string | undefined> {
   const unready = await Promise.all(clusters.map((endpoints) => listUnreadyEndpoints(endpoints, options)));
-  return unready.find((whys, i) => whys.length === clusters[i]?.length)?.[0];
+  return unready.find((reasons, i) => reasons.length === clusters[i]?.length)?.[0];
 }
 
 /** Returns a line with the reason for each endpoint that is not ready. */
@@ -161,7 +161,7 @@ export async function withNode<T>(
   options: ConnectOptions,
   use: (client: RemoteCluster) => Promise<T>,
 ): Promise<T> {
-  const client = assertSingleCluster(await open([[endpoint]], options));
+  const client = assertSingleCluster(await openClient([[endpoint]], options));
   return await use(client).finally(() => void client.close());
 }
 
@@ -171,7 +171,7 @@ function assertSingleCluster(client: RemoteCluster | RemoteShards): RemoteCluste
 }
 
 /** Imports the client on demand, so that the help and usage errors are fast. */
-async function open(
+async function openClient(
   clusters: readonly (readonly string[])[],
   options: ConnectOptions,
 ): Promise<RemoteCluster | RemoteShards> {

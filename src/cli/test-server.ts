@@ -45,8 +45,8 @@ export async function runTestServer(
   let store: TestStore | undefined;
   try {
     // The server is imported on demand, so that the help and usage errors appear quickly.
-    const loaded = await import('../sim/script/test-server.ts');
-    store = await awaitStart(loaded.TestStore.start(options));
+    const serverModule = await import('../sim/script/test-server.ts');
+    store = await awaitStart(serverModule.TestStore.start(options));
     announce(store);
     await signal.stopped;
     return EXIT.ok;

@@ -6,22 +6,22 @@ import { OxideError, throwBadRequest } from '../lib/errors.ts';
 import { ALL_KEYS } from '../lib/key-range.ts';
 import { checkOptions } from '../lib/options.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
-import { WAIT_RULES } from './options.ts';
+import { WAIT_VALIDATORS } from './options.ts';
 
 const LEADER_TIMEOUT_MS = 10_000;
 const LEADER_POLL_MS = 5;
 
-/** Implements `ClusterHandle.leader`. `find` returns the id of the current leader, or 0 if there is none. */
+/** Implements `ClusterHandle.leader`. `findLeaderId` returns the id of the current leader, or 0 if there is none. */
 export async function awaitLeader(
   cluster: Pick<ClusterHandle, 'node'>,
   options: MemberChangeOptions,
   clock: Clock,
-  find: () => number,
+  findLeaderId: () => number,
 ): Promise<ClusterNode> {
-  const { timeoutMs = LEADER_TIMEOUT_MS } = checkOptions('leader()', options, WAIT_RULES);
+  const { timeoutMs = LEADER_TIMEOUT_MS } = checkOptions('leader()', options, WAIT_VALIDATORS);
   const untilMs = clock.nowMs() + timeoutMs;
   for (;;) {
-    const leader = find();
+    const leader = findLeaderId();
     if (leader !== 0) return cluster.node(leader);
     if (clock.nowMs() > untilMs) throw new OxideError('unavailable', `No leader within ${timeoutMs} ms`);
     await pause(clock, LEADER_POLL_MS);
@@ -35,22 +35,22 @@ export async function resetCluster(
 ): Promise<void> {
   if (cluster.view().links.length > 0) cluster.heal();
   for (const node of cluster.nodes) if (node.state === 'frozen') node.thaw();
-  const stalled = new Set<number>();
+  const stalledIds = new Set<number>();
   for (const { id, hardware, status } of cluster.view().nodes) {
     if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
     if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
     // The status may be too old to show that the disk has failed, or that the node rejects writes.
     if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed')
-      stalled.add(id);
+      stalledIds.add(id);
   }
   // If all nodes were wiped, they form a new cluster.
-  const wiped = cluster.nodes.filter(({ isWiped }) => isWiped);
-  const lost = wiped.length < cluster.nodes.length ? wiped : [];
-  const down = cluster.nodes.filter(
-    (node) => (node.state === 'crashed' || stalled.has(node.id)) && !lost.includes(node),
+  const wipedNodes = cluster.nodes.filter(({ isWiped }) => isWiped);
+  const nodesToReplace = wipedNodes.length < cluster.nodes.length ? wipedNodes : [];
+  const nodesToRestart = cluster.nodes.filter(
+    (node) => (node.state === 'crashed' || stalledIds.has(node.id)) && !nodesToReplace.includes(node),
   );
-  await Promise.all(down.map((node) => node.restart()));
-  for (const { id } of lost) {
+  await Promise.all(nodesToRestart.map((node) => node.restart()));
+  for (const { id } of nodesToReplace) {
     const memberRole = cluster.view().nodes.find((node) => node.id === id)?.memberRole;
     await cluster.removeNode(id, { keepData: false });
     await cluster.addNode({ learner: memberRole === 'learner' });
@@ -66,11 +66,11 @@ export async function resetCluster(
  * @throws OxideError `bad_request` if `revision` is compacted already, or does not exist yet
  */
 export async function compactHistory(client: StoreClient, revision?: number): Promise<number> {
-  const wanted = revision ?? (await client.query(NEWEST_REVISION)).revision;
-  const result = await client.operate({ kind: 'compact', revision: wanted });
-  if (result.kind !== 'refused') return wanted;
+  const targetRevision = revision ?? (await client.query(NEWEST_REVISION)).revision;
+  const result = await client.operate({ kind: 'compact', revision: targetRevision });
+  if (result.kind !== 'refused') return targetRevision;
   if (revision === undefined && result.reason === 'compacted') return result.compactedRevision;
   return throwBadRequest(
-    `Cannot compact to revision ${wanted}: the store is at revision ${result.revision}, and is compacted to ${result.compactedRevision}`,
+    `Cannot compact to revision ${targetRevision}: the store is at revision ${result.revision}, and is compacted to ${result.compactedRevision}`,
   );
 }

@@ -3,7 +3,7 @@ import { majority } from '../raft/quorum.ts';
 import type { ClusterView, NodeView } from './view.ts';
 
 /** The roles that vote in the new configuration. */
-const VOTING: ReadonlySet<NodeView['memberRole']> = new Set(['voter', 'joining']);
+const VOTING_ROLES: ReadonlySet<NodeView['memberRole']> = new Set(['voter', 'joining']);
 
 /** Builds the view of a cluster. Each node gets the member role that it has in the newest configuration. */
 export function buildClusterView(
@@ -22,7 +22,7 @@ export function buildClusterView(
     leader,
     term: Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0)),
     isJoint: views.some(({ memberRole }) => memberRole === 'joining' || memberRole === 'leaving'),
-    quorum: majority(views.filter(({ memberRole }) => VOTING.has(memberRole)).length),
+    quorum: majority(views.filter(({ memberRole }) => VOTING_ROLES.has(memberRole)).length),
     runningCount: nodes.filter(({ state }) => state === 'running').length,
   };
 }

@@ -42,10 +42,10 @@ import { ClientPorts } from './ports.ts';
 import { sweepLeftovers } from './leftovers.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 import {
-  ADD_RULES,
-  CLIENT_RULES,
-  REMOVE_RULES,
-  WAIT_RULES,
+  ADD_VALIDATORS,
+  CLIENT_VALIDATORS,
+  REMOVE_VALIDATORS,
+  WAIT_VALIDATORS,
   checkClusterOptions,
   createNoNodeError,
   createNodeSettings,
@@ -58,7 +58,7 @@ import type { WorkerPlan } from './worker-handle.ts';
 const VIEW_EVERY_MS = 100;
 const STOP_TIMEOUT_MS = 5000;
 const COMPACT_TIMEOUT_MS = 30_000;
-const NOT_ON_DENO =
+const DENO_UNSUPPORTED_MESSAGE =
   'Cluster.start() needs Node.js: messages do not wake the threads of Deno. Run `npx oxide-kv serve`, and connect() to it';
 
 /**
@@ -97,13 +97,13 @@ export class Cluster implements ClusterHandle {
   #clientPorts: ClientPorts | undefined;
   readonly #clients: Map<StoreClient, PortTransport> = new Map();
   /** {@link reset} and {@link compactHistory} share this client, so that they open only one session. */
-  #cleaner: StoreClient | undefined;
+  #maintenanceClient: StoreClient | undefined;
   readonly #events: EventStream = new EventStream(performance.timeOrigin + this.#startedMs);
   readonly #viewListeners: Listeners<ClusterView> = new Listeners();
   #leader = 0;
   #isHoldingWatches = false;
   #compactedRevision = 0;
-  #refresher: NodeJS.Timeout | undefined;
+  #refreshTimer: NodeJS.Timeout | undefined;
   #stopping: Promise<void> | undefined;
 
   private constructor(dataDir: string, options: ClusterOptions) {
@@ -137,7 +137,7 @@ export class Cluster implements ClusterHandle {
    * const cluster = await Cluster.start({ nodes: 5, dataDir: './data', clientPorts: { basePort: 9001 } });
    */
   static async start(given: ClusterOptions = {}): Promise<Cluster> {
-    if ('Deno' in globalThis) throw new OxideError('unavailable', NOT_ON_DENO);
+    if ('Deno' in globalThis) throw new OxideError('unavailable', DENO_UNSUPPORTED_MESSAGE);
     const options = checkClusterOptions(given);
     const { dataDir } = options;
     void sweepLeftovers();
@@ -170,26 +170,26 @@ export class Cluster implements ClusterHandle {
   }
 
   async addNode(options: AddNodeOptions = {}): Promise<ClusterNode> {
-    return this.node(await this.#members.add(checkOptions('addNode()', options, ADD_RULES)));
+    return this.node(await this.#members.add(checkOptions('addNode()', options, ADD_VALIDATORS)));
   }
 
   async removeNode(id: number, options: RemoveNodeOptions = {}): Promise<void> {
-    const given = checkOptions('removeNode()', options, REMOVE_RULES);
+    const given = checkOptions('removeNode()', options, REMOVE_VALIDATORS);
     await this.#members.remove(this.node(id).id, given);
   }
 
   async replaceNode(id: number, options: RemoveNodeOptions = {}): Promise<ClusterNode> {
-    const given = checkOptions('replaceNode()', options, REMOVE_RULES);
+    const given = checkOptions('replaceNode()', options, REMOVE_VALIDATORS);
     return this.node(await this.#members.replace(this.node(id).id, given));
   }
 
   async promoteNode(id: number, options: MemberChangeOptions = {}): Promise<void> {
-    const given = checkOptions('promoteNode()', options, WAIT_RULES);
+    const given = checkOptions('promoteNode()', options, WAIT_VALIDATORS);
     await this.#members.promote(this.node(id).id, given);
   }
 
   async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
-    const given = checkOptions('transferLeader()', options, WAIT_RULES);
+    const given = checkOptions('transferLeader()', options, WAIT_VALIDATORS);
     return this.node(await this.#members.transfer(to === undefined ? 0 : this.node(to).id, given));
   }
 
@@ -244,8 +244,8 @@ export class Cluster implements ClusterHandle {
    */
   async compactHistory(revision?: number): Promise<number> {
     if (revision !== undefined) checkArgument('compactHistory()', 'revision', revision, expectNatural(1));
-    this.#cleaner ??= this.#createStoreClient();
-    this.#compactedRevision = await compactHistory(this.#cleaner, revision);
+    this.#maintenanceClient ??= this.#createStoreClient();
+    this.#compactedRevision = await compactHistory(this.#maintenanceClient, revision);
     return this.#compactedRevision;
   }
 
@@ -270,26 +270,26 @@ export class Cluster implements ClusterHandle {
 
   #createStoreClient(given: ClientOptions = {}): StoreClient {
     this.#checkRunning();
-    const options = checkOptions('client()', given, CLIENT_RULES);
+    const options = checkOptions('client()', given, CLIENT_VALIDATORS);
     if (options.node !== undefined) this.node(options.node);
-    const link = new PortTransport(options.node);
-    const client: StoreClient = new StoreClient(link, {
+    const transport = new PortTransport(options.node);
+    const client: StoreClient = new StoreClient(transport, {
       ...options,
       // Only this process can write, unless there are client ports, which keep it alive themselves.
       watchesHoldProcess: false,
       onClose: () => this.#clients.delete(client),
     });
-    this.#clients.set(client, link);
-    for (const node of this.#nodes) if (node.isUp) this.#attach(link, node);
-    link.setLeader(this.#leader);
+    this.#clients.set(client, transport);
+    for (const node of this.#nodes) if (node.isUp) this.#attach(transport, node);
+    transport.setLeader(this.#leader);
     return client;
   }
 
   async reset(): Promise<void> {
     this.#checkRunning();
-    this.#cleaner ??= this.#createStoreClient();
+    this.#maintenanceClient ??= this.#createStoreClient();
     if (this.#isHoldingWatches) await this.releaseWatches();
-    await resetCluster(this, this.#cleaner);
+    await resetCluster(this, this.#maintenanceClient);
   }
 
   view(): ClusterView {
@@ -340,8 +340,8 @@ export class Cluster implements ClusterHandle {
     if (warning !== undefined) this.#addEvent(1, 0, 'disk', warning);
     // The ports are reserved first, so that a failed start leaves no `cluster.json` that fixes the number of nodes.
     if (clientPorts !== undefined && clientPorts !== false) {
-      const highest = ClusterIdentity.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
-      this.#clientPorts = await ClientPorts.reserve(clientPorts, highest);
+      const highestId = ClusterIdentity.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
+      this.#clientPorts = await ClientPorts.reserve(clientPorts, highestId);
     }
     this.#identity = ClusterIdentity.open(fs, this.dataDir, nodes, engine);
     const note = this.#clientPorts?.note ?? '';
@@ -353,21 +353,21 @@ export class Cluster implements ClusterHandle {
     await awaitAll(this.#nodes.map((node) => node.start()));
     // Releases the ports of nodes that were removed earlier.
     this.#clientPorts?.close();
-    this.#refresher = setInterval(() => {
+    this.#refreshTimer = setInterval(() => {
       this.#events.checkStalls(this.#nodes);
       this.#refresh();
     }, VIEW_EVERY_MS);
-    if (this.#clientPorts === undefined) this.#refresher.unref();
+    if (this.#clientPorts === undefined) this.#refreshTimer.unref();
     this.#refresh();
     assert(this.#nodes.length >= ids.length, 'A node was lost while starting');
   }
 
-  #createPlan(id: number, founders: readonly number[]): WorkerPlan {
+  #createPlan(id: number, initialMemberIds: readonly number[]): WorkerPlan {
     const { cluster, engine } = defined(this.#identity, 'identity of a started cluster');
     const links = this.#links.buffer;
     return {
       id,
-      voters: founders.includes(id) ? founders : [],
+      voters: initialMemberIds.includes(id) ? initialMemberIds : [],
       cluster,
       engine,
       directory: join(this.dataDir, `node-${id}`),
@@ -395,7 +395,7 @@ export class Cluster implements ClusterHandle {
       onUp: () => this.#connect(node),
       onDown: () => {
         if (this.#options.transport === 'tcp') this.#announcePeers();
-        for (const link of this.#clients.values()) link.detach(id);
+        for (const transport of this.#clients.values()) transport.detach(id);
       },
       compact: () => {
         const client = this.#createStoreClient({ timeoutMs: COMPACT_TIMEOUT_MS, node: id });
@@ -432,7 +432,7 @@ export class Cluster implements ClusterHandle {
     await node.stop(STOP_TIMEOUT_MS);
     if (!keepData) rmSync(node.directory, { recursive: true, force: true });
     this.#nodes = this.#nodes.filter((each) => each !== node);
-    for (const link of this.#clients.values()) link.remove(id);
+    for (const transport of this.#clients.values()) transport.remove(id);
     this.#network.remove(id);
     this.#logAction(id, { kind: 'removed' }, describeRemoval(keepData));
   }
@@ -442,7 +442,7 @@ export class Cluster implements ClusterHandle {
     if (this.#isHoldingWatches) void node.injectWatchFault('hold', 0);
     if (this.#options.transport === 'tcp') this.#announcePeers();
     else this.#openChannels(node);
-    for (const link of this.#clients.values()) this.#attach(link, node);
+    for (const transport of this.#clients.values()) this.#attach(transport, node);
   }
 
   #openChannels(node: SupervisedNode): void {
@@ -461,9 +461,9 @@ export class Cluster implements ClusterHandle {
     for (const node of running) node.setPeers(peers.filter(({ id }) => id !== node.id));
   }
 
-  #attach(link: PortTransport, node: SupervisedNode): void {
+  #attach(transport: PortTransport, node: SupervisedNode): void {
     const { port1, port2 } = new MessageChannel();
-    link.attach(node.id, port1);
+    transport.attach(node.id, port1);
     // The client's timer keeps the process alive while requests are pending; the port must not.
     port1.unref();
     node.attachClient(port2);
@@ -471,11 +471,11 @@ export class Cluster implements ClusterHandle {
 
   #refresh(): void {
     // No view is published while the cluster starts, because the first view must contain all nodes.
-    if (this.#refresher === undefined) return;
+    if (this.#refreshTimer === undefined) return;
     const leader = this.#findLeader();
     if (leader !== this.#leader) {
       this.#leader = leader;
-      for (const link of this.#clients.values()) link.setLeader(leader);
+      for (const transport of this.#clients.values()) transport.setLeader(leader);
     }
     this.#emitEvents();
     if (this.#viewListeners.size > 0) this.#viewListeners.notify(this.view());
@@ -511,7 +511,7 @@ export class Cluster implements ClusterHandle {
   }
 
   #emitEvents(): void {
-    if (this.#refresher !== undefined)
+    if (this.#refreshTimer !== undefined)
       this.#events.emit(this.#nodes, performance.timeOrigin + performance.now());
   }
 
@@ -523,7 +523,7 @@ export class Cluster implements ClusterHandle {
     await this.#nodes.find(({ id }) => id === leader)?.stop(STOP_TIMEOUT_MS);
     await Promise.all(others.map((node) => node.stop(STOP_TIMEOUT_MS)));
     this.#clientPorts?.close();
-    clearInterval(this.#refresher);
+    clearInterval(this.#refreshTimer);
     this.#refresh();
     this.#events.end();
     this.#lock?.release();

@@ -7,7 +7,7 @@ const REPORT_AFTER_MS = 1000;
 const ELECTION_MS = 3000;
 const REPEAT_MS = 60_000;
 
-interface Finding {
+interface ReachabilityEvent {
   readonly node: number;
   readonly text: string;
 }
@@ -33,36 +33,40 @@ export class ReachabilityMonitor {
   }
 
   /** Records the current reachability of the peers, and returns the changes to report at `nowMs`. */
-  update(peers: readonly PeerReachability[], hasLeader: boolean, nowMs: number): readonly Finding[] {
+  update(
+    peers: readonly PeerReachability[],
+    hasLeader: boolean,
+    nowMs: number,
+  ): readonly ReachabilityEvent[] {
     const unreachable = peers.filter(({ why }) => why !== '');
-    const back = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
+    const reconnectedPeers = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
       peers.some(({ id }) => id === node),
     );
-    if (!hasLeader) return [...back, ...this.#reportNoMajority(unreachable, nowMs)];
+    if (!hasLeader) return [...reconnectedPeers, ...this.#reportNoMajority(unreachable, nowMs)];
     this.#leaderlessSinceMs = undefined;
     this.#reportedMs = -Infinity;
-    const lost = unreachable.filter(
+    const lostPeers = unreachable.filter(
       ({ id }) =>
         !this.#reported.has(id) && nowMs - (this.#unreachableSinceMs.get(id) ?? nowMs) >= REPORT_AFTER_MS,
     );
-    for (const { id } of lost) this.#reported.add(id);
+    for (const { id } of lostPeers) this.#reported.add(id);
     return [
-      ...back,
-      ...lost.map(({ id, address, why }) => ({ node: id, text: `is gone: ${address}: ${why}` })),
+      ...reconnectedPeers,
+      ...lostPeers.map(({ id, address, why }) => ({ node: id, text: `is gone: ${address}: ${why}` })),
     ];
   }
 
   /** Updates the set of unreachable peers, and returns the reported peers that are reachable again. */
-  #trackUnreachable(unreachable: readonly PeerReachability[], nowMs: number): readonly Finding[] {
+  #trackUnreachable(unreachable: readonly PeerReachability[], nowMs: number): readonly ReachabilityEvent[] {
     const ids = new Set(unreachable.map(({ id }) => id));
     for (const id of ids) if (!this.#unreachableSinceMs.has(id)) this.#unreachableSinceMs.set(id, nowMs);
     for (const id of this.#unreachableSinceMs.keys()) if (!ids.has(id)) this.#unreachableSinceMs.delete(id);
-    const back = [...this.#reported].filter((id) => !ids.has(id));
-    for (const id of back) this.#reported.delete(id);
-    return back.map((node) => ({ node, text: 'is back' }));
+    const reconnectedPeers = [...this.#reported].filter((id) => !ids.has(id));
+    for (const id of reconnectedPeers) this.#reported.delete(id);
+    return reconnectedPeers.map((node) => ({ node, text: 'is back' }));
   }
 
-  #reportNoMajority(unreachable: readonly PeerReachability[], nowMs: number): readonly Finding[] {
+  #reportNoMajority(unreachable: readonly PeerReachability[], nowMs: number): readonly ReachabilityEvent[] {
     this.#leaderlessSinceMs ??= nowMs;
     const isEarly = nowMs - this.#leaderlessSinceMs < ELECTION_MS || nowMs - this.#reportedMs < REPEAT_MS;
     if (isEarly || unreachable.length === 0) return [];

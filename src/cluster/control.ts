@@ -15,7 +15,7 @@ export interface ClientPort extends Omit<ServerSettings, 'service' | 'limits'> {
 }
 
 /** The configuration of a node's thread. It is passed by structured cloning. */
-export interface WorkerStart {
+export interface WorkerConfig {
   readonly id: number;
   /** The initial members. The list is empty for a node that waits to be added. */
   readonly voters: readonly number[];
@@ -62,7 +62,7 @@ export interface NodeAddresses {
 }
 
 /** The first messages on the reports port announce that the client port will open, and then the result of the start. */
-export type Started =
+export type StartMessage =
   | { readonly kind: 'opening' }
   | ({ readonly kind: 'started' } & NodeAddresses)
   | { readonly kind: 'failed'; readonly message: string; readonly code: string };

@@ -35,8 +35,14 @@ const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 40;
 /** The mount id of a holder on a disk without sockets. It matches no other, so that the holder is never considered dead. */
 const NO_MOUNT = 'file';
-const NO_SOCKETS: ReadonlySet<unknown> = new Set(['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'EINVAL', 'ENOSYS']);
-const NAME = /^LOCK\.(\d{1,15})\.([a-z0-9-]{1,64})\.[0-9a-f]{8}\.([\w.-]+)$/;
+const NO_SOCKET_ERROR_CODES: ReadonlySet<unknown> = new Set([
+  'EPERM',
+  'EOPNOTSUPP',
+  'ENOTSUP',
+  'EINVAL',
+  'ENOSYS',
+]);
+const LOCK_NAME_PATTERN = /^LOCK\.(\d{1,15})\.([a-z0-9-]{1,64})\.[0-9a-f]{8}\.([\w.-]+)$/;
 const HOST_CHARACTERS_MAX = 40;
 
 /** A process that uses a data directory. */
@@ -51,7 +57,7 @@ interface LockFile extends Holder {
   readonly mount: string;
 }
 
-interface Rival extends LockFile {
+interface Contender extends LockFile {
   readonly probeResult: ProbeResult;
 }
 
@@ -147,8 +153,8 @@ async function contend(directory: string): Promise<Claim> {
 
 /** Finds the process that uses a directory, as far as this machine can detect it. The directory is not modified. */
 export async function findLockHolder(directory: string): Promise<Holder | undefined> {
-  const rivals = await probeAll(directory, listLockFiles(directory));
-  return rivals.find(({ probeResult }) => probeResult === 'held' || probeResult === 'silent');
+  const contenders = await probeAll(directory, listLockFiles(directory));
+  return contenders.find(({ probeResult }) => probeResult === 'held' || probeResult === 'silent');
 }
 
 /** Returns whether the directory has lock files whose owners are all certainly dead. The directory is not modified. */
@@ -164,17 +170,17 @@ async function contendInDirectory(directory: string, untilMs: number): Promise<C
   try {
     for (;;) {
       claim ??= await makeClaim(directory, mount);
-      const own = claim?.name ?? '';
-      const rivals = await findRivals(directory, mount, own);
-      const [first] = rivals;
+      const ownName = claim?.name ?? '';
+      const contenders = await findContenders(directory, mount, ownName);
+      const [first] = contenders;
       if (claim !== undefined && first === undefined) {
-        removeUnnamed(directory);
+        removeTemporarySockets(directory);
         return claim;
       }
-      const holder = rivals.find(({ probeResult }) => probeResult !== 'silent');
+      const holder = contenders.find(({ probeResult }) => probeResult !== 'silent');
       if (holder !== undefined || performance.now() > untilMs)
         throw createInUseError(directory, holder ?? first);
-      if (claim !== undefined && first !== undefined && first.name < own) {
+      if (claim !== undefined && first !== undefined && first.name < ownName) {
         withdraw(directory, claim);
         claim = undefined;
       }
@@ -189,17 +195,17 @@ async function contendInDirectory(directory: string, untilMs: number): Promise<C
 /** Creates the lock file of this process. Returns undefined if the winning contender has deleted it meanwhile. */
 async function makeClaim(directory: string, mount: string): Promise<Claim | undefined> {
   const token = crypto.randomUUID().slice(0, 8);
-  const formatLockName = (from: string): string =>
-    `${LOCK_PREFIX}${process.pid}.${from}.${token}.${getOwnHost()}`;
-  const unnamed = `${LOCK_PREFIX}${token}${TEMPORARY_SUFFIX}`;
+  const formatLockName = (mountId: string): string =>
+    `${LOCK_PREFIX}${process.pid}.${mountId}.${token}.${getOwnHost()}`;
+  const temporaryName = `${LOCK_PREFIX}${token}${TEMPORARY_SUFFIX}`;
   const state = { isHeld: false };
   let server: Server;
   try {
-    server = await withShortPath(directory, unnamed.length + 1, (path) =>
-      listenAt(`${path}/${unnamed}`, () => state.isHeld),
+    server = await withShortPath(directory, temporaryName.length + 1, (path) =>
+      listenAt(`${path}/${temporaryName}`, () => state.isHeld),
     );
   } catch (error) {
-    if (!NO_SOCKETS.has(getErrorCode(error))) {
+    if (!NO_SOCKET_ERROR_CODES.has(getErrorCode(error))) {
       // Node.js appends the socket's path, which may lead through a temporary symlink: "listen EACCES: permission denied /…".
       const why = getErrorMessage(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
       throw new StorageError(`Cannot lock data directory "${directory}": ${why}`, { cause: error });
@@ -210,7 +216,7 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
   }
   try {
     const name = formatLockName(mount);
-    fs.rename(`${directory}/${unnamed}`, `${directory}/${name}`);
+    fs.rename(`${directory}/${temporaryName}`, `${directory}/${name}`);
     return { name, server, state };
   } catch (error) {
     server.close();
@@ -226,17 +232,21 @@ function withdraw(directory: string, { name, server }: Claim): void {
 }
 
 /** Returns the other contenders and holders, sorted by name, and removes the lock files of dead ones. */
-async function findRivals(directory: string, mount: string, own: string): Promise<readonly Rival[]> {
-  const others = listLockFiles(directory).filter(({ name }) => name !== own);
-  const rivals = await probeAll(directory, others);
-  return rivals.filter((rival) => {
-    const isDead = rival.probeResult === 'dead' && rival.mount === mount;
-    if (isDead) removeQuietly(fs, `${directory}/${rival.name}`);
-    return !isDead && rival.probeResult !== 'gone';
+async function findContenders(
+  directory: string,
+  mount: string,
+  ownName: string,
+): Promise<readonly Contender[]> {
+  const others = listLockFiles(directory).filter(({ name }) => name !== ownName);
+  const contenders = await probeAll(directory, others);
+  return contenders.filter((contender) => {
+    const isDead = contender.probeResult === 'dead' && contender.mount === mount;
+    if (isDead) removeQuietly(fs, `${directory}/${contender.name}`);
+    return !isDead && contender.probeResult !== 'gone';
   });
 }
 
-async function probeAll(directory: string, lockFiles: readonly LockFile[]): Promise<readonly Rival[]> {
+async function probeAll(directory: string, lockFiles: readonly LockFile[]): Promise<readonly Contender[]> {
   return await Promise.all(
     lockFiles.map(async (lockFile) => ({
       ...lockFile,
@@ -247,7 +257,7 @@ async function probeAll(directory: string, lockFiles: readonly LockFile[]): Prom
 
 function listLockFiles(directory: string): readonly LockFile[] {
   return fs.list(directory).flatMap((name) => {
-    const [, pid, mount, host] = NAME.exec(name) ?? [];
+    const [, pid, mount, host] = LOCK_NAME_PATTERN.exec(name) ?? [];
     return pid === undefined || mount === undefined || host === undefined
       ? []
       : [{ name, pid: Number(pid), mount, host }];
@@ -258,7 +268,7 @@ function listLockFiles(directory: string): readonly LockFile[] {
  * Removes the sockets of contenders that died before giving them their final names. A live contender that loses its socket
  * retries, and finds this holder.
  */
-function removeUnnamed(directory: string): void {
+function removeTemporarySockets(directory: string): void {
   for (const name of fs.list(directory)) {
     if (name.startsWith(LOCK_PREFIX) && name.endsWith(TEMPORARY_SUFFIX))
       removeQuietly(fs, `${directory}/${name}`);
@@ -285,17 +295,19 @@ async function contendForPipe(directory: string, untilMs: number): Promise<Claim
   }
 }
 
-/** Creates the error for a directory that is in use. `rival` is undefined if the other process is unknown. */
-function createInUseError(directory: string, rival: Rival | undefined): StorageError {
-  const start = `Cannot open data directory "${directory}": `;
-  if (rival === undefined)
-    return new StorageError(`${start}it is in use by another process; stop that first`);
-  const { probeResult } = rival;
-  const who = formatHolder(rival);
+/** Creates the error for a directory that is in use. `contender` is undefined if the other process is unknown. */
+function createInUseError(directory: string, contender: Contender | undefined): StorageError {
+  const prefix = `Cannot open data directory "${directory}": `;
+  if (contender === undefined)
+    return new StorageError(`${prefix}it is in use by another process; stop that first`);
+  const { probeResult } = contender;
+  const holderText = formatHolder(contender);
   if (probeResult === 'held' || probeResult === 'silent')
-    return new StorageError(`${start}it is in use by ${who}; stop that first, or choose another directory`);
+    return new StorageError(
+      `${prefix}it is in use by ${holderText}; stop that first, or choose another directory`,
+    );
   return new StorageError(
-    `${start}it was in use by ${who}, and this machine cannot see whether that still runs; if it certainly does not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
+    `${prefix}it was in use by ${holderText}, and this machine cannot see whether that still runs; if it certainly does not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
   );
 }
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { syncDirectory } from '../storage/fs.ts';
 
 /** The mount id for a disk that only one kernel can mount at a time. It survives a reboot. */
-const LOCAL = 'local';
+const LOCAL_MOUNT_ID = 'local';
 
 /** The statfs(2) types of file systems that only one Linux kernel mounts at a time. Others, such as NFS, may be shared. */
 const LOCAL_TYPES: ReadonlySet<number> = new Set([
@@ -34,7 +34,7 @@ const LOCAL_TYPES: ReadonlySet<number> = new Set([
  */
 export function readMountId(path: string): string {
   const { dev } = statSync(path);
-  if (isLocal(path, dev)) return LOCAL;
+  if (isLocal(path, dev)) return LOCAL_MOUNT_ID;
   return `${readKernelId().replaceAll('-', '').toLowerCase()}-${dev.toString(36)}`;
 }
 

@@ -7,13 +7,13 @@ import type { ClusterEvent, EventDetail } from './view.ts';
  * After this many checks without a report, a thread counts as stalled and no longer delays the events of others. Checks are
  * counted instead of time, because the reports may simply be unread if this thread was busy.
  */
-const SILENT_CHECKS = 10;
+const SILENT_CHECKS_MAX = 10;
 /** The number of events that are kept for listeners that subscribe later. */
 const HISTORY_MAX = 200;
 /** The kinds of events that a node without a majority repeats. */
-const REPEATED: ReadonlySet<string> = new Set(['vote', 'noQuorum']);
+const REPEATING_KINDS: ReadonlySet<string> = new Set(['vote', 'noQuorum']);
 /** The maximum number of texts whose repetitions are counted. When it is reached, all counts restart. */
-const COUNTED_MAX = 1000;
+const COUNTED_TEXTS_MAX = 1000;
 
 /** An event as it is added to the stream. `epochMs` is the time at which it happened. */
 export interface PendingEvent extends Pick<ClusterEvent, 'level' | 'kind' | 'text'> {
@@ -33,11 +33,11 @@ export class EventStream {
   readonly #startedMs: number;
   readonly #listeners: Listeners<ClusterEvent> = new Listeners();
   /** The number of repetitions by node and text, and the nodes that have reported them. */
-  readonly #repeated: Map<string, { times: number; readonly nodes: Set<number> }> = new Map();
+  readonly #repetitions: Map<string, { times: number; readonly nodes: Set<number> }> = new Map();
   /** The number of checks since the last report of each reporter. */
   readonly #silence: WeakMap<EventReporter, { readonly untilMs: number; readonly checks: number }> =
     new WeakMap();
-  #waiting: ClusterEvent[] = [];
+  #pendingEvents: ClusterEvent[] = [];
   #history: ClusterEvent[] = [];
 
   constructor(startedMs: number) {
@@ -46,7 +46,7 @@ export class EventStream {
 
   /** Adds an event of a node. Node 0 stands for the user or the whole cluster. */
   add(node: number, { epochMs, level, kind, text, detail = NOTICE }: PendingEvent): void {
-    this.#waiting.push({ atMs: epochMs - this.#startedMs, node, level, kind, text, detail });
+    this.#pendingEvents.push({ atMs: epochMs - this.#startedMs, node, level, kind, text, detail });
   }
 
   /** Detects stalled threads. It must be called at regular intervals if there is more than one thread. */
@@ -61,10 +61,10 @@ export class EventStream {
 
   /** Emits the events that precede any event that the reporters may still send. */
   emit(reporters: readonly EventReporter[], nowMs: number): void {
-    const awaited = reporters
+    const reportedTimesMs = reporters
       .filter((reporter) => !this.#isSilent(reporter))
       .map(({ reportedUntilMs }) => reportedUntilMs);
-    this.#emitUntil(Math.min(nowMs, ...awaited) - this.#startedMs);
+    this.#emitUntil(Math.min(nowMs, ...reportedTimesMs) - this.#startedMs);
   }
 
   /** Emits all remaining events, once no thread can report any more. */
@@ -75,7 +75,7 @@ export class EventStream {
   /** Drops the events after `atMs`, because the run was rewound to that time. */
   forgetAfter(atMs: number): void {
     this.#history = this.#history.filter((event) => event.atMs <= atMs);
-    this.#repeated.clear();
+    this.#repetitions.clear();
   }
 
   /** Calls `listener` with the recent events and then with each new one. Returns a function that unsubscribes. */
@@ -85,13 +85,15 @@ export class EventStream {
 
   #isSilent(reporter: EventReporter): boolean {
     const silence = this.#silence.get(reporter);
-    return silence?.untilMs === reporter.reportedUntilMs && silence.checks >= SILENT_CHECKS;
+    return silence?.untilMs === reporter.reportedUntilMs && silence.checks >= SILENT_CHECKS_MAX;
   }
 
   #emitUntil(untilMs: number): void {
-    const events = this.#waiting.filter(({ atMs }) => atMs <= untilMs).toSorted((a, b) => a.atMs - b.atMs);
+    const events = this.#pendingEvents
+      .filter(({ atMs }) => atMs <= untilMs)
+      .toSorted((a, b) => a.atMs - b.atMs);
     if (events.length === 0) return;
-    this.#waiting = this.#waiting.filter(({ atMs }) => atMs > untilMs);
+    this.#pendingEvents = this.#pendingEvents.filter(({ atMs }) => atMs > untilMs);
     for (const event of events.map((each) => this.#countRepetition(each))) {
       this.#history.push(event);
       this.#listeners.notify(event);
@@ -103,21 +105,21 @@ export class EventStream {
   #countRepetition(event: ClusterEvent): ClusterEvent {
     const { node, kind, text } = event;
     if (kind === 'role') {
-      for (const [key, { nodes }] of this.#repeated) if (nodes.has(node)) this.#repeated.delete(key);
+      for (const [key, { nodes }] of this.#repetitions) if (nodes.has(node)) this.#repetitions.delete(key);
     }
-    if (!REPEATED.has(kind)) return event;
+    if (!REPEATING_KINDS.has(kind)) return event;
     // The nodes of a minority partition report `noQuorum` in turn, so it is counted for the whole group.
-    const shown = kind === 'noQuorum' ? { ...event, node: 0 } : event;
-    const key = `${shown.node} ${text}`;
-    const earlier = this.#repeated.get(key);
+    const attributedEvent = kind === 'noQuorum' ? { ...event, node: 0 } : event;
+    const key = `${attributedEvent.node} ${text}`;
+    const earlier = this.#repetitions.get(key);
     if (earlier === undefined) {
-      if (this.#repeated.size >= COUNTED_MAX) this.#repeated.clear();
-      this.#repeated.set(key, { times: 1, nodes: new Set([node]) });
-      return shown;
+      if (this.#repetitions.size >= COUNTED_TEXTS_MAX) this.#repetitions.clear();
+      this.#repetitions.set(key, { times: 1, nodes: new Set([node]) });
+      return attributedEvent;
     }
     earlier.times += 1;
     earlier.nodes.add(node);
-    return { ...shown, times: earlier.times };
+    return { ...attributedEvent, times: earlier.times };
   }
 }
 

@@ -30,8 +30,8 @@ export function checkClockState(value: unknown): Hardware['clock'] {
 }
 
 /** The positions of the two states in shared memory. */
-const DISK = 0;
-const CLOCK = 1;
+const DISK_CELL = 0;
+const CLOCK_CELL = 1;
 const HEALTHY = DISK_STATES.indexOf('healthy');
 const SLOW = DISK_STATES.indexOf('slow');
 const FAILING = DISK_STATES.indexOf('failing');
@@ -50,35 +50,35 @@ export class SharedHardware implements Hardware {
   }
 
   get disk(): Hardware['disk'] {
-    const state = Atomics.load(this.#cells, DISK);
+    const state = Atomics.load(this.#cells, DISK_CELL);
     return state === FAILED ? 'failing' : at(DISK_STATES, state);
   }
 
   set disk(state: Hardware['disk']) {
-    Atomics.store(this.#cells, DISK, DISK_STATES.indexOf(state));
-    Atomics.notify(this.#cells, DISK);
+    Atomics.store(this.#cells, DISK_CELL, DISK_STATES.indexOf(state));
+    Atomics.notify(this.#cells, DISK_CELL);
   }
 
   get clock(): Hardware['clock'] {
-    return at(CLOCK_STATES, Atomics.load(this.#cells, CLOCK));
+    return at(CLOCK_STATES, Atomics.load(this.#cells, CLOCK_CELL));
   }
 
   set clock(state: Hardware['clock']) {
-    Atomics.store(this.#cells, CLOCK, CLOCK_STATES.indexOf(state));
+    Atomics.store(this.#cells, CLOCK_CELL, CLOCK_STATES.indexOf(state));
   }
 
   /** Blocks for the duration of a slow sync, or until the disk changes. Returns at once unless the disk is slow. */
   waitIfSlow(): void {
-    if (this.disk === 'slow') Atomics.wait(this.#cells, DISK, SLOW, SLOW_SYNC_MS);
+    if (this.disk === 'slow') Atomics.wait(this.#cells, DISK_CELL, SLOW, SLOW_SYNC_MS);
   }
 
   /** Returns whether this sync must fail. A failing disk fails exactly one sync, whichever thread makes it. */
   takeFailure(): boolean {
-    return Atomics.compareExchange(this.#cells, DISK, FAILING, FAILED) === FAILING;
+    return Atomics.compareExchange(this.#cells, DISK_CELL, FAILING, FAILED) === FAILING;
   }
 
   /** Makes a failing disk healthy again if it has failed its sync. */
   endFailure(): void {
-    Atomics.compareExchange(this.#cells, DISK, FAILED, HEALTHY);
+    Atomics.compareExchange(this.#cells, DISK_CELL, FAILED, HEALTHY);
   }
 }

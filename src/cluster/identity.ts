@@ -21,12 +21,12 @@ import { describeNewerFormat, readTextFile, replaceFile } from '../storage/files
 import type { FileSystem } from '../storage/fs.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
-const NAME = 'cluster.json';
+const FILE_NAME = 'cluster.json';
 const FORMAT = 2;
 const NODE_DIRECTORY = /^node-([1-9][0-9]{0,5})$/;
 export const NODES_DEFAULT = 3;
 
-const CONTENTS = expectFields({
+const validateContents = expectFields({
   cluster: expectText(),
   /** The initial members have the ids from 1 to this number. */
   nodes: expectNatural(1),
@@ -37,7 +37,7 @@ const CONTENTS = expectFields({
   engine: expectEnum('memory', 'lsm'),
   runs: expectNatural(),
 });
-type Contents = ReturnType<typeof CONTENTS>;
+type Contents = ReturnType<typeof validateContents>;
 
 /** The `cluster.json` of one data directory. Every change is durable when its method returns. */
 export class ClusterIdentity {
@@ -71,7 +71,7 @@ export class ClusterIdentity {
     name: string = crypto.randomUUID(),
   ): ClusterIdentity {
     fs.makeDirectory(dataDir);
-    const path = `${dataDir}/${NAME}`;
+    const path = `${dataDir}/${FILE_NAME}`;
     if (!fs.exists(path)) {
       if (isNodeDirectory(fs, dataDir))
         throw new StorageError(
@@ -79,7 +79,7 @@ export class ClusterIdentity {
         );
       const leftover = fs.list(dataDir).find((entry) => isNodeDirectory(fs, `${dataDir}/${entry}`));
       if (leftover !== undefined)
-        throw new CorruptionError(`Cannot open "${dataDir}": it contains ${leftover} but no ${NAME}`);
+        throw new CorruptionError(`Cannot open "${dataDir}": it contains ${leftover} but no ${FILE_NAME}`);
       const nodes = nodeCount ?? NODES_DEFAULT;
       const record: Contents = {
         cluster: name,
@@ -94,12 +94,12 @@ export class ClusterIdentity {
       return created;
     }
     const record = parseRecord(readTextFile(fs, path), dataDir);
-    const found = new ClusterIdentity(fs, dataDir, record, false);
-    const present = found.ids.length;
-    if (nodeCount !== undefined && nodeCount !== record.nodes && nodeCount !== present) {
-      const began = present === record.nodes ? '' : `, which began with ${record.nodes}`;
+    const existing = new ClusterIdentity(fs, dataDir, record, false);
+    const currentCount = existing.ids.length;
+    if (nodeCount !== undefined && nodeCount !== record.nodes && nodeCount !== currentCount) {
+      const initialCountText = currentCount === record.nodes ? '' : `, which began with ${record.nodes}`;
       throw new StorageError(
-        `Cannot open "${dataDir}": it holds a cluster of ${present} ${present === 1 ? 'node' : 'nodes'}${began}, not ${nodeCount}; omit the number of nodes, or choose another directory`,
+        `Cannot open "${dataDir}": it holds a cluster of ${currentCount} ${currentCount === 1 ? 'node' : 'nodes'}${initialCountText}, not ${nodeCount}; omit the number of nodes, or choose another directory`,
       );
     }
     if (engine !== undefined && engine !== record.engine) {
@@ -107,16 +107,21 @@ export class ClusterIdentity {
         `Cannot open "${dataDir}": its data were written by the engine "${record.engine}", not "${engine}"; omit the engine option, or choose another directory`,
       );
     }
-    return found;
+    return existing;
   }
 
   /** Reads the highest node id in `dataDir`. Returns undefined if there is no cluster, and leaves errors to {@link open}. */
   static readHighestId(fs: FileSystem, dataDir: string): number | undefined {
     try {
-      const path = `${dataDir}/${NAME}`;
+      const path = `${dataDir}/${FILE_NAME}`;
       if (fs.exists(path)) {
-        const found = new ClusterIdentity(fs, dataDir, parseRecord(readTextFile(fs, path), dataDir), false);
-        return Math.max(0, ...found.ids);
+        const existing = new ClusterIdentity(
+          fs,
+          dataDir,
+          parseRecord(readTextFile(fs, path), dataDir),
+          false,
+        );
+        return Math.max(0, ...existing.ids);
       }
     } catch {
       // `open` will throw the same error.
@@ -204,7 +209,7 @@ export class ClusterIdentity {
 
   #write(record: Contents): void {
     const json = JSON.stringify({ format: FORMAT, ...record });
-    replaceFile(this.#fs, this.#dataDir, NAME, [encodeUtf8(`${json}\n`)]);
+    replaceFile(this.#fs, this.#dataDir, FILE_NAME, [encodeUtf8(`${json}\n`)]);
     this.#record = record;
   }
 }
@@ -220,9 +225,9 @@ function isNodeDirectory(fs: FileSystem, path: string): boolean {
 function parseRecord(json: string, dataDir: string): Contents {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format > FORMAT)
-    throw new StorageError(`Cannot read "${dataDir}/${NAME}": ${describeNewerFormat(format, FORMAT)}`);
-  const contents = format === FORMAT ? tryValidate(CONTENTS, fields) : undefined;
+    throw new StorageError(`Cannot read "${dataDir}/${FILE_NAME}": ${describeNewerFormat(format, FORMAT)}`);
+  const contents = format === FORMAT ? tryValidate(validateContents, fields) : undefined;
   if (contents === undefined || contents.nextId <= contents.nodes)
-    throw new CorruptionError(`Cannot read "${dataDir}/${NAME}": it does not describe a cluster`);
+    throw new CorruptionError(`Cannot read "${dataDir}/${FILE_NAME}": it does not describe a cluster`);
   return contents;
 }

@@ -10,12 +10,12 @@ export async function sweepLeftovers(): Promise<void> {
   try {
     const names = readdirSync(tmpdir()).filter((name) => name.startsWith(TEMPORARY_PREFIX));
     // This fails for directories of other users.
-    await Promise.allSettled(names.map((name) => sweep(join(tmpdir(), name))));
+    await Promise.allSettled(names.map((name) => removeIfAbandoned(join(tmpdir(), name))));
   } catch {
     // The temporary directory is missing or unreadable, so there is nothing to remove.
   }
 }
 
-async function sweep(path: string): Promise<void> {
+async function removeIfAbandoned(path: string): Promise<void> {
   if (await isAbandoned(path)) rmSync(path, { recursive: true, force: true });
 }

@@ -4,25 +4,25 @@ import { checkFunction } from '../lib/options.ts';
 
 /** An error that a listener throws becomes an uncaught exception, and does not interrupt the code that notifies it. */
 export class Listeners<T> {
-  readonly #all: Set<(event: T) => void> = new Set();
+  readonly #listeners: Set<(event: T) => void> = new Set();
 
   get size(): number {
-    return this.#all.size;
+    return this.#listeners.size;
   }
 
   /**
-   * Adds a listener, passes it the `past` events at once, and returns a function that removes it. `call` names the public method,
+   * Adds a listener, passes it the `pastEvents` events at once, and returns a function that removes it. `call` names the public method,
    * such as `onView()`, for error messages.
    */
-  add(call: string, listener: (event: T) => void, past: readonly T[] = []): () => void {
+  add(call: string, listener: (event: T) => void, pastEvents: readonly T[] = []): () => void {
     checkFunction(call, listener);
-    for (const event of past) notify(listener, event);
-    this.#all.add(listener);
-    return () => void this.#all.delete(listener);
+    for (const event of pastEvents) notify(listener, event);
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
   }
 
   notify(event: T): void {
-    for (const listener of this.#all) notify(listener, event);
+    for (const listener of this.#listeners) notify(listener, event);
   }
 }
 

@@ -10,9 +10,14 @@ import type { LogAction } from './network-faults.ts';
 const TIMEOUT_MS = 30_000;
 const POLL_MS = 20;
 /** Errors after which the change may have been made, by this attempt or an earlier one. */
-const MAY_BE_MADE: readonly ErrorCode[] = ['unknown', 'change_pending', 'already_member', 'not_member'];
+const AMBIGUOUS_ERROR_CODES: readonly ErrorCode[] = [
+  'unknown',
+  'change_pending',
+  'already_member',
+  'not_member',
+];
 /** How long to wait for the view to show a change. */
-const SHOWN_MS = 500;
+const VIEW_WAIT_MS = 500;
 /** The timeout for removing a node that could not catch up. */
 const UNDO_MS = 2000;
 /** On slow links, `UNDO_MS` is extended by the delay of this many messages. */
@@ -34,7 +39,7 @@ export interface MembersHost {
 
 export class Members {
   readonly #host: MembersHost;
-  #last: Promise<unknown> = Promise.resolve();
+  #lastChange: Promise<unknown> = Promise.resolve();
 
   constructor(host: MembersHost) {
     this.#host = host;
@@ -42,7 +47,7 @@ export class Members {
 
   add({ learner = false, timeoutMs }: AddNodeOptions = {}): Promise<number> {
     return this.#enqueue(timeoutMs, async (change) => {
-      const id = await this.#start();
+      const id = await this.#startNode();
       const kind = learner ? 'addLearner' : 'add';
       try {
         await change.make(
@@ -52,7 +57,7 @@ export class Members {
         if (!learner)
           await change.waitUntil(`node ${id} could vote`, (status) => findMemberRole(status, id) === 'voter');
       } catch (error) {
-        await this.#undo(id);
+        await this.#undoAdd(id);
         throw error;
       }
       return id;
@@ -71,7 +76,7 @@ export class Members {
   /** Implements `ClusterHandle.replaceNode`, and returns the id of the new node. */
   replace(old: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
     return this.#enqueue(timeoutMs, async (change) => {
-      const id = await this.#start();
+      const id = await this.#startNode();
       this.#host.logAction(id, { kind: 'replace', old }, `will replace n${old}`);
       try {
         await change.make(
@@ -86,7 +91,7 @@ export class Members {
           (status) => findMemberRole(status, id) === 'voter' && findMemberRole(status, old) === undefined,
         );
       } catch (error) {
-        await this.#undo(id);
+        await this.#undoAdd(id);
         throw error;
       }
       await this.#host.forgetNode(old, keepData);
@@ -105,14 +110,14 @@ export class Members {
     return this.#enqueue(timeoutMs, (change) => change.transfer(to));
   }
 
-  async #start(): Promise<number> {
+  async #startNode(): Promise<number> {
     const { id } = await this.#host.startNode();
     this.#host.logAction(id, { kind: 'add' }, 'starts, and waits to be added');
     return id;
   }
 
   /** Removes a new node again. If the cluster cannot do that now, the node stays, since it may be a voter already. */
-  async #undo(id: number): Promise<void> {
+  async #undoAdd(id: number): Promise<void> {
     const timeoutMs = UNDO_MS + UNDO_MESSAGES * (this.#host.baseDelayMs?.() ?? 0);
     const client = this.#host.client(timeoutMs);
     try {
@@ -138,24 +143,28 @@ export class Members {
     timeoutMs: number | undefined,
     run: (change: MembershipChange) => Promise<T>,
   ): Promise<T> {
-    const before = this.#last;
-    const mine = (async () => {
-      await before.catch(() => undefined);
+    const previousChange = this.#lastChange;
+    const thisChange = (async () => {
+      await previousChange.catch(() => undefined);
       const client = this.#host.client(timeoutMs ?? TIMEOUT_MS);
       try {
         const change = new MembershipChange(client, timeoutMs ?? TIMEOUT_MS, this.#host.clock);
         const result = await run(change);
         // The view that the caller reads next must show the change.
         const { configIndex } = (await change.fetchStatus()).raft;
-        for (let waited = 0; this.#host.shownIndex() < configIndex && waited < SHOWN_MS; waited += POLL_MS)
+        for (
+          let waitedMs = 0;
+          this.#host.shownIndex() < configIndex && waitedMs < VIEW_WAIT_MS;
+          waitedMs += POLL_MS
+        )
           await pause(this.#host.clock, POLL_MS);
         return result;
       } finally {
         await client.close();
       }
     })();
-    this.#last = mine;
-    return mine;
+    this.#lastChange = thisChange;
+    return thisChange;
   }
 }
 
@@ -181,8 +190,8 @@ class MembershipChange {
         await this.#client.changeMembers(changes);
         return;
       } catch (error) {
-        if (!(error instanceof OxideError) || !MAY_BE_MADE.includes(error.code)) throw error;
-        if (await this.#isMade(isDone)) return;
+        if (!(error instanceof OxideError) || !AMBIGUOUS_ERROR_CODES.includes(error.code)) throw error;
+        if (await this.#isCommitted(isDone)) return;
         // A removal is retried, because the addition that it undoes may only now take effect.
         const isFinal = error.code === 'already_member' || (error.code === 'not_member' && !isRemoval);
         if (isFinal || this.#clock.nowMs() > this.#untilMs) throw error;
@@ -196,12 +205,12 @@ class MembershipChange {
   }
 
   /** Waits until the leader's status meets a condition, and returns that status. */
-  async waitUntil(what: string, isTrue: (status: NodeStatus) => boolean): Promise<NodeStatus> {
+  async waitUntil(what: string, isMet: (status: NodeStatus) => boolean): Promise<NodeStatus> {
     for (;;) {
       const reply = await this.#client.fetchStatus();
-      if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isTrue(reply.status))
+      if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isMet(reply.status))
         return reply.status;
-      this.#checkTime(what);
+      this.#checkDeadline(what);
       await pause(this.#clock, POLL_MS);
     }
   }
@@ -230,26 +239,27 @@ class MembershipChange {
 
   async transfer(to: number): Promise<number> {
     const { raft: before } = await this.fetchStatus();
-    let isDoubtful = false;
+    let isOutcomeUnknown = false;
     for (;;) {
       try {
         return await this.#client.transferLeader(to);
       } catch (error) {
         if (!(error instanceof OxideError) || !['change_pending', 'unknown'].includes(error.code))
           throw error;
-        isDoubtful ||= error.code === 'unknown';
+        isOutcomeUnknown ||= error.code === 'unknown';
       }
       const { raft } = await this.fetchStatus();
       // A transfer that timed out may have succeeded late.
-      if (to === 0 ? isDoubtful && raft.id !== before.id : raft.id === to) return raft.id;
-      if (isDoubtful) this.#checkTime('leadership was transferred, which may still happen', 'unknown');
-      else this.#checkTime('leadership was transferred');
+      if (to === 0 ? isOutcomeUnknown && raft.id !== before.id : raft.id === to) return raft.id;
+      if (isOutcomeUnknown)
+        this.#checkDeadline('leadership was transferred, which may still happen', 'unknown');
+      else this.#checkDeadline('leadership was transferred');
       await pause(this.#clock, POLL_MS);
     }
   }
 
   /** Returns whether the change is in effect and committed. An uncommitted change may still be rolled back. */
-  async #isMade(isDone: (status: NodeStatus) => boolean): Promise<boolean> {
+  async #isCommitted(isDone: (status: NodeStatus) => boolean): Promise<boolean> {
     if (!isDone(await this.fetchStatus())) return false;
     await this.waitUntil(
       'the change of members was committed',
@@ -258,7 +268,7 @@ class MembershipChange {
     return isDone(await this.fetchStatus());
   }
 
-  #checkTime(what: string, code: ErrorCode = 'unavailable'): void {
+  #checkDeadline(what: string, code: ErrorCode = 'unavailable'): void {
     if (this.#clock.nowMs() < this.#untilMs) return;
     throw new OxideError(code, `Timed out after ${this.#timeoutMs} ms, before ${what}`);
   }

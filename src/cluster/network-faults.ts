@@ -2,7 +2,7 @@
 import { checkOptions } from '../lib/options.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { LinkTable } from '../net/faults.ts';
-import { LINK_RULES, createNoNodeError } from './options.ts';
+import { LINK_VALIDATORS, createNoNodeError } from './options.ts';
 import type { ActionDetail, LinkView, LinkFaults } from './view.ts';
 
 /** Records a user's action as an event. Node 0 stands for the whole cluster. */
@@ -38,13 +38,13 @@ export class NetworkFaults {
 
   set baseDelayMs(delayMs: number) {
     this.#baseDelayMs = delayMs;
-    this.#write();
+    this.#applyFaults();
   }
 
   /** Adds a node. In a partition it joins the nodes without a group. */
   add(id: number): void {
     this.#nodes.add(id);
-    this.#write();
+    this.#applyFaults();
   }
 
   remove(id: number): void {
@@ -55,24 +55,24 @@ export class NetworkFaults {
     }
     this.#groups = new Map([...this.#groups].filter(([each]) => each !== id));
     this.#nodes.delete(id);
-    this.#write();
+    this.#applyFaults();
   }
 
   /** See `ClusterHandle.partition`. */
   partition(groups: readonly (readonly number[])[]): void {
     if (!Array.isArray(groups) || !groups.every((group) => Array.isArray(group)))
       throw new OxideError('bad_request', 'partition() takes groups of nodes: [[1, 2], [3]]');
-    const byNode = new Map<number, number>();
+    const groupByNode = new Map<number, number>();
     for (const [group, ids] of groups.entries()) {
       for (const id of ids) {
         if (!this.#nodes.has(id)) throw createNoNodeError(id);
-        if (byNode.has(id)) throw new OxideError('bad_request', `Node ${id} is in two groups`);
-        byNode.set(id, group);
+        if (groupByNode.has(id)) throw new OxideError('bad_request', `Node ${id} is in two groups`);
+        groupByNode.set(id, group);
       }
     }
-    this.#groups = byNode;
+    this.#groups = groupByNode;
     this.#groupCount = groups.length;
-    this.#write();
+    this.#applyFaults();
     const names = groups.map((group) => group.map((id) => `n${id}`).join(' '));
     this.#logAction(
       0,
@@ -83,22 +83,22 @@ export class NetworkFaults {
 
   isolate(id: number): void {
     this.#isolated.add(id);
-    this.#write();
+    this.#applyFaults();
     this.#logAction(id, { kind: 'isolate' }, 'is cut off from every other node');
   }
 
   rejoin(id: number): void {
     this.#isolated.delete(id);
-    this.#write();
+    this.#applyFaults();
     this.#logAction(id, { kind: 'rejoin' }, 'is connected again');
   }
 
   link(from: number, to: number, faults: LinkFaults): void {
-    const given = checkOptions('link()', faults, LINK_RULES);
+    const checkedFaults = checkOptions('link()', faults, LINK_VALIDATORS);
     if (from === to) throw new OxideError('bad_request', `Node ${from} has no link to itself`);
-    this.#links.set(`${from}>${to}`, given);
-    this.#write();
-    this.#logAction(from, { kind: 'link', to, faults: given }, describeLinkFaults(to, given));
+    this.#links.set(`${from}>${to}`, checkedFaults);
+    this.#applyFaults();
+    this.#logAction(from, { kind: 'link', to, faults: checkedFaults }, describeLinkFaults(to, checkedFaults));
   }
 
   heal(): void {
@@ -106,7 +106,7 @@ export class NetworkFaults {
     this.#groupCount = 0;
     this.#isolated.clear();
     this.#links.clear();
-    this.#write();
+    this.#applyFaults();
     this.#logAction(0, { kind: 'heal' }, 'every link is healthy again');
   }
 
@@ -125,17 +125,17 @@ export class NetworkFaults {
     return this.#groups.get(id) ?? this.#groupCount;
   }
 
-  #write(): void {
+  #applyFaults(): void {
     const faultyLinks: LinkView[] = [];
     for (const from of this.#nodes) {
       for (const to of this.#nodes) {
         if (from === to) continue;
         const { blocked = false, loss = 0, delayMs = 0 } = this.#links.get(`${from}>${to}`) ?? {};
-        const isApart =
+        const isSeparated =
           this.#getGroupIndex(from) !== this.#getGroupIndex(to) ||
           this.#isolated.has(from) ||
           this.#isolated.has(to);
-        const faults = { blocked: isApart || blocked, loss, delayMs };
+        const faults = { blocked: isSeparated || blocked, loss, delayMs };
         this.#table?.set(from, to, { ...faults, delayMs: this.#baseDelayMs + delayMs });
         if (faults.blocked || loss > 0 || delayMs > 0) faultyLinks.push({ from, to, ...faults });
       }

@@ -21,7 +21,7 @@ import type { LinkFaults } from './view.ts';
 import type { ClientOptions } from '../client/api.ts';
 import { tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
-import type { WorkerStart } from './control.ts';
+import type { WorkerConfig } from './control.ts';
 
 /** The options that are passed on to each node. */
 export type NodeSettings = Pick<
@@ -34,14 +34,14 @@ const HEARTBEAT_MS_MAX = 50;
 /** The longest delay of a timer. A timer with a longer delay fires at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 const nonEmptyText = expectText(/[^]/);
-const TIMEOUT = expectNumber(1, TIMER_MS_MAX);
+const validateTimeout = expectNumber(1, TIMER_MS_MAX);
 
 const validatePorts = (value: unknown, name: string): boolean | ClientPortOptions =>
   typeof value === 'boolean' || (typeof value === 'object' && value !== null)
     ? value
     : throwValidationError(value, name, 'true, false or { basePort }');
 
-const CLUSTER: OptionValidators<ClusterOptions> = {
+const CLUSTER_VALIDATORS: OptionValidators<ClusterOptions> = {
   nodes: expectNatural(1, 9),
   dataDir: nonEmptyText,
   seed: expectNatural(0),
@@ -56,13 +56,13 @@ const CLUSTER: OptionValidators<ClusterOptions> = {
   historyRevisions: expectNatural(0),
 };
 
-const CERTIFICATES: OptionValidators<Certificates> = {
+const CERTIFICATE_VALIDATORS: OptionValidators<Certificates> = {
   ca: expectText(),
   cert: expectText(),
   key: expectText(),
 };
 
-const CLIENT_PORTS: OptionValidators<ClientPortOptions> = {
+const CLIENT_PORT_VALIDATORS: OptionValidators<ClientPortOptions> = {
   basePort: expectNatural(0, 65_535),
   host: nonEmptyText,
   strict: expectBoolean,
@@ -70,7 +70,7 @@ const CLIENT_PORTS: OptionValidators<ClientPortOptions> = {
   connectionsPerAddress: expectNatural(1, 1024),
   tls: (value, name) =>
     typeof value === 'object' && value !== null
-      ? checkOptions(name, value, CERTIFICATES)
+      ? checkOptions(name, value, CERTIFICATE_VALIDATORS)
       : throwValidationError(value, name, '{ cert, key }'),
   probes: (value, name) =>
     typeof value === 'string' && tryParseAddress(value) !== undefined
@@ -78,20 +78,26 @@ const CLIENT_PORTS: OptionValidators<ClientPortOptions> = {
       : throwValidationError(value, name, 'host:port'),
 };
 
-export const CLIENT_RULES: OptionValidators<ClientOptions> = {
-  timeoutMs: TIMEOUT,
+export const CLIENT_VALIDATORS: OptionValidators<ClientOptions> = {
+  timeoutMs: validateTimeout,
   node: expectNatural(1),
   atMostOnce: expectBoolean,
 };
 
 /** The validators for methods whose only option is a timeout. */
-export const WAIT_RULES: OptionValidators<MemberChangeOptions> = { timeoutMs: TIMEOUT };
+export const WAIT_VALIDATORS: OptionValidators<MemberChangeOptions> = { timeoutMs: validateTimeout };
 
-export const ADD_RULES: OptionValidators<AddNodeOptions> = { ...WAIT_RULES, learner: expectBoolean };
+export const ADD_VALIDATORS: OptionValidators<AddNodeOptions> = {
+  ...WAIT_VALIDATORS,
+  learner: expectBoolean,
+};
 
-export const REMOVE_RULES: OptionValidators<RemoveNodeOptions> = { ...WAIT_RULES, keepData: expectBoolean };
+export const REMOVE_VALIDATORS: OptionValidators<RemoveNodeOptions> = {
+  ...WAIT_VALIDATORS,
+  keepData: expectBoolean,
+};
 
-export const LINK_RULES: OptionValidators<LinkFaults> = {
+export const LINK_VALIDATORS: OptionValidators<LinkFaults> = {
   loss: expectNumber(0, 1),
   delayMs: expectNumber(0, 60_000),
   blocked: expectBoolean,
@@ -107,15 +113,15 @@ export function createNoNodeError(id: unknown): OxideError {
 }
 
 /** Validates the options and returns a copy. Invalid options throw `bad_request`. */
-export function checkClusterOptions(passed: ClusterOptions): ClusterOptions {
-  const options = checkOptions('Cluster.start()', passed, CLUSTER);
+export function checkClusterOptions(rawOptions: ClusterOptions): ClusterOptions {
+  const options = checkOptions('Cluster.start()', rawOptions, CLUSTER_VALIDATORS);
   const { clientPorts } = options;
   const copy = {
     ...options,
     ...omitUndefined({
       clientPorts:
         typeof clientPorts === 'object'
-          ? checkOptions('clientPorts', clientPorts, CLIENT_PORTS)
+          ? checkOptions('clientPorts', clientPorts, CLIENT_PORT_VALIDATORS)
           : clientPorts,
     }),
   };
@@ -131,7 +137,7 @@ export function createNodeSettings({
   snapshotEntries = 100_000,
   historyRevisions,
   ...times
-}: NodeSettings): Pick<WorkerStart, 'raft' | 'requestTimeoutMs' | 'snapshotEntries' | 'historyRevisions'> {
+}: NodeSettings): Pick<WorkerConfig, 'raft' | 'requestTimeoutMs' | 'snapshotEntries' | 'historyRevisions'> {
   return {
     raft: { ...resolveTimeouts(times), leaseReads },
     requestTimeoutMs: 10_000,

@@ -5,7 +5,7 @@ import { getErrorCode } from '../lib/errors.ts';
 
 /** Some CommonJS bundles have no `import.meta.url`. */
 const meta: Partial<ImportMeta> = import.meta;
-const here = meta.url ?? __filename;
+const modulePath = meta.url ?? __filename;
 
 /** Resolves an import. `import.meta.resolve` does not work in Vitest for a linked package. */
 export function resolvePackageFile(name: string): URL {
@@ -13,15 +13,15 @@ export function resolvePackageFile(name: string): URL {
 }
 
 function resolvePath(name: string): string {
-  const own = createRequire(here);
+  const ownRequire = createRequire(modulePath);
   try {
-    return own.resolve(name);
+    return ownRequire.resolve(name);
   } catch (error) {
     if (getErrorCode(error) !== 'MODULE_NOT_FOUND') throw error;
   }
   // A bundler has moved this code into another package, and the files are still in the package oxide-kv.
   try {
-    return createRequire(own.resolve('oxide-kv/package.json')).resolve(name);
+    return createRequire(ownRequire.resolve('oxide-kv/package.json')).resolve(name);
   } catch (cause) {
     throw new Error(
       'This bundle lacks the files that run a cluster: install the package oxide-kv where the bundle runs, or use only connect()',

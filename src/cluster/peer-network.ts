@@ -10,30 +10,30 @@ import type { Envelope, Transport } from '../net/protocol.ts';
 import type { PeerReachability, SocketPeer, SocketTransport } from '../net/socket.ts';
 import type { Contact } from '../node/env.ts';
 import type { Node } from '../node/node.ts';
-import type { WorkerStart } from './control.ts';
+import type { WorkerConfig } from './control.ts';
 
 const LOOPBACK = '127.0.0.1';
 
 export class PeerNetwork {
   /** The node's transport, which drops all messages until {@link open} has resolved. */
   readonly transport: Transport;
-  readonly #start: WorkerStart;
-  readonly #faulty: FaultyTransport | undefined;
+  readonly #start: WorkerConfig;
+  readonly #faultyTransport: FaultyTransport | undefined;
   #node: Node | undefined;
   #channels: ChannelTransport | undefined;
   #sockets: SocketTransport | undefined;
 
-  constructor(start: WorkerStart) {
-    const getOpened = (): Transport | undefined => this.#channels ?? this.#sockets;
+  constructor(start: WorkerConfig) {
+    const getOpenTransport = (): Transport | undefined => this.#channels ?? this.#sockets;
     const inner: Transport = {
-      send: (to, envelopes) => getOpened()?.send(to, envelopes),
+      send: (to, envelopes) => getOpenTransport()?.send(to, envelopes),
       get traffic() {
-        return getOpened()?.traffic;
+        return getOpenTransport()?.traffic;
       },
     };
     this.#start = start;
-    this.#faulty = addLinkFaults(start, inner);
-    this.transport = this.#faulty ?? inner;
+    this.#faultyTransport = addLinkFaults(start, inner);
+    this.transport = this.#faultyTransport ?? inner;
   }
 
   /** The state of the connections to other processes. It is empty for threads, whose state the supervisor knows. */
@@ -50,7 +50,7 @@ export class PeerNetwork {
     const { id, network } = this.#start;
     this.#node = node;
     const receive = (from: number, envelopes: readonly Envelope[]): void => {
-      if (this.#faulty?.canReceive(from) !== false) node.receive(from, envelopes);
+      if (this.#faultyTransport?.canReceive(from) !== false) node.receive(from, envelopes);
     };
     const disconnected = (peer: number): void => node.disconnected(peer);
     if (network.kind === 'channels') {
@@ -65,7 +65,7 @@ export class PeerNetwork {
       secret: network.secret,
       peers: listPeers(this.#start, node.contacts),
       receive,
-      connected: (peer) => this.#connected(peer),
+      connected: (peer) => this.#handleConnected(peer),
       disconnected,
       isKnown: (peer) => node.isKnown(peer),
       rejectDuplicate: (peer, run) => node.rejectDuplicate(peer, run),
@@ -77,7 +77,7 @@ export class PeerNetwork {
   /** See `Control.connect`. */
   connect(peer: number, port: MessagePort): void {
     this.#channels?.connect(peer, port);
-    this.#connected(peer);
+    this.#handleConnected(peer);
   }
 
   /** See `Control.setPeers`. */
@@ -95,14 +95,14 @@ export class PeerNetwork {
     await this.#sockets?.close();
   }
 
-  #connected(peer: number): void {
-    this.#faulty?.connected(peer);
+  #handleConnected(peer: number): void {
+    this.#faultyTransport?.connected(peer);
     this.#node?.connected(peer);
   }
 }
 
 /** Wraps the transport in the link faults that the supervisor sets. Returns undefined for a node in a process of its own. */
-function addLinkFaults({ id, seed, network }: WorkerStart, inner: Transport): FaultyTransport | undefined {
+function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): FaultyTransport | undefined {
   if (network.kind === 'sockets') return undefined;
   return new FaultyTransport({
     self: id,
@@ -119,15 +119,17 @@ function addLinkFaults({ id, seed, network }: WorkerStart, inner: Transport): Fa
  * command line.
  */
 function listPeers(
-  { network }: WorkerStart,
+  { network }: WorkerConfig,
   contacts: readonly Contact[] | undefined,
 ): readonly SocketPeer[] {
   if (network.kind !== 'sockets') return [];
   if (contacts === undefined) return network.peers;
-  const configured = new Map(network.peers.map(({ id, address }) => [id, address]));
+  const configuredAddresses = new Map(network.peers.map(({ id, address }) => [id, address]));
   return contacts.map(({ id, address, since }) => {
-    const known = [configured.get(id), tryParseAddress(address)].filter((each) => each !== undefined);
-    const [best, other] = since > 0 ? known.toReversed() : known;
-    return { id, address: best, other };
+    const knownAddresses = [configuredAddresses.get(id), tryParseAddress(address)].filter(
+      (each) => each !== undefined,
+    );
+    const [preferredAddress, other] = since > 0 ? knownAddresses.toReversed() : knownAddresses;
+    return { id, address: preferredAddress, other };
   });
 }

@@ -23,7 +23,7 @@ export class ClientPorts {
   readonly note: string;
   readonly #options: ResolvedOptions;
   readonly #ports: Map<number, ClientPort> = new Map();
-  readonly #held: Map<number, Reservation> = new Map();
+  readonly #reservations: Map<number, Reservation> = new Map();
 
   private constructor(options: ResolvedOptions, note: string) {
     this.#options = options;
@@ -43,7 +43,7 @@ export class ClientPorts {
       let failure: ListenError | undefined;
       // The ports are reserved in order, so that of two competing clusters the one that gets the first port gets the others too.
       for (let id = 1; id <= nodeCount && failure === undefined; id++)
-        failure = await ports.#hold(id, ports.#getPreferredPort(id));
+        failure = await ports.#reservePort(id, ports.#getPreferredPort(id));
       if (failure === undefined) return ports;
       ports.close();
       if (strict || failure.code !== 'EADDRINUSE') throw new OxideError('unavailable', failure.message);
@@ -57,22 +57,22 @@ export class ClientPorts {
 
   /** Reserves the port of an added node. If that port is taken, it reserves any port and returns a note. */
   async add(id: number): Promise<string | undefined> {
-    const failure = await this.#hold(id, this.#getPreferredPort(id));
+    const failure = await this.#reservePort(id, this.#getPreferredPort(id));
     if (failure === undefined) return undefined;
     if (this.#options.strict) throw new OxideError('unavailable', failure.message);
-    await this.#hold(id, 0);
+    await this.#reservePort(id, 0);
     return `${failure.message}; its clients connect to another port`;
   }
 
   /** Frees a port, so that its server can listen on it. */
   release(id: number): void {
-    this.#held.get(id)?.release();
-    this.#held.delete(id);
+    this.#reservations.get(id)?.release();
+    this.#reservations.delete(id);
   }
 
   /** Frees all ports that are still reserved. */
   close(): void {
-    for (const id of this.#held.keys()) this.release(id);
+    for (const id of this.#reservations.keys()) this.release(id);
   }
 
   #getPreferredPort(id: number): number {
@@ -80,16 +80,16 @@ export class ClientPorts {
     return basePort === 0 ? 0 : basePort + id - 1;
   }
 
-  async #hold(id: number, wanted: number): Promise<ListenError | undefined> {
+  async #reservePort(id: number, preferredPort: number): Promise<ListenError | undefined> {
     const { host, forward, connectionsPerAddress, tls } = this.#options;
     let reservation: Reservation;
     try {
-      reservation = await reservePort({ host, port: wanted });
+      reservation = await reservePort({ host, port: preferredPort });
     } catch (error) {
       if (error instanceof ListenError) return error;
       throw error;
     }
-    this.#held.set(id, reservation);
+    this.#reservations.set(id, reservation);
     const { port } = reservation;
     const client = formatAddress({ host, port });
     const settings = { host, port, forward, patienceMs: HANDOVER_MS_MAX, client };

@@ -69,21 +69,21 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
   const exited = new Promise<string>((settle) => {
     exit.report = settle;
   });
-  const followPeers = createPeerReporter(options.id, events);
+  const reportReachability = createPeerReporter(options.id, events);
   const node = new SupervisedNode({
     plan: createPlan(options),
     autoRestart: false,
     isServer: true,
     onChange: emit,
     onReport: (report) => {
-      followPeers(report);
+      reportReachability(report);
       emit();
       const { failure } = report.status.local;
       if (failure !== undefined && !report.mustRestart) exit.report?.(failure);
     },
     // Membership changes get a higher level here, since this process does not see the leader's events.
     onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
-    onDown: (isBack) => (isBack ? undefined : exit.report?.(node.view(performance.now()).reason)),
+    onDown: (willRestart) => (willRestart ? undefined : exit.report?.(node.view(performance.now()).reason)),
     compact: () => Promise.reject(new OxideError('unavailable', 'Send this to the client port of the node')),
   });
   events.add(options.id, {
@@ -149,10 +149,10 @@ function createPlan(options: SingleNodeOptions): WorkerPlan {
 
 /** Returns a function that turns the reachability of peers in each report into events. */
 function createPeerReporter(self: number, events: EventStream): (report: Report) => void {
-  const reach = new ReachabilityMonitor(self);
+  const monitor = new ReachabilityMonitor(self);
   return ({ reach: peers, status }) => {
     const nowMs = performance.now();
-    for (const { node, text } of reach.update(peers, status.raft.leader !== 0, nowMs))
+    for (const { node, text } of monitor.update(peers, status.raft.leader !== 0, nowMs))
       events.add(node, { epochMs: performance.timeOrigin + nowMs, level: 1, kind: 'reach', text });
   };
 }

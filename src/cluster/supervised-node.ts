@@ -70,7 +70,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
    */
   #repairing: Promise<void> | undefined;
   /** The times of the recent restarts that the node has requested. */
-  #repairsMs: readonly number[] = [];
+  #repairTimesMs: readonly number[] = [];
   /** Whether the node should run. It is false after the node was stopped on purpose. */
   #shouldRun = false;
   #isWiped = false;
@@ -141,7 +141,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
       );
     this.#shouldRun = true;
     clearTimeout(this.#restartTimer);
-    this.#enter('starting', '');
+    this.#setState('starting', '');
     const startedMs = performance.now();
     this.#reportedUntilMs = performance.timeOrigin + startedMs;
     const plan = { ...this.#options.plan, hardware: this.#hardware.buffer };
@@ -154,7 +154,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#addresses = await worker.started;
     if (this.#worker !== worker) return;
     if (!this.#options.isServer) worker.unref();
-    this.#enter('running', '');
+    this.#setState('running', '');
     this.#options.onUp?.();
   }
 
@@ -195,7 +195,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
       throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not running`);
     this.#worker?.freeze();
     this.#logAction('freeze');
-    this.#enter('frozen', 'frozen on purpose');
+    this.#setState('frozen', 'frozen on purpose');
   }
 
   thaw(): void {
@@ -204,7 +204,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#worker?.thaw();
     this.#reportedUntilMs = performance.timeOrigin + performance.now();
     this.#logAction('thaw');
-    this.#enter('running', '');
+    this.#setState('running', '');
   }
 
   async wipe(): Promise<void> {
@@ -221,7 +221,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#hardware.disk = 'healthy';
     this.#status = undefined;
     this.#logAction('wipe');
-    this.#enter('crashed', 'its data directory was wiped');
+    this.#setState('crashed', 'its data directory was wiped');
   }
 
   setDisk(state: Hardware['disk']): void {
@@ -259,12 +259,14 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     await this.#repairing;
     await this.#worker?.stop(timeoutMs);
     lock?.release();
-    this.#enter('stopped', '');
+    this.#setState('stopped', '');
   }
 
   /** Connects the thread to a peer. If the thread dies meanwhile, it gets a new channel after its restart. */
   connect(peer: number, port: MessagePort): void {
-    this.#worker?.transfer(port, (control, moved) => control.connect(peer, moved)).catch(() => undefined);
+    this.#worker
+      ?.transfer(port, (control, transferredPort) => control.connect(peer, transferredPort))
+      .catch(() => undefined);
   }
 
   /** Tells the thread which peers to dial. If the thread dies meanwhile, it is told again after its restart. */
@@ -273,7 +275,9 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   attachClient(port: MessagePort): void {
-    this.#worker?.transfer(port, (control, moved) => control.attachClient(moved)).catch(() => undefined);
+    this.#worker
+      ?.transfer(port, (control, transferredPort) => control.attachClient(transferredPort))
+      .catch(() => undefined);
   }
 
   /** Never rejects, since a stopping node has no watches. A frozen node gets the fault when it thaws, and is not awaited. */
@@ -324,32 +328,32 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   /** Restarts the thread, so that the node recovers from its disk without the damaged data. This does not count as a crash. */
   async #repair(worker: WorkerHandle): Promise<void> {
     const nowMs = performance.now();
-    this.#repairsMs = [...this.#repairsMs.filter((atMs) => atMs > nowMs - REPAIRS_WITHIN_MS), nowMs];
+    this.#repairTimesMs = [...this.#repairTimesMs.filter((atMs) => atMs > nowMs - REPAIRS_WITHIN_MS), nowMs];
     this.#worker = undefined;
-    this.#enter('starting', 'it must restart; see its events for the reason');
+    this.#setState('starting', 'it must restart; see its events for the reason');
     this.#options.onDown(true);
     try {
       await worker.stop(REPAIR_STOP_MS);
-      if (this.#repairsMs.length > REPAIRS_MAX)
+      if (this.#repairTimesMs.length > REPAIRS_MAX)
         throw new StorageError(
-          `It had to restart ${this.#repairsMs.length} times in a row: see its events for the reason`,
+          `It had to restart ${this.#repairTimesMs.length} times in a row: see its events for the reason`,
         );
       // The node may have been stopped, wiped or restarted meanwhile.
       if (this.#shouldRun && this.#worker === undefined) await this.start();
     } catch (error) {
-      this.#enter('crashed', getErrorMessage(error));
+      this.#setState('crashed', getErrorMessage(error));
       this.#emitEvent(1, 'down', `cannot start again: ${getErrorMessage(error)}`);
       this.#options.onDown(false);
     }
   }
 
-  #handleExit(worker: WorkerHandle, reason: string, livedMs: number): void {
+  #handleExit(worker: WorkerHandle, reason: string, uptimeMs: number): void {
     if (worker !== this.#worker) return;
     this.#worker = undefined;
     this.#hardware.endFailure();
     if (this.#state === 'stopped') return;
     const wasUp = this.isUp;
-    this.#enter('crashed', reason);
+    this.#setState('crashed', reason);
     this.#emitEvent(1, 'down', `is down: ${reason}`, {
       kind: 'down',
       reason,
@@ -358,7 +362,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (wasUp) this.#options.onDown(false);
     this.#options.onChange();
     if (!this.#shouldRun || !this.#options.autoRestart || !wasUp) return;
-    this.#earlyCrashes = livedMs < EARLY_CRASH_MS ? this.#earlyCrashes + 1 : 1;
+    this.#earlyCrashes = uptimeMs < EARLY_CRASH_MS ? this.#earlyCrashes + 1 : 1;
     if (this.#earlyCrashes > EARLY_CRASHES_MAX)
       return this.#emitEvent(1, 'down', `stays down: it crashed ${this.#earlyCrashes} times in a row`);
     const delayMs = Math.min(RESTART_MS_MIN * 2 ** (this.#earlyCrashes - 1), RESTART_MS_MAX);
@@ -370,7 +374,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (!this.#options.isServer) this.#restartTimer.unref();
   }
 
-  #enter(state: NodeState, reason: string): void {
+  #setState(state: NodeState, reason: string): void {
     this.#state = state;
     this.#reason = reason;
     this.#stateSinceMs = performance.now();

@@ -14,7 +14,7 @@ import { listSegmentNumbers } from '../storage/wal/recovery.ts';
 import { readSegment, formatSegmentName } from '../storage/wal/segment.ts';
 
 /** A configuration is JSON, and has this field only if there is a witness. */
-const WITNESSES = /"witnesses":\[(\d+)/;
+const WITNESSES_PATTERN = /"witnesses":\[(\d+)/;
 
 /**
  * Checks only the newest configuration in a node's directory, so a cluster whose witness was removed is accepted. It modifies
@@ -39,9 +39,9 @@ export function rejectWitnesses(fs: FileSystem, path: string): void {
 /** Returns the id of a witness in the newest configuration, if there is one. */
 function findWitness(fs: FileSystem, path: string): string | undefined {
   const header = readCheckpointHeader(fs, path);
-  const entry = findNewestConfig(fs, `${path}/wal`, WITNESSES.test(header));
+  const entry = findNewestConfig(fs, `${path}/wal`, WITNESSES_PATTERN.test(header));
   const isLogNewer = entry !== undefined && entry.index > Number(/"index":(\d+)/.exec(header)?.[1] ?? 0);
-  return WITNESSES.exec(isLogNewer ? toLatin1(entry.payload) : header)?.[1];
+  return WITNESSES_PATTERN.exec(isLogNewer ? toLatin1(entry.payload) : header)?.[1];
 }
 
 /** Reads the first line of the newest checkpoint of either engine. The result is empty if there is no checkpoint. */
@@ -56,23 +56,23 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
   return toLatin1(withFile(fs, newest, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
 }
 
-/** Finds the last configuration in the log before any damage. Unless `isNeeded`, a log without a witness is not decoded. */
-function findNewestConfig(fs: FileSystem, wal: string, isNeeded: boolean): Entry | undefined {
+/** Finds the last configuration in the log before any damage. Unless `mustDecode`, a log without a witness is not decoded. */
+function findNewestConfig(fs: FileSystem, wal: string, mustDecode: boolean): Entry | undefined {
   const numbers = fs.exists(wal) ? listSegmentNumbers(fs, wal) : [];
   const read = (number: number): Uint8Array => readFile(fs, `${wal}/${formatSegmentName(number)}`);
-  if (!isNeeded && !numbers.some((number) => Buffer.from(read(number)).includes('"witnesses":')))
+  if (!mustDecode && !numbers.some((number) => Buffer.from(read(number)).includes('"witnesses":')))
     return undefined;
   const replay = createEmptyReplay();
   for (const number of numbers) {
-    const found = readSegment(read(number), number, {
+    const segment = readSegment(read(number), number, {
       previous: undefined,
       isLast: number === numbers.at(-1),
     });
-    const isWhole = found.records.every(({ type, payload }) => {
+    const isReplayed = segment.records.every(({ type, payload }) => {
       const record = decodeLogRecord(type, payload);
       return typeof record !== 'string' && replayRecord(replay, record) === undefined;
     });
-    if (!isWhole || found.faults.length > 0) break;
+    if (!isReplayed || segment.faults.length > 0) break;
   }
   return replay.entries.findLast(({ kind }) => kind === 'config');
 }

@@ -3,7 +3,7 @@ import * as comlink from 'comlink';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from 'node:worker_threads';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
-import type { Control, NodeAddresses, Started, WorkerStart } from './control.ts';
+import type { Control, NodeAddresses, StartMessage, WorkerConfig } from './control.ts';
 import type { Report } from './driver.ts';
 import { resolvePackageFile } from './package-files.ts';
 import { StartError } from './start-error.ts';
@@ -14,10 +14,10 @@ const CALL_TIMEOUT_MS = 10_000;
 const STDERR_CHARACTERS_MAX = 4000;
 
 /** The configuration of a thread, without the parts that the handle adds. */
-export type WorkerPlan = Omit<WorkerStart, 'freeze' | 'hardware' | 'control' | 'reports'>;
+export type WorkerPlan = Omit<WorkerConfig, 'freeze' | 'hardware' | 'control' | 'reports'>;
 
 interface WorkerListener {
-  /** See {@link Started}. */
+  /** See {@link StartMessage}. */
   readonly opening: () => void;
   readonly reported: (report: Report) => void;
 }
@@ -30,11 +30,11 @@ export class WorkerHandle {
   readonly #ports: readonly MessagePort[];
   /** These functions reject the pending calls. A race with {@link exited} would retain every result until the thread ends. */
   readonly #pendingCalls = new Set<(error: OxideError) => void>();
-  #reason = '';
+  #exitReason = '';
   #hasExited = false;
   #isTerminated = false;
   /** Handles the messages on the reports port. */
-  #onMessage: (message: Started | Report) => void = () => undefined;
+  #onMessage: (message: StartMessage | Report) => void = () => undefined;
   /** The id of the thread, which is unique in this process. */
   readonly threadId: number;
   /** Resolves with a description of the reason once the thread and its compaction thread have ended. */
@@ -42,11 +42,11 @@ export class WorkerHandle {
   /** Resolves with the addresses of the node, or rejects with a {@link StartError}. */
   readonly started: Promise<NodeAddresses>;
 
-  constructor(plan: WorkerPlan & Pick<WorkerStart, 'hardware'>, listener: WorkerListener) {
+  constructor(plan: WorkerPlan & Pick<WorkerConfig, 'hardware'>, listener: WorkerListener) {
     const control = new MessageChannel();
     const reports = new MessageChannel();
     const freeze = this.#freeze.buffer;
-    const start: WorkerStart = { ...plan, control: control.port2, reports: reports.port2, freeze };
+    const start: WorkerConfig = { ...plan, control: control.port2, reports: reports.port2, freeze };
     const isDebug = process.env['OXIDE_KV_DEBUG'] === '1';
     this.#worker = new Worker(resolvePackageFile('#workers/node'), {
       workerData: start,
@@ -62,19 +62,19 @@ export class WorkerHandle {
     this.threadId = this.#worker.threadId;
     this.#worker.on('error', (error) => {
       const trace = isDebug && error instanceof Error ? error.stack : undefined;
-      this.#reason = trace?.replaceAll(/\n\s*/g, ' ') ?? getErrorMessage(error);
+      this.#exitReason = trace?.replaceAll(/\n\s*/g, ' ') ?? getErrorMessage(error);
     });
     this.exited = new Promise<string>((resolve) => {
       this.#worker.once('exit', (code) => {
         this.#hasExited = true;
         // The thread's last message may still be unread, and may contain the reason.
-        let last: { readonly message: Started | Report } | undefined;
+        let last: { readonly message: StartMessage | Report } | undefined;
         while ((last = receiveMessageOnPort(reports.port1)) !== undefined) this.#onMessage(last.message);
         control.port1.close();
         reports.port1.close();
         const stderrTail = String(this.#worker.stderr.read() ?? '').slice(-STDERR_CHARACTERS_MAX);
         const reason =
-          this.#reason !== '' ? this.#reason : `thread ended with code ${code} ${stderrTail}`.trim();
+          this.#exitReason !== '' ? this.#exitReason : `thread ended with code ${code} ${stderrTail}`.trim();
         resolve(reason);
         for (const fail of this.#pendingCalls) fail(new OxideError('closed', `Node has stopped: ${reason}`));
       });
@@ -122,12 +122,12 @@ export class WorkerHandle {
     if (this.#hasExited) throw new OxideError('closed', 'Node has stopped');
     return await new Promise<T>((resolve, reject) => {
       const result = run(this.#control);
-      const forget = (): void => {
+      const cleanUp = (): void => {
         clearTimeout(timer);
         this.#pendingCalls.delete(fail);
       };
       const fail = (error: OxideError): void => {
-        forget();
+        cleanUp();
         reject(error);
       };
       const timer = setTimeout(
@@ -135,7 +135,7 @@ export class WorkerHandle {
         timeoutMs,
       );
       this.#pendingCalls.add(fail);
-      result.finally(forget).then(resolve, reject);
+      result.finally(cleanUp).then(resolve, reject);
     });
   }
 
@@ -149,7 +149,7 @@ export class WorkerHandle {
   /** Terminates the thread. Its memory and connections are lost, but its data on disk stays. */
   async terminate(reason: string): Promise<void> {
     if (this.#hasExited) return void (await this.exited);
-    this.#reason = reason;
+    this.#exitReason = reason;
     this.#isTerminated = true;
     await this.#worker.terminate();
     await this.exited;
@@ -167,20 +167,20 @@ export class WorkerHandle {
   }
 
   async #listen(port: MessagePort, listener: WorkerListener): Promise<NodeAddresses> {
-    const first = new Promise<NodeAddresses>((resolve, reject) => {
+    const startResult = new Promise<NodeAddresses>((resolve, reject) => {
       this.#onMessage = (message) => {
         if (message.kind === 'report') return listener.reported(message);
         if (message.kind === 'opening') return listener.opening();
         if (message.kind === 'started') return resolve(message);
-        this.#reason = message.message;
+        this.#exitReason = message.message;
         reject(new StartError(message.code, message.message));
       };
       port.on('message', this.#onMessage);
     });
-    const died = this.exited.then((reason) => {
+    const exitRejection = this.exited.then((reason) => {
       throw new StartError('exit', reason);
     });
-    died.catch(() => undefined);
-    return Promise.race([first, died]);
+    exitRejection.catch(() => undefined);
+    return Promise.race([startResult, exitRejection]);
   }
 }

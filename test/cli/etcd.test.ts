@@ -13,7 +13,7 @@ import { run } from '../../src/cli/etcd/main.ts';
 import { run as runKv } from '../../src/cli/main.ts';
 import { expandAddress } from '../../src/cli/test-server.ts';
 import { listenOn } from '../../src/net/listen.ts';
-import { AUTHORITY, NODE, STRANGER } from '../support/certificates.ts';
+import { AUTHORITY, NODE, UNTRUSTED_CERT } from '../support/certificates.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { type FakeContext, createFakeContext } from './fake-context.ts';
 
@@ -172,7 +172,7 @@ describe('a server', () => {
       `--listen-client-urls ${secure},${plain} ${flags.map(([name]) => `--${name} ${join(folder, name)}`).join(' ')}`,
     );
     expect(await send(`${secure}/health`, { ca: AUTHORITY, ...NODE })).toContain('"true"');
-    for (const client of [{}, STRANGER])
+    for (const client of [{}, UNTRUSTED_CERT])
       await expect(send(`${secure}/health`, { ca: AUTHORITY, ...client })).rejects.toThrow(
         /alert|hang up|ECONNRESET/,
       );

@@ -157,11 +157,11 @@ describe('oxide-kv inspect', () => {
 test('inspect --keys prints the key-values of one node as JSON lines', async () => {
   // The log of the other tests holds commands that a state machine cannot apply.
   const path = join(folder, 'keys');
-  const frozen: unknown = JSON.parse(
+  const fixture: unknown = JSON.parse(
     readFileSync(new URL('../fixtures/data/versions-lsm.json', import.meta.url), 'utf8'),
   );
   const files =
-    typeof frozen === 'object' && frozen !== null && 'files' in frozen ? { ...Object(frozen.files) } : {};
+    typeof fixture === 'object' && fixture !== null && 'files' in fixture ? { ...Object(fixture.files) } : {};
   for (const [name, content] of Object.entries<{ text?: string; base64?: string }>(files)) {
     mkdirSync(dirname(join(path, name)), { recursive: true });
     writeFileSync(

@@ -316,7 +316,7 @@ describe('node: parseNodeOptions()', () => {
       { id: 7, addr: 'b:1' },
     ]);
     expect(parseNodeLine('--peers b:1').join).toBe(false);
-    const refusals: readonly (readonly [string, string])[] = [
+    const rejections: readonly (readonly [string, string])[] = [
       ['--join --peers 1=b:1', 'Peers with ids need --id for this node too'],
       ['--join --id 4', 'Option --join needs --peers'],
       ['--join --id 2 --peers 1=b:1 2=c:1', 'Id 2 is given twice'],
@@ -324,7 +324,7 @@ describe('node: parseNodeOptions()', () => {
       ['--join --id 4 --peers b:1 a:1', 'Option --id is 4, but there are 2 nodes'],
       ['--join --id 4 --cluster blue --peers b:1', 'Option --cluster needs ids'],
     ];
-    for (const [line, says] of refusals) expect(() => parseNodeLine(line)).toThrow(says);
+    for (const [line, says] of rejections) expect(() => parseNodeLine(line)).toThrow(says);
   });
 
   test('a short election timeout shortens the heartbeat with it', () => {

@@ -31,8 +31,8 @@ test.each(['node', 'serve'])(
     expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
     await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
     expect(await runInProcess(['snapshot'], { env })).toMatchObject({ code: 1 });
-    const said = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
-    expect(await server.finished).toMatchObject({ end: 1, out: said });
+    const expectedOutput = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
+    expect(await server.finished).toMatchObject({ end: 1, out: expectedOutput });
   },
 );
 

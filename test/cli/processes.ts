@@ -9,12 +9,12 @@ export const BIN: string = fileURLToPath(
 );
 const LINES_MAX = 200;
 
-const living = new Set<ChildProcessWithoutNullStreams>();
+const runningChildren = new Set<ChildProcessWithoutNullStreams>();
 process.on('exit', () => {
-  for (const child of living) child.kill('SIGKILL');
+  for (const child of runningChildren) child.kill('SIGKILL');
 });
 
-export interface Finished {
+export interface ProcessResult {
   /** The exit code, or the name of the signal. */
   readonly end: number | string;
   readonly out: string;
@@ -24,12 +24,12 @@ export interface Finished {
 /** A child process and what it has printed so far. */
 export class Cli {
   readonly child: ChildProcessWithoutNullStreams;
-  readonly finished: Promise<Finished>;
+  readonly finished: Promise<ProcessResult>;
   readonly #out: Buffer[] = [];
   readonly #err: Buffer[] = [];
   #isOver = false;
-  #isWanted = true;
-  #isLate = false;
+  #isExitUnexpected = true;
+  #hasTimedOut = false;
   #wake: () => void = () => {};
 
   /**
@@ -61,17 +61,17 @@ export class Cli {
       // The child is detached from Ctrl-C, so that the caller decides when it ends.
       detached: true,
     });
-    living.add(this.child);
+    runningChildren.add(this.child);
     this.child.stdout.on('data', (chunk: Buffer) => this.#take(this.#out, chunk));
     this.child.stderr.on('data', (chunk: Buffer) => this.#take(this.#err, chunk));
     this.child.stdin.on('error', () => undefined); // The child may exit before reading everything.
     this.finished = new Promise((resolve) => {
       this.child.on('close', (code, signal) => {
-        living.delete(this.child);
+        runningChildren.delete(this.child);
         this.#isOver = true;
         this.#wake();
         const end = code ?? signal ?? 'unknown';
-        if (this.#isWanted) options.died?.(`ended by itself with ${end}: ${this.err.trim()}`);
+        if (this.#isExitUnexpected) options.died?.(`ended by itself with ${end}: ${this.err.trim()}`);
         resolve({ end, out: this.out, err: this.err });
       });
     });
@@ -93,14 +93,14 @@ export class Cli {
   /** Waits until standard output matches `pattern`. Rejects if the process ends first, or after `withinMs`. */
   async waitForOutput(pattern: RegExp, withinMs: number = 40_000): Promise<RegExpExecArray> {
     const timer = setTimeout(() => {
-      this.#isLate = true;
+      this.#hasTimedOut = true;
       this.#wake();
     }, withinMs);
     try {
       for (;;) {
         const match = pattern.exec(this.out);
         if (match !== null) return match;
-        const state = this.#isOver ? 'Ended' : this.#isLate ? `${withinMs} ms` : undefined;
+        const state = this.#isOver ? 'Ended' : this.#hasTimedOut ? `${withinMs} ms` : undefined;
         if (state !== undefined)
           throw new Error(`${state} without ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
         await new Promise<void>((resolve) => {
@@ -113,8 +113,8 @@ export class Cli {
   }
 
   /** Ends the process, even if it is suspended. */
-  async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<Finished> {
-    this.#isWanted = false;
+  async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<ProcessResult> {
+    this.#isExitUnexpected = false;
     this.child.kill(signal);
     this.child.kill('SIGCONT');
     return await this.finished;
@@ -130,7 +130,7 @@ export class Cli {
 export async function cli(
   args: readonly string[],
   options: { readonly stdin?: string | Uint8Array; readonly env?: Record<string, string> } = {},
-): Promise<Finished> {
+): Promise<ProcessResult> {
   const process = new Cli(args, options);
   process.child.stdin.end(options.stdin ?? '');
   return await process.finished;

@@ -59,9 +59,9 @@ class Client {
 async function writeWithRetry(client: Client, key: string): Promise<string> {
   const untilMs = performance.now() + RECOVERED_MS;
   for (;;) {
-    const answer = await client.set(key);
-    if (answer.includes('"ok"')) return 'ok';
-    if (performance.now() > untilMs) return answer;
+    const response = await client.set(key);
+    if (response.includes('"ok"')) return 'ok';
+    if (performance.now() > untilMs) return response;
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
 }

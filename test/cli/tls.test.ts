@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { readArgs } from '../../src/cli/args.ts';
 import { command as node, parseNodeOptions } from '../../src/cli/commands/node.ts';
 import type { SingleNodeOptions } from '../../src/cluster/standalone-node.ts';
-import { AUTHORITY, ELSEWHERE, EXPIRED, NODE } from '../support/certificates.ts';
+import { AUTHORITY, OTHER_HOST_CERT, EXPIRED, NODE } from '../support/certificates.ts';
 import { Cli, cli } from './processes.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
@@ -27,8 +27,8 @@ beforeAll(async () => {
     'ca.pem': AUTHORITY,
     'node.pem': NODE.cert,
     'node.key': NODE.key,
-    'client.pem': ELSEWHERE.cert,
-    'client.key': ELSEWHERE.key,
+    'client.pem': OTHER_HOST_CERT.cert,
+    'client.key': OTHER_HOST_CERT.key,
     'other.key': EXPIRED.key,
   };
   for (const [name, text] of Object.entries(files)) writeFileSync(file(name), text, { mode: 0o600 });
@@ -75,11 +75,11 @@ test('a server warns of an expired certificate, and keeps reporting it while it 
     'Its certificate for clients has expired at 2020-01-02T00:00:00.000Z, and clients refuse it';
   expect(server.err).toContain(`Warning: ${problem}: renew it, and start the node again`);
   // Prometheus can also be configured to skip the verification.
-  const answer = await new Promise<IncomingMessage>((resolve, reject) => {
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
     const options = { rejectUnauthorized: false, agent: false };
     request(`https://${at}/metrics`, options, resolve).on('error', reject).end();
   });
-  expect(await wholeOf(answer)).toMatch(/^oxide_kv_problems 1$/m);
+  expect(await wholeOf(response)).toMatch(/^oxide_kv_problems 1$/m);
 });
 
 test.each([

@@ -25,9 +25,10 @@ class LineClient {
 }
 
 /** Returns the revision in the response to a successful write. */
-function getRevision(answer: unknown): number {
-  const [, revision] = /^{"status":"ok","index":\d+,"revision":(\d+)}$/.exec(JSON.stringify(answer)) ?? [];
-  if (revision === undefined) throw new Error(`A write failed: ${JSON.stringify(answer)}`);
+function getRevision(writeRevision: unknown): number {
+  const [, revision] =
+    /^{"status":"ok","index":\d+,"revision":(\d+)}$/.exec(JSON.stringify(writeRevision)) ?? [];
+  if (revision === undefined) throw new Error(`A write failed: ${JSON.stringify(writeRevision)}`);
   return Number(revision);
 }
 
@@ -51,9 +52,9 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
     let last = 0;
     for (let count = 1; !stopping.signal.aborted; count++) {
       const [key, value] = [`w${i}`, String(count)];
-      const answer = getRevision(await speaker.ask({ Set: { key, value } }));
-      expect(answer).toBeGreaterThan(last);
-      last = answer;
+      const writeRevision = getRevision(await speaker.ask({ Set: { key, value } }));
+      expect(writeRevision).toBeGreaterThan(last);
+      last = writeRevision;
       expect(await speaker.ask({ Get: { key, serializable: true } })).toEqual({ status: 'ok', data: value });
       written[i] = count;
     }

@@ -68,7 +68,7 @@ describe('Cluster servers', () => {
     const port = await findFreePorts(2);
     const cluster = await startCluster({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
     const asked = async (i: number): Promise<string> =>
-      fetch(`http://127.0.0.1:${port + i}/readyz`).then((answer) => answer.text());
+      fetch(`http://127.0.0.1:${port + i}/readyz`).then((response) => response.text());
     await until('both are ready', async () => (await asked(0)) === 'ok\n' && (await asked(1)) === 'ok\n');
     await cluster.node(1).crash();
     await expect(asked(0)).rejects.toThrow('fetch failed');
@@ -108,8 +108,8 @@ describe('startSingleNode()', () => {
       return node;
     };
     const nodes = await Promise.all([1, 2, 3].map(start));
-    const told: string[] = [];
-    for (const node of nodes) node.onEvent(({ text }) => told.push(text));
+    const messages: string[] = [];
+    for (const node of nodes) node.onEvent(({ text }) => messages.push(text));
     const client = await connect(clientAddresses, { timeoutMs: 20_000 });
     onTestFinished(() => client.close());
     for (const [i, server] of clientAddresses.entries()) {
@@ -121,7 +121,7 @@ describe('startSingleNode()', () => {
     const leader = Number(data.raft.leader);
     await at(nodes, leader - 1).stop();
     // The leader handed over before it stopped, so no other node had to detect its absence.
-    expect(told).toContainEqual(
+    expect(messages).toContainEqual(
       expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`),
     );
     await client.set('without', 'one');

@@ -183,10 +183,10 @@ test('a remote client can neither choose a session id nor set the lease clock', 
     },
   ];
   const endings = await new Promise<readonly AttemptOutcome[]>((resolve) => {
-    const heard: AttemptOutcome[] = [];
+    const outcomes: AttemptOutcome[] = [];
     const ended = (id: number, ending: AttemptOutcome): void => {
-      heard[id] = ending;
-      if (Object.keys(heard).length === commands.length) resolve(heard);
+      outcomes[id] = ending;
+      if (Object.keys(outcomes).length === commands.length) resolve(outcomes);
     };
     const options = { address, expected: undefined, certificates: undefined, silenceMs: 10_000 };
     const connection = new GrpcConnection({ ...options, ended, closed: () => undefined });

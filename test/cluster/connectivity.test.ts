@@ -19,18 +19,18 @@ function collectReports(
 
 test('ReachabilityMonitor reports a lost peer and its return, but ignores a quick restart and a removed node', () => {
   const well = [peer(2), peer(3)];
-  const gone = [peer(2), peer(3, 'connection refused')];
+  const peersWithOneDown = [peer(2), peer(3, 'connection refused')];
   expect(
     collectReports([
       [well, true],
-      [gone, true],
+      [peersWithOneDown, true],
       [well, true],
-      [gone, true],
-      [gone, true],
-      [gone, true],
+      [peersWithOneDown, true],
+      [peersWithOneDown, true],
+      [peersWithOneDown, true],
       [well, true],
-      [gone, true],
-      [gone, true],
+      [peersWithOneDown, true],
+      [peersWithOneDown, true],
       [[peer(2)], true],
     ]),
   ).toEqual([
@@ -42,13 +42,13 @@ test('ReachabilityMonitor reports a lost peer and its return, but ignores a quic
 
 test('ReachabilityMonitor reports why there is no majority, once and then every minute', () => {
   const alone = [peer(2, 'no such host'), peer(3, 'no answer')];
-  const told = collectReports([
+  const reports = collectReports([
     ...Array.from({ length: 70 }, () => [alone, false] as const),
     [[peer(2), peer(3)], false],
     [[peer(2), peer(3)], true],
   ]);
   const text = 'n1 reaches no majority: n2 at h2:1: no such host; n3 at h3:1: no answer';
-  expect(told).toEqual([`3 ${text}`, `63 ${text}`, '70 n2 is back', '70 n3 is back']);
+  expect(reports).toEqual([`3 ${text}`, `63 ${text}`, '70 n2 is back', '70 n3 is back']);
 });
 
 test('ReachabilityMonitor does not mistake an election for a lost majority', () => {

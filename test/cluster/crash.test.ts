@@ -105,13 +105,13 @@ describe('ClusterNode.wipe()', () => {
     await client.set('a', '2');
     await victim.restart();
     await until('every other node refuses it', () => {
-      const refusals = events.filter(
+      const rejections = events.filter(
         ({ kind, text }) => kind === 'rejectPeer' && text.includes(`n${victim.id}`),
       );
-      return new Set(refusals.map(({ node }) => node)).size === 2;
+      return new Set(rejections.map(({ node }) => node)).size === 2;
     });
-    const refusal = events.find(({ kind }) => kind === 'rejectPeer')?.text;
-    expect(refusal).toBe(
+    const rejection = events.find(({ kind }) => kind === 'rejectPeer')?.text;
+    expect(rejection).toBe(
       `refuses n${victim.id}: n${victim.id} is on a new data directory, so it has lost its votes and acknowledgements: remove n${victim.id} and add it again, with "oxide-kv member remove ${victim.id}" and "oxide-kv member add ${victim.id} ADDR"`,
     );
     await client.set('a', '3');

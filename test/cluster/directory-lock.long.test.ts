@@ -23,11 +23,11 @@ describe('DirectoryLock.take()', () => {
       mkdirSync(directory);
       for (let i = 0; i < round % 3; i++) writeFileSync(`${directory}/LOCK.${i}.local.0a1b2c3d.host`, '');
       if (round % 2 === 1) writeFileSync(`${directory}/LOCK.0a1b2c3d.tmp`, '');
-      const answers = await Promise.all(all.map(({ contender }) => contender.take(directory)));
-      const refusals = answers.filter((answer) => answer !== 'taken');
-      expect(refusals, answers.join('\n')).toHaveLength(all.length - 1);
-      for (const refusal of refusals)
-        expect(refusal).toMatch(/: it is in use by process \d+; stop that first/);
+      const responses = await Promise.all(all.map(({ contender }) => contender.take(directory)));
+      const rejections = responses.filter((response) => response !== 'taken');
+      expect(rejections, responses.join('\n')).toHaveLength(all.length - 1);
+      for (const rejection of rejections)
+        expect(rejection).toMatch(/: it is in use by process \d+; stop that first/);
       expect(listLocks(directory)).toHaveLength(1);
     }
   });
@@ -37,8 +37,8 @@ describe('DirectoryLock.take()', () => {
     const { contender, pid } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
     process.kill(pid, 'SIGSTOP');
-    const [refusal, holder] = await Promise.all([tryLock(directory), findLockHolder(directory)]);
-    expect(refusal).toContain(`in use by process ${pid}`);
+    const [rejection, holder] = await Promise.all([tryLock(directory), findLockHolder(directory)]);
+    expect(rejection).toContain(`in use by process ${pid}`);
     expect(holder).toMatchObject({ pid });
     contender.kill();
     expect(await tryLock(directory)).toBe('taken');

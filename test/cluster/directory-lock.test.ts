@@ -77,7 +77,7 @@ describe('DirectoryLock.take()', () => {
 test('a killed `serve` can be restarted at once', async () => {
   const port = String(await findFreePorts(1));
   const args = ['serve', '--json', '--nodes', '1', '--data', temporaryDirectory(), '--client-port', port];
-  for (let life = 0; life < 2; life++) {
+  for (let boot = 0; boot < 2; boot++) {
     const child = new Cli(args);
     onTestFinished(async () => void (await child.stop('SIGKILL')));
     await child.waitForOutput(/"ready"/);

@@ -79,11 +79,11 @@ test('a node with damaged tables restarts by itself, and gets its data from its 
   // The node may have cached what it has read. After a restart it must read the tables again.
   await cluster.nodes[leader - 1]?.restart();
   expect(await client.getText('key 7')).toBe('value 7');
-  const said = (text: string): boolean =>
+  const hasEvent = (text: string): boolean =>
     events.some((event) => event.node === leader && event.text.includes(text));
-  await until('it votes again', () => said('votes again: the lost entries are restored'));
-  expect(said('starts again without its data, which its peers will restore')).toBe(true);
-  expect(said('are set aside in "damaged-data": Cannot read table')).toBe(true);
+  await until('it votes again', () => hasEvent('votes again: the lost entries are restored'));
+  expect(hasEvent('starts again without its data, which its peers will restore')).toBe(true);
+  expect(hasEvent('are set aside in "damaged-data": Cannot read table')).toBe(true);
   await client.set('after', 'all');
   await awaitConvergence(cluster);
   await until('all have all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 51));

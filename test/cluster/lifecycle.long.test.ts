@@ -172,11 +172,11 @@ describe('everything that is pending settles', () => {
 describe('Cluster.start() repeated with the same seed', () => {
   test.each(['memory', 'lsm'] as const)('keeps the writes of all clients (%s)', async (engine) => {
     const dataDir = temporaryDirectory();
-    for (let life = 1; life <= 3; life++) {
+    for (let boot = 1; boot <= 3; boot++) {
       const cluster = await startCluster({ nodes: 1, dataDir, engine, seed: 7, clientPorts: true });
       const remote = await connect(cluster.node(1).client);
-      for (const client of [cluster.client(), remote]) await client.set(`${life}${client === remote}`, '');
-      expect(await remote.scan('')).toHaveLength(2 * life);
+      for (const client of [cluster.client(), remote]) await client.set(`${boot}${client === remote}`, '');
+      expect(await remote.scan('')).toHaveLength(2 * boot);
       await remote.close();
       await cluster.stop();
     }

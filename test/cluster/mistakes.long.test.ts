@@ -15,11 +15,11 @@ test.each(['replaceNode', 'removeNode'] as const)(
     const waiting = changes.next();
     waiting.catch(() => undefined);
     await cluster[change](2);
-    const gone = { code: 'closed', message: 'Node 2 was removed from the cluster' };
-    await expect(waiting).rejects.toMatchObject(gone);
-    await expect(client.watch('')[Symbol.asyncIterator]().next()).rejects.toMatchObject(gone);
-    await expect(client.get('a')).rejects.toMatchObject(gone);
-    await expect(client.set('a', '3')).rejects.toMatchObject(gone);
-    await expect(client.lock('a lock', () => undefined)).rejects.toMatchObject(gone);
+    const removedError = { code: 'closed', message: 'Node 2 was removed from the cluster' };
+    await expect(waiting).rejects.toMatchObject(removedError);
+    await expect(client.watch('')[Symbol.asyncIterator]().next()).rejects.toMatchObject(removedError);
+    await expect(client.get('a')).rejects.toMatchObject(removedError);
+    await expect(client.set('a', '3')).rejects.toMatchObject(removedError);
+    await expect(client.lock('a lock', () => undefined)).rejects.toMatchObject(removedError);
   },
 );

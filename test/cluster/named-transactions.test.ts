@@ -24,20 +24,20 @@ describe('a named transaction', () => {
     const ops = [put('a', '0'), put('a', '1'), put('b', '2'), { Delete: { key: 'b' } }];
     const committed = await ask(begin('t1', ...ops));
     const revision = Number(before['revision']) + 1;
-    const answer = {
+    const response = {
       status: 'ok',
       tx_id: 't1',
       decision: 'commit',
       begin_index: revision,
       decide_index: revision,
     };
-    expect(committed).toEqual(answer);
+    expect(committed).toEqual(response);
     expect(await ask({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: '1' });
     expect(await ask({ Get: { key: 'b' } })).toEqual({ status: 'not_found' });
     const after = await ask({ Set: { key: 'a', value: 'later' } });
     // The transaction's record expires by itself, so entries for the lease clock may have been appended meanwhile.
     expect(Number(after['index'])).toBeLessThanOrEqual(Number(before['index']) + 3);
-    expect(await ask(begin('t1', put('a', '9')))).toEqual(answer);
+    expect(await ask(begin('t1', put('a', '9')))).toEqual(response);
     expect(await ask({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: 'later' });
     expect(await ask({ Scan: { prefix: '\0tx\0' } })).toMatchObject({
       data: [{ key: '\0tx\0t1', value: 'committed' }],
@@ -57,8 +57,8 @@ describe('a named transaction', () => {
     const aborted = await ask(decide('t9', { Abort: null }));
     expect(aborted).toEqual({ status: 'ok', index: expect.any(Number) });
     expect(await ask(decide('t9', { Abort: null }))).toEqual(aborted);
-    const told = { status: 'ok', tx_id: 't9', decision: 'abort', decide_index: aborted['index'] };
-    expect(await ask({ AbortTx: { tx_id: 't9' } })).toEqual(told);
+    const abortResponse = { status: 'ok', tx_id: 't9', decision: 'abort', decide_index: aborted['index'] };
+    expect(await ask({ AbortTx: { tx_id: 't9' } })).toEqual(abortResponse);
     expect(await ask(begin('t9', put('a', '1')))).toEqual({
       status: 'aborted',
       tx_id: 't9',
@@ -67,7 +67,10 @@ describe('a named transaction', () => {
     expect(await ask({ Get: { key: 'a' } })).toEqual({ status: 'not_found' });
     await ask(begin('t1', put('a', '1')));
     expect(await ask(decide('t1', { Commit: null }))).toMatchObject({ status: 'ok' });
-    for (const late of [decide('t1', { Abort: null }), { AbortTx: { tx_id: 't1' } }])
-      expect(await ask(late)).toMatchObject({ status: 'error', message: 'The transaction is committed' });
+    for (const lateRequest of [decide('t1', { Abort: null }), { AbortTx: { tx_id: 't1' } }])
+      expect(await ask(lateRequest)).toMatchObject({
+        status: 'error',
+        message: 'The transaction is committed',
+      });
   });
 });

@@ -283,9 +283,9 @@ describe('Cluster.onEvent()', () => {
     await cluster.node(leader).crash();
     await until('another node leads', () => ![0, leader].includes(cluster.view().leader));
     // A busy machine may need several elections.
-    const news = `⇒ leader in term ${cluster.view().term}`;
+    const electionText = `⇒ leader in term ${cluster.view().term}`;
     await cluster.node(leader).restart();
-    await until('the election is told', () => events.some(({ text }) => text.includes(news)));
+    await until('the election is told', () => events.some(({ text }) => text.includes(electionText)));
     expect(events.map(({ atMs }) => atMs)).toEqual(events.map(({ atMs }) => atMs).toSorted((a, b) => a - b));
     expect(events.filter(({ kind }) => kind === 'recover').length).toBeGreaterThanOrEqual(3);
   });

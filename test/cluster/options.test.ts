@@ -3,7 +3,12 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { checkOptions } from '../../src/lib/options.ts';
-import { ADD_RULES, CLIENT_RULES, LINK_RULES, checkClusterOptions } from '../../src/cluster/options.ts';
+import {
+  ADD_VALIDATORS,
+  CLIENT_VALIDATORS,
+  LINK_VALIDATORS,
+  checkClusterOptions,
+} from '../../src/cluster/options.ts';
 
 /** The options are given as JSON to bypass the type checker. */
 test.each([
@@ -70,15 +75,17 @@ test('new Cluster() points to Cluster.start()', () => {
 });
 
 test('the other methods validate their options too', () => {
-  expect(() => checkOptions('client()', JSON.parse('{"node":"1"}'), CLIENT_RULES)).toThrow(
+  expect(() => checkOptions('client()', JSON.parse('{"node":"1"}'), CLIENT_VALIDATORS)).toThrow(
     'client(): node is "1", expected a whole number, 1 or more',
   );
-  expect(() => checkOptions('addNode()', JSON.parse('{"learner":1}'), ADD_RULES)).toThrow(
+  expect(() => checkOptions('addNode()', JSON.parse('{"learner":1}'), ADD_VALIDATORS)).toThrow(
     'addNode(): learner is 1, expected true or false',
   );
   const parsed: object = { node: 1n };
-  expect(() => checkOptions('client()', parsed, CLIENT_RULES)).toThrow('node is 1n, expected a whole number');
+  expect(() => checkOptions('client()', parsed, CLIENT_VALIDATORS)).toThrow(
+    'node is 1n, expected a whole number',
+  );
   const program: object = { node: () => 1 };
-  expect(() => checkOptions('client()', program, CLIENT_RULES)).toThrow('node is a function, expected');
-  expect(() => checkOptions('link()', { loss: 0.2, delayMs: 5 }, LINK_RULES)).not.toThrow();
+  expect(() => checkOptions('client()', program, CLIENT_VALIDATORS)).toThrow('node is a function, expected');
+  expect(() => checkOptions('link()', { loss: 0.2, delayMs: 5 }, LINK_VALIDATORS)).not.toThrow();
 });

@@ -12,10 +12,10 @@ test('the supervisor does not retain the result of a call while the thread lives
   const cluster = await startCluster({ nodes: 1 });
   await cluster.client().set('x', '1');
   const query = { revision: defined(cluster.view().nodes[0]?.status, 'a status').revision, keys: ['x'] };
-  const answer = await cluster.readKeyspace(1, query).then((page) => new WeakRef(defined(page, 'a page')));
+  const pageRef = await cluster.readKeyspace(1, query).then((page) => new WeakRef(defined(page, 'a page')));
   await until('the answer is collected', () => {
     collectGarbage();
-    return answer.deref() === undefined;
+    return pageRef.deref() === undefined;
   });
 });
 

@@ -65,9 +65,9 @@ describe.each(LINKS)('set() with ttlMs, over %s', makeLongWhere(/TCP|a real etcd
   test('has the same limits as a plain set and as a set in a transaction', async () => {
     const client = await open();
     const long = 'x'.repeat(LIMITS.requestBytesMax);
-    const refusal = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
-    await expect(client.set('k', long, { ttlMs: 1000 })).rejects.toMatchObject(refusal);
-    await expect(client.transaction((tx) => tx.set('k', long))).rejects.toMatchObject(refusal);
+    const rejection = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
+    await expect(client.set('k', long, { ttlMs: 1000 })).rejects.toMatchObject(rejection);
+    await expect(client.transaction((tx) => tx.set('k', long))).rejects.toMatchObject(rejection);
     const many = client.transaction((tx) => {
       for (const key of ['a', 'b']) tx.set(key, long.slice(1), { ttlMs: 1000 });
     });

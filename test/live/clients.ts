@@ -65,10 +65,15 @@ export class HistoryClients {
     while (!this.#isStopping) {
       const group = this.#recorder.choose(random);
       writeCount += 1;
-      const asked = generateAction(group, random, `${process}.${writeCount}`);
-      const run = (): Promise<Action> => perform(client, group, asked);
-      const outcome = await this.#recorder.record(group, { process, asked, run, classifyError });
-      if (outcome === 'ok' && isWrite(asked)) this.#acknowledged();
+      const requestedAction = generateAction(group, random, `${process}.${writeCount}`);
+      const run = (): Promise<Action> => perform(client, group, requestedAction);
+      const outcome = await this.#recorder.record(group, {
+        process,
+        asked: requestedAction,
+        run,
+        classifyError,
+      });
+      if (outcome === 'ok' && isWrite(requestedAction)) this.#acknowledged();
       // A process in a history has one operation at a time. This one never finished, so the client continues as a new process.
       if (outcome === 'unknown') process = this.#newProcess();
       await sleep(outcome === 'ok' ? random.int(0, THINK_MS_MAX) : PAUSE_MS);
@@ -88,9 +93,9 @@ export async function readGroup(
   client: ClusterClient,
   process: number,
 ): Promise<void> {
-  const asked = createScan(group);
-  const run = (): Promise<Action> => perform(client, group, asked);
-  await recorder.record(group, { process, asked, run, classifyError });
+  const requestedAction = createScan(group);
+  const run = (): Promise<Action> => perform(client, group, requestedAction);
+  await recorder.record(group, { process, asked: requestedAction, run, classifyError });
 }
 
 /** Generates the next operation of a client. `value` must be unique in the history. */
@@ -123,8 +128,8 @@ function createScan(group: Group): Action {
 }
 
 /** Runs an action, and returns it with its results. */
-async function perform(client: ClusterClient, group: Group, asked: Action): Promise<Action> {
-  const done = await execute(client, group, asked);
+async function perform(client: ClusterClient, group: Group, requestedAction: Action): Promise<Action> {
+  const done = await execute(client, group, requestedAction);
   const steps = done.kind === 'txn' ? done.steps : [done];
   for (const step of steps) {
     if (step.kind === 'delete') group.seen.set(step.key, undefined);
@@ -133,19 +138,22 @@ async function perform(client: ClusterClient, group: Group, asked: Action): Prom
   return done;
 }
 
-async function execute(client: ClusterClient, group: Group, asked: Action): Promise<Action> {
-  switch (asked.kind) {
+async function execute(client: ClusterClient, group: Group, requestedAction: Action): Promise<Action> {
+  switch (requestedAction.kind) {
     case 'get': {
-      const bytes = await client.get(asked.key);
-      return { ...asked, value: bytes === undefined ? undefined : decodeText(bytes) };
+      const bytes = await client.get(requestedAction.key);
+      return { ...requestedAction, value: bytes === undefined ? undefined : decodeText(bytes) };
     }
     case 'set':
-      await client.set(asked.key, asked.value);
-      return asked;
+      await client.set(requestedAction.key, requestedAction.value);
+      return requestedAction;
     case 'delete':
-      return { ...asked, existed: await client.delete(asked.key) };
+      return { ...requestedAction, existed: await client.delete(requestedAction.key) };
     case 'cas':
-      return { ...asked, swapped: await client.cas(asked.key, asked.expected, asked.value) };
+      return {
+        ...requestedAction,
+        swapped: await client.cas(requestedAction.key, requestedAction.expected, requestedAction.value),
+      };
     case 'txn': {
       const rows = await client.scan(group.prefix);
       const found = new Map(rows.map((row) => [decodeText(row.key), decodeText(row.value)]));
@@ -157,7 +165,7 @@ async function execute(client: ClusterClient, group: Group, asked: Action): Prom
       };
     }
     default:
-      return unreachable(asked);
+      return unreachable(requestedAction);
   }
 }
 

@@ -32,8 +32,8 @@ export class NodeProcesses {
   /** An element is undefined while its node is down. */
   readonly #children: (Cli | undefined)[] = [];
   readonly #stopped: Set<number> = new Set();
-  readonly #damage = new FaultCounter();
-  readonly #past: (readonly string[])[] = [];
+  readonly #faultCounter = new FaultCounter();
+  readonly #pastLines: (readonly string[])[] = [];
 
   private constructor(
     options: { readonly nodeCount: number; readonly directory: string; readonly snapshotEntries: number },
@@ -64,7 +64,7 @@ export class NodeProcesses {
   }
 
   get damage(): FaultCounts {
-    return this.#damage.sum;
+    return this.#faultCounter.sum;
   }
 
   /** The addresses to which clients connect. */
@@ -75,7 +75,7 @@ export class NodeProcesses {
   /** The most recent events that the nodes have printed. */
   get lines(): readonly string[] {
     return Array.from({ length: this.count }, (_, i) => {
-      const lines = [...(this.#past[i] ?? []), ...(this.#children[i]?.lines ?? [])];
+      const lines = [...(this.#pastLines[i] ?? []), ...(this.#children[i]?.lines ?? [])];
       return lines.map((line) => `node ${i + 1}: ${line}`);
     }).flat();
   }
@@ -84,7 +84,7 @@ export class NodeProcesses {
   async kill(node: number): Promise<void> {
     const child = this.#children[node];
     if (child === undefined) return;
-    this.#damage.add('kills');
+    this.#faultCounter.add('kills');
     await this.#end(node, child, 'SIGKILL');
   }
 
@@ -92,20 +92,20 @@ export class NodeProcesses {
   async quit(node: number): Promise<void> {
     const child = this.#children[node];
     if (child === undefined) return;
-    this.#damage.add('quits');
+    this.#faultCounter.add('quits');
     await this.#end(node, child, 'SIGTERM');
   }
 
   /** Starts a node that has ended. Does not wait until it listens. */
   start(node: number): void {
     if (this.#children[node] !== undefined) return;
-    this.#damage.add('restarts');
+    this.#faultCounter.add('restarts');
     this.#spawn(node);
   }
 
   /** Suspends the process with SIGSTOP. */
   stop(node: number): void {
-    this.#damage.add('stops');
+    this.#faultCounter.add('stops');
     this.#stopped.add(node);
     this.#children[node]?.child.kill('SIGSTOP');
   }
@@ -115,18 +115,18 @@ export class NodeProcesses {
   }
 
   cut(links: readonly Link[], state: Exclude<LinkState, { readonly kind: 'open' }>): void {
-    this.#damage.add('partitions');
+    this.#faultCounter.add('partitions');
     this.#mesh.set(links, state);
   }
 
   slow(links: readonly Link[], delayMs: number): void {
-    this.#damage.add('disturbedLinks');
+    this.#faultCounter.add('disturbedLinks');
     this.#mesh.set(links, { kind: 'open', delayMs });
   }
 
   /** Resets the connections of a link. */
   tear(link: Link): void {
-    this.#damage.add('disturbedLinks');
+    this.#faultCounter.add('disturbedLinks');
     this.#mesh.tear(link);
   }
 
@@ -146,10 +146,10 @@ export class NodeProcesses {
 
   /** Finds the leader from the status of the nodes. Returns undefined if none of them leads. */
   async leader(): Promise<number | undefined> {
-    const told = await Promise.all(this.endpoints.map(readStatus));
-    const leaders = told.filter((status) => status?.role === 'leader');
+    const statuses = await Promise.all(this.endpoints.map(readStatus));
+    const leaders = statuses.filter((status) => status?.role === 'leader');
     const newest = leaders.toSorted((a, b) => (b?.term ?? 0) - (a?.term ?? 0))[0];
-    return newest === undefined ? undefined : told.indexOf(newest);
+    return newest === undefined ? undefined : statuses.indexOf(newest);
   }
 
   /** Stops all processes and proxies. */
@@ -169,7 +169,7 @@ export class NodeProcesses {
     this.#stopped.delete(node);
     await child.stop(signal);
     if (this.#children[node] !== child) return;
-    this.#past[node] = [...(this.#past[node] ?? []), ...child.lines, signal].slice(-PAST_LINES_MAX);
+    this.#pastLines[node] = [...(this.#pastLines[node] ?? []), ...child.lines, signal].slice(-PAST_LINES_MAX);
     this.#children[node] = undefined;
   }
 

@@ -17,7 +17,7 @@ const args = readArguments('shards', DESCRIPTION, {
 });
 const ACCOUNTS = 12;
 const PAIRS = 4;
-const DEATH = 0.01;
+const DEATH_CHANCE = 0.01;
 const TIMEOUT_MS = 3000;
 
 const endMs = performance.now() + 1000 * args.number('seconds');
@@ -26,7 +26,7 @@ const clusters = await Promise.all(
 );
 const counts = new Map<string, number>();
 const count = (what: string): void => void counts.set(what, (counts.get(what) ?? 0) + 1);
-const below = (n: number): number => Math.floor(Math.random() * n);
+const randomInt = (n: number): number => Math.floor(Math.random() * n);
 const pause = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 
 function createClients(): readonly StoreClient[] {
@@ -37,18 +37,18 @@ function createClients(): readonly StoreClient[] {
 function createDyingClient(): ClusterClient {
   let isDead = false;
   const clients = createClients();
-  const live = async <T>(send: () => Promise<T>): Promise<T> => {
-    if (!isDead && Math.random() < DEATH) {
+  const sendUnlessDead = async <T>(send: () => Promise<T>): Promise<T> => {
+    if (!isDead && Math.random() < DEATH_CHANCE) {
       isDead = true;
       count('deaths');
     }
-    const answer = isDead ? undefined : await send();
-    return answer === undefined || isDead ? new Promise<T>(() => {}) : answer;
+    const response = isDead ? undefined : await send();
+    return response === undefined || isDead ? new Promise<T>(() => {}) : response;
   };
   for (const client of clients) {
     const [operate, query] = [client.operate.bind(client), client.query.bind(client)];
-    client.operate = (operation) => live(() => operate(operation));
-    client.query = (asked, options) => live(() => query(asked, options));
+    client.operate = (operation) => sendUnlessDead(() => operate(operation));
+    client.query = (asked, options) => sendUnlessDead(() => query(asked, options));
   }
   return new ShardedClient(clients);
 }
@@ -65,9 +65,9 @@ async function repeat(work: () => Promise<void>): Promise<void> {
 }
 
 const transfer = (store: ClusterClient) => async (): Promise<void> => {
-  const from = below(ACCOUNTS);
-  const to = (from + 1 + below(ACCOUNTS - 1)) % ACCOUNTS;
-  const sum = 1 + below(10);
+  const from = randomInt(ACCOUNTS);
+  const to = (from + 1 + randomInt(ACCOUNTS - 1)) % ACCOUNTS;
+  const sum = 1 + randomInt(10);
   await store.transaction(async (tx) => {
     const [a, b] = [await tx.getText(`account/${from}`), await tx.getText(`account/${to}`)].map(Number);
     if (a === undefined || b === undefined || a < sum) return;
@@ -93,7 +93,7 @@ const increment = (store: ClusterClient) => async (): Promise<void> => {
 
 /** Goes off duty only while the other client is on duty. Write skew would leave nobody on duty. */
 const shift = (store: ClusterClient, me: string, other: string) => async (): Promise<void> => {
-  const pair = below(PAIRS);
+  const pair = randomInt(PAIRS);
   await store.transaction(async (tx) => {
     const mine = await tx.getText(`duty/${pair}/${me}`);
     const theirs = await tx.getText(`duty/${pair}/${other}`);
@@ -116,16 +116,16 @@ const audit = (store: ClusterClient) => async (): Promise<void> => {
 
 const crash = async (): Promise<void> => {
   if (performance.now() > endMs - 3000) return pause(100);
-  const node = at(clusters, below(clusters.length)).node(1 + below(3));
+  const node = at(clusters, randomInt(clusters.length)).node(1 + randomInt(3));
   await node.crash();
   count('crashes');
-  await pause(300 + below(700));
+  await pause(300 + randomInt(700));
   await node.restart();
 };
 
 const die = async (): Promise<void> => {
   const work = repeat(transfer(createDyingClient()));
-  await Promise.race([work, pause(500 + below(1000))]);
+  await Promise.race([work, pause(500 + randomInt(1000))]);
 };
 
 const stores = Array.from({ length: 6 }, () => new ShardedClient(createClients()));
@@ -161,13 +161,13 @@ const leftOver = rows
   .flat()
   .filter(({ key }) => !key.toString('latin1').startsWith('\0shard\0'))
   .map(({ key, value }) => `${JSON.stringify(key.toString('latin1'))} ${value.toString('latin1')}`);
-const [sure = 0, perhaps = 0] = [counts.get('counted'), counts.get('perhaps counted')];
+const [certainCount = 0, uncertainCount = 0] = [counts.get('counted'), counts.get('perhaps counted')];
 const isRight =
   !counts.has('WRONG AUDIT') &&
   !counts.has('NOBODY ON DUTY') &&
   leftOver.length === 0 &&
-  counted >= sure &&
-  counted <= sure + perhaps;
+  counted >= certainCount &&
+  counted <= certainCount + uncertainCount;
 print({ machine: machine(), ...Object.fromEntries(counts), counted, leftOver, isRight }, args.json);
 await Promise.all(clusters.map((cluster) => cluster.stop()));
 process.exit(isRight ? 0 : 1);

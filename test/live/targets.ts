@@ -45,7 +45,7 @@ export function makeTarget(mode: Mode, options: TargetOptions): TortureTarget {
 class ServeTarget implements TortureTarget {
   readonly deaths: string[] = [];
   readonly #options: TargetOptions;
-  readonly #damage = new FaultCounter();
+  readonly #faultCounter = new FaultCounter();
   #basePort = 0;
   #child: Cli | undefined;
 
@@ -54,7 +54,7 @@ class ServeTarget implements TortureTarget {
   }
 
   get damage(): FaultCounts {
-    return this.#damage.sum;
+    return this.#faultCounter.sum;
   }
 
   async start(): Promise<void> {
@@ -68,9 +68,9 @@ class ServeTarget implements TortureTarget {
 
   async injectFault(): Promise<string> {
     await defined(this.#child, 'the running process').stop('SIGKILL');
-    this.#damage.add('kills');
+    this.#faultCounter.add('kills');
     await this.#spawn();
-    this.#damage.add('restarts');
+    this.#faultCounter.add('restarts');
     return 'kill -9 of the whole cluster';
   }
 
@@ -152,7 +152,7 @@ class NodesTarget implements TortureTarget {
 class ThreadsTarget implements TortureTarget {
   readonly deaths: string[] = [];
   readonly #options: TargetOptions;
-  readonly #damage = new FaultCounter();
+  readonly #faultCounter = new FaultCounter();
   readonly #events: string[] = [];
   #cluster: ClusterHandle | undefined;
 
@@ -161,7 +161,7 @@ class ThreadsTarget implements TortureTarget {
   }
 
   get damage(): FaultCounts {
-    return this.#damage.sum;
+    return this.#faultCounter.sum;
   }
 
   async start(): Promise<void> {
@@ -188,7 +188,7 @@ class ThreadsTarget implements TortureTarget {
     if (random.chance(0.25)) {
       const frozenMs = random.int(50, FREEZE_MS_MAX);
       at(nodes, first).freeze();
-      this.#damage.add('stops');
+      this.#faultCounter.add('stops');
       await pause(frozenMs);
       at(nodes, first).thaw();
       return `freeze of one thread for ${frozenMs} ms`;
@@ -196,10 +196,10 @@ class ThreadsTarget implements TortureTarget {
     const killed = random.chance(0.3) ? nodes.length : random.int(1, Math.max(1, nodes.length - 1));
     const victims = Array.from({ length: killed }, (_, i) => at(nodes, (first + i) % nodes.length));
     await Promise.all(victims.map((node) => node.crash()));
-    this.#damage.add('kills', killed);
+    this.#faultCounter.add('kills', killed);
     await pause(random.int(0, DOWN_MS_MAX) * random.int(0, 1));
     await Promise.all(victims.map((node) => node.restart()));
-    this.#damage.add('restarts', killed);
+    this.#faultCounter.add('restarts', killed);
     return `crash of ${killed} of ${nodes.length} threads`;
   }
 

@@ -126,7 +126,7 @@ class TortureRun {
   readonly #startedMs: number = performance.now();
   readonly #outages: Outages = new Outages(this.#startedMs);
   #cycles = 0;
-  #doing = 'starting';
+  #activity = 'starting';
 
   constructor(parts: {
     readonly options: TortureOptions;
@@ -163,7 +163,7 @@ class TortureRun {
       });
       await this.#injectFaultsUntilDone(writers);
       const outages = this.#outages.report(performance.now());
-      this.#doing = 'the last reads';
+      this.#activity = 'the last reads';
       await Promise.all([clients.stop(), writers.stop()]);
       this.#recordViolations(writers.violations);
       await this.#attempt('reading at the end', () => this.#readEverything());
@@ -190,7 +190,7 @@ class TortureRun {
     const { seconds, cycles, seed } = this.#options;
     const random = new Random(seed);
     while (!this.#isOver(seconds, cycles)) {
-      this.#doing = 'calm';
+      this.#activity = 'calm';
       await this.#pause(random.int(50, QUIET_MS_MAX));
       await this.#attempt('a disturbance', () => this.#cycle(random.fork(String(this.#cycles))));
       this.#recordViolations(writers.violations);
@@ -204,24 +204,24 @@ class TortureRun {
   }
 
   async #cycle(random: Random): Promise<void> {
-    this.#doing = 'disturbing';
+    this.#activity = 'disturbing';
     const beganMs = performance.now();
     const what = await this.#target.injectFault(random, (ms) => this.#pause(ms));
     const repairedMs = performance.now();
-    this.#doing = `recovering from ${what}`;
+    this.#activity = `recovering from ${what}`;
     await this.#proveAlive();
     const aliveMs = performance.now();
     const recoveryMs = aliveMs - repairedMs;
     this.#recoveriesMs.push(recoveryMs);
     this.#cycles += 1;
-    this.#doing = 'reading';
-    const wrong = await this.#checkLedger();
+    this.#activity = 'reading';
+    const foundViolations = await this.#checkLedger();
     await this.#checkRetiredGroups(aliveMs - SETTLE_MS);
     const seconds = ((aliveMs - this.#startedMs) / 1000).toFixed(1);
     this.#listener.log(
       `${seconds} s  ${what}; runs after ${Math.round(repairedMs - beganMs)} ms, writes ${Math.round(recoveryMs)} ms later`,
     );
-    this.#recordViolations(wrong);
+    this.#recordViolations(foundViolations);
     if (recoveryMs > SLOW_MS) this.#logRecentEvents();
   }
 
@@ -257,7 +257,7 @@ class TortureRun {
     await this.#readThroughEveryNode(async (reader, node) => {
       for (const group of groups) await readGroup(this.#recorder, group, reader, -1 - node);
     });
-    this.#doing = 'judging';
+    this.#activity = 'judging';
     for (const group of groups) this.#recordViolations(this.#checker.check(group));
     this.#recordViolations(this.#checker.checkDeferred(() => this.#signal.aborted));
   }
@@ -281,13 +281,13 @@ class TortureRun {
     try {
       await run();
     } catch (error) {
-      this.#recordViolations([`${what} (${this.#doing}) failed: ${getErrorMessage(error)}`]);
+      this.#recordViolations([`${what} (${this.#activity}) failed: ${getErrorMessage(error)}`]);
     }
     this.#recordViolations(this.#target.deaths.filter((death) => !this.#violations.includes(death)));
   }
 
-  #recordViolations(wrong: readonly string[]): void {
-    const fresh = wrong.filter((text) => !this.#violations.includes(text));
+  #recordViolations(foundViolations: readonly string[]): void {
+    const fresh = foundViolations.filter((text) => !this.#violations.includes(text));
     if (fresh.length === 0) return;
     const isFirst = this.#violations.length === 0;
     this.#violations.push(...fresh);
@@ -305,7 +305,7 @@ class TortureRun {
     const seconds = Math.round((performance.now() - this.#startedMs) / 1000);
     return (
       `${seconds}/${this.#options.seconds} s  ${kills} kills, ${restarts} restarts, ${stops} stops, ` +
-      `${partitions} partitions  ${ok} ok, ${failed} failed, ${unknown} unknown, ${this.#checker.checked} checked  ${this.#doing}`
+      `${partitions} partitions  ${ok} ok, ${failed} failed, ${unknown} unknown, ${this.#checker.checked} checked  ${this.#activity}`
     );
   }
 

@@ -2,9 +2,9 @@
 import { describe, expect, it } from 'vitest';
 import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
-import { type Catch, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
+import { type Detection, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
-const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
+const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Detection }> = new Map([
   ['snapshot-without-sessions', { script: 'node/sessions/retry-behind-a-snapshot', by: 'equal states' }],
   ['looks-at-the-clock-once', { script: 'node/lease/clock-is-read-behind-the-value', by: 'expectation' }],
   [

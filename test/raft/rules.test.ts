@@ -5,9 +5,9 @@
 import { describe, expect, it } from 'vitest';
 import { RULE_MUTANTS } from '../../src/sim/mutants/raft.ts';
 import { RULES } from '../../src/raft/rules.ts';
-import { type Catch, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
+import { type Detection, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
-const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Catch }> = new Map([
+const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Detection }> = new Map([
   ['votes-for-everyone', { script: 'elections/one-vote-per-term', by: 'one vote per term' }],
   ['longest-log-wins', { script: 'elections/later-term-beats-longer-log', by: 'leader completeness' }],
   ['any-log-wins', { script: 'elections/later-term-beats-longer-log', by: 'leader completeness' }],

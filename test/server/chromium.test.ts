@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { Chromium, NEEDS_CHROMIUM } from '../support/chromium.ts';
-import { BROWSABLE } from '../support/certificates.ts';
+import { BROWSER_CERT } from '../support/certificates.ts';
 import { FakeService } from './fake-service.ts';
 
 describe('Chromium', NEEDS_CHROMIUM, () => {
@@ -11,7 +11,13 @@ describe('Chromium', NEEDS_CHROMIUM, () => {
   let browser: Chromium;
 
   beforeAll(async () => {
-    server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, tls: BROWSABLE });
+    server = await NodeServer.listen({
+      host: '127.0.0.1',
+      port: 0,
+      service,
+      forward: true,
+      tls: BROWSER_CERT,
+    });
     browser = await Chromium.open({ width: 800, height: 600 });
   });
 

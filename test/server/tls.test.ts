@@ -145,8 +145,13 @@ describe('plain text at a TLS port', () => {
 describe('a client rejects', () => {
   test.each([
     ['a node whose certificate has expired', EXPIRED, AUTHORITY, 'its certificate has expired'],
-    ['a node with the certificate of another place', ELSEWHERE, AUTHORITY, 'not valid for this address'],
-    ['a node that another authority has signed', NODE, STRANGER.cert, 'is not signed by the authority'],
+    [
+      'a node with the certificate of another place',
+      OTHER_HOST_CERT,
+      AUTHORITY,
+      'not valid for this address',
+    ],
+    ['a node that another authority has signed', NODE, UNTRUSTED_CERT.cert, 'is not signed by the authority'],
     ['a node without TLS', undefined, AUTHORITY, 'it does not speak TLS'],
   ])('%s, at once and with a clear message', async (_, tls, ca, words) => {
     const port = await serve(tls);
@@ -161,12 +166,12 @@ describe('a server that requires client certificates', () => {
     const service = new FakeService();
     const port = await serve({ ...NODE, ca: AUTHORITY }, service);
     await expect(setAndGet(port, { ca: AUTHORITY })).rejects.toThrow('it requires a client certificate');
-    for (const other of [STRANGER, EXPIRED])
+    for (const other of [UNTRUSTED_CERT, EXPIRED])
       await expect(setAndGet(port, { ca: AUTHORITY, ...other, wait: false })).rejects.toThrow(
         'does it accept the certificate of this client?',
       );
     expect(service.requests).toEqual([]);
-    expect(await setAndGet(port, { ca: AUTHORITY, ...ELSEWHERE })).toBe('1');
+    expect(await setAndGet(port, { ca: AUTHORITY, ...OTHER_HOST_CERT })).toBe('1');
   });
 });
 
@@ -245,7 +250,7 @@ test('a server can close during handshakes and with established TLS connections'
 
 test.each([
   ['a key of another certificate', { cert: NODE.cert, key: EXPIRED.key }, 'belongs to another certificate'],
-  ['a key of another kind', { cert: NODE.cert, key: BROWSABLE.key }, 'belongs to another certificate'],
+  ['a key of another kind', { cert: NODE.cert, key: BROWSER_CERT.key }, 'belongs to another certificate'],
   [
     'a chain that begins with its authority',
     { cert: AUTHORITY + NODE.cert, key: NODE.key },

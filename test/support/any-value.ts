@@ -39,9 +39,13 @@ const STRUCTURED_VALUES: readonly unknown[] = [
 ];
 
 /** Returns the first random value that fits, or a fitting value from `STRUCTURED_VALUES` if none does. */
-function generateFitting(draw: () => unknown, fits: (value: unknown) => boolean, random: Random): unknown {
+function generateFitting(
+  generate: () => unknown,
+  fits: (value: unknown) => boolean,
+  random: Random,
+): unknown {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
-    const value = draw();
+    const value = generate();
     if (fits(value)) return value;
   }
   return random.pick(STRUCTURED_VALUES.filter((value) => isTrue(() => fits(value))));
@@ -59,7 +63,7 @@ function isTrue(test: () => boolean): boolean {
 const latin1: Generate = (random) => Buffer.from(generateBytes(random)).toString('latin1');
 const flag: Generate = (random) => random.ratio() < 0.5;
 
-const compileGenerator: (layout: Declaration) => Generate = createCompiler({
+const compileGenerator: (schema: Declaration) => Generate = createCompiler({
   natural:
     ({ min, max }) =>
     (random) =>
@@ -106,16 +110,16 @@ const compileGenerator: (layout: Declaration) => Generate = createCompiler({
     ({ of }) =>
     (random, depth) =>
       compileGenerator(random.pick(Object.values(of)).value)(random, depth),
-  checked: (layout) => (random, depth) =>
+  checked: (schema) => (random, depth) =>
     generateFitting(
-      () => compileGenerator(layout.of)(random, depth),
-      (value) => layout.problem(value) === undefined,
+      () => compileGenerator(schema.of)(random, depth),
+      (value) => schema.problem(value) === undefined,
       random,
     ),
-  via: (layout) => (random, depth) =>
+  via: (schema) => (random, depth) =>
     generateFitting(
-      () => layout.back(compileGenerator(layout.of)(random, depth)),
-      (value) => value !== undefined && layout.back(layout.to(value)) !== undefined,
+      () => schema.back(compileGenerator(schema.of)(random, depth)),
+      (value) => value !== undefined && schema.back(schema.to(value)) !== undefined,
       random,
     ),
   nested:
@@ -127,16 +131,16 @@ const compileGenerator: (layout: Declaration) => Generate = createCompiler({
 });
 
 function generateObject(fields: Fields, random: Random, depth: number): object {
-  const drawn = Object.entries(fields).flatMap(([name, field]) => {
+  const generatedFields = Object.entries(fields).flatMap(([name, field]) => {
     if (field.kind !== 'optional') return [[name, compileGenerator(field)(random, depth)]];
     if (!isNone(random, depth)) return [[name, compileGenerator(field.value)(random, depth + 1)]];
     return field.missing === 'absent' ? [] : [[name, undefined]];
   });
-  return Object.fromEntries(drawn);
+  return Object.fromEntries(generatedFields);
 }
 
 /** Generates a random value that the schema can encode. */
-export function generateValue<T>(layout: Schema<T>, random: Random): T;
-export function generateValue(layout: Declaration, random: Random): unknown {
-  return compileGenerator(layout)(random, 0);
+export function generateValue<T>(schema: Schema<T>, random: Random): T;
+export function generateValue(schema: Declaration, random: Random): unknown {
+  return compileGenerator(schema)(random, 0);
 }

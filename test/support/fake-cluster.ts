@@ -273,7 +273,7 @@ export class FakeCluster implements ClusterHandle {
   }
 
   client(): LogClient {
-    const answer = <T>(call: string, value: T): Promise<T> => {
+    const respond = <T>(call: string, value: T): Promise<T> => {
       this.calls.push(call);
       const { failure } = this;
       this.failure = undefined;
@@ -284,7 +284,7 @@ export class FakeCluster implements ClusterHandle {
     const write = (key: Data, value: Data): Promise<WriteResult> => {
       if (this.failure === undefined) this.write(String(key), String(value));
       const index = this.#find(this.#leader).log.length;
-      return answer(`set ${String(key)} ${String(value)}`, { revision: index + 1, index });
+      return respond(`set ${String(key)} ${String(value)}`, { revision: index + 1, index });
     };
     return {
       write,
@@ -292,19 +292,19 @@ export class FakeCluster implements ClusterHandle {
       get: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
       read: (key) => {
         const revision = this.#find(this.#leader).log.length + 1;
-        return answer(`get ${String(key)}`, { value: read(key), revision, modRevision: revision });
+        return respond(`get ${String(key)}`, { value: read(key), revision, modRevision: revision });
       },
-      getText: (key) => answer(`get ${String(key)}`, read(key)),
-      delete: (key) => answer(`delete ${String(key)}`, read(key) !== undefined),
+      getText: (key) => respond(`get ${String(key)}`, read(key)),
+      delete: (key) => respond(`delete ${String(key)}`, read(key) !== undefined),
       clear: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
       scan: () => new PagedScan(async function* none() {}),
-      cas: (key, expected) => answer(`cas ${String(key)}`, read(key) === String(expected)),
+      cas: (key, expected) => respond(`cas ${String(key)}`, read(key) === String(expected)),
       async *watch() {},
       transaction: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
       increment: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
       lock: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
-      close: () => answer('close', undefined),
-      [Symbol.asyncDispose]: () => answer('close', undefined),
+      close: () => respond('close', undefined),
+      [Symbol.asyncDispose]: () => respond('close', undefined),
     };
   }
 

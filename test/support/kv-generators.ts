@@ -86,7 +86,7 @@ function generateCompare(random: Random, revision: number): Compare {
 }
 
 export function generateTxn(random: Random, revision: number, depth = 0): Txn {
-  const draw = <T>(max: number, one: () => T): T[] => Array.from({ length: random.int(0, max) }, one);
+  const generateList = <T>(max: number, one: () => T): T[] => Array.from({ length: random.int(0, max) }, one);
   const step = (): TxnStep => {
     const kind = random.int(0, 9);
     if (kind < 3) return generateRangeQuery(random, revision);
@@ -96,9 +96,9 @@ export function generateTxn(random: Random, revision: number, depth = 0): Txn {
   };
   return {
     kind: 'txn',
-    compares: draw(2, () => generateCompare(random, revision)),
-    success: draw(3, step),
-    failure: draw(3, step),
+    compares: generateList(2, () => generateCompare(random, revision)),
+    success: generateList(3, step),
+    failure: generateList(3, step),
   };
 }
 

@@ -149,7 +149,7 @@ export class KvModel {
         this.leases.delete(id);
         const all = selectRange(this.#rows, { start: '', end: undefined });
         for (const row of all) if (row.lease === operation.id) this.#remove(row);
-        return { kind, id, revision: this.#writing() };
+        return { kind, id, revision: this.#getPendingRevision() };
       }
       case 'leaseClock':
         if (operation.clockMs < this.#clockMs) break;
@@ -165,12 +165,13 @@ export class KvModel {
   #put(put: Put): TxnStepResult & { readonly kind: 'put' } {
     const before = this.#rows.get(put.key);
     const previous = put.prevKv ? before : undefined;
-    if (!isMet(put, before)) return { kind: 'put', revision: this.#writing(), previous, isUnmet: true };
+    if (!isMet(put, before))
+      return { kind: 'put', revision: this.#getPendingRevision(), previous, isUnmet: true };
     const lease = before && before.lease < -(2n ** 62n) ? this.leases.get(before.lease) : undefined;
     if (put.ignoreValue && decodeKeyLeaseTtl(put.lease) !== undefined && lease !== undefined) {
       // This put only renews the lease.
       lease.begunAt = this.#index;
-      return { kind: 'put', revision: this.#writing(), previous };
+      return { kind: 'put', revision: this.#getPendingRevision(), previous };
     }
     const row: KeyValue = {
       key: put.key,
@@ -195,13 +196,13 @@ export class KvModel {
   }
 
   #delete(range: KeyRange, prevKv: boolean): TxnStepResult & { readonly kind: 'deleteRange' } {
-    const doomed = selectRange(this.#rows, range);
-    for (const row of doomed) this.#remove(row);
+    const deletedKeyValues = selectRange(this.#rows, range);
+    for (const row of deletedKeyValues) this.#remove(row);
     return {
       kind: 'deleteRange',
-      revision: this.#writing(),
-      deleted: doomed.length,
-      previous: prevKv ? doomed : [],
+      revision: this.#getPendingRevision(),
+      deleted: deletedKeyValues.length,
+      previous: prevKv ? deletedKeyValues : [],
     };
   }
 
@@ -257,10 +258,10 @@ export class KvModel {
       if (step.kind === 'put') return this.#put(step);
       return this.#delete(step.range, step.prevKv);
     });
-    return { kind: 'txn', revision: this.#writing(), succeeded: plan.succeeded, responses };
+    return { kind: 'txn', revision: this.#getPendingRevision(), succeeded: plan.succeeded, responses };
   }
 
-  #writing(): number {
+  #getPendingRevision(): number {
     return this.#events.length > 0 ? this.revision + 1 : this.revision;
   }
 

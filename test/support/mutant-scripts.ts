@@ -9,7 +9,7 @@ import { listCommands } from './script-parsing.ts';
 import { createRaftScript } from './raft-script.ts';
 
 /** `expectation` means that no invariant was violated, but something in the script ended differently or not at all. */
-export type Catch = InvariantName | 'expectation';
+export type Detection = InvariantName | 'expectation';
 
 /**
  * Runs a script of the core (`raft/…`) or of whole nodes (`node/…`), given by its path below `scripts`.
@@ -17,7 +17,7 @@ export type Catch = InvariantName | 'expectation';
  * @param broken the name of the rule or safety hook to break, or undefined for the correct system
  * @returns what caught the mutant, or undefined if nothing did. Any other error is thrown.
  */
-export function runMutantScript(script: string, broken: string | undefined): Catch | undefined {
+export function runMutantScript(script: string, broken: string | undefined): Detection | undefined {
   const mutant = mutantRegistry(broken);
   const [language = '', ...path] = script.split('/');
   const file = fileURLToPath(new URL(`../${language}/scripts/${path.join('/')}`, import.meta.url));

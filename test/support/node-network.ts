@@ -101,14 +101,14 @@ export class TestNode {
 /** Time passes only in {@link NodeNetwork.run} and the methods that use it. */
 export class NodeNetwork {
   readonly #hosts: readonly TestNode[];
-  readonly #places: InProcessHost;
+  readonly #simHost: InProcessHost;
   readonly #scheduler: Scheduler;
   readonly #invariants: Invariants;
-  readonly #answers: ResponseChecker = new ResponseChecker();
-  #isJudged = true;
+  readonly #responseChecker: ResponseChecker = new ResponseChecker();
+  #checksInvariants = true;
   #count: number;
   /** The requests that have no response yet. */
-  readonly #open: InFlight<Submission> = new InFlight();
+  readonly #pendingRequests: InFlight<Submission> = new InFlight();
   #isStarting = false;
   #down: Extract<HostResult, { readonly kind: 'down' }> | undefined;
   /** Called after every turn that left the node running. */
@@ -120,37 +120,37 @@ export class NodeNetwork {
     const ids = Array.from({ length: nodes + SPARES }, (_, i) => i + 1);
     const { voters = ids.slice(0, nodes) } = plan;
     this.#invariants = new Invariants({ voters });
-    this.#places = new InProcessHost({ seed: String(seed), breaker: () => ({ rules, safetyHooks }) });
+    this.#simHost = new InProcessHost({ seed: String(seed), breaker: () => ({ rules, safetyHooks }) });
     this.#scheduler = new Scheduler({
       nodes: ids,
       plan: { ...DEFAULTS, ...plan, voters, seed: String(seed), raft },
       nodeSeed: String(seed),
       pace: { turnMs: 0.05, turnJitterMs: 0.5, clientMs: 0, timersFirst: false, dropsOldFrames: false },
       quality: QUALITY,
-      host: this.#places,
+      host: this.#simHost,
       observer: {
-        started: (node, life) => {
-          if (this.#isJudged) this.#invariants.started(node, life);
+        started: (node, bootId) => {
+          if (this.#checksInvariants) this.#invariants.started(node, bootId);
         },
         observed: (node, result) => {
           const host = this.host(node);
           host.events.push(...result.events);
-          if (this.#isJudged) this.#invariants.observed(node, result);
+          if (this.#checksInvariants) this.#invariants.observed(node, result);
           if (!this.#isStarting) this.afterTurn(host);
         },
         wentDown: (node, result, inTurn) => this.#wentDown(this.host(node), result, inTurn),
-        submitted: (id, _node, request) => this.#answers.submitted(id, request),
+        submitted: (id, _node, request) => this.#responseChecker.submitted(id, request),
         replied: (id, reply) => {
-          this.#answers.replied(id, reply);
+          this.#responseChecker.replied(id, reply);
           this.#settle(id, reply);
         },
         lost: (id) => {
-          this.#answers.lost(id);
+          this.#responseChecker.lost(id);
           this.#settle(id, 'lost');
         },
       },
     });
-    this.#hosts = this.#scheduler.nodes.map(({ id }) => new TestNode(id, this.#places.node(id)));
+    this.#hosts = this.#scheduler.nodes.map(({ id }) => new TestNode(id, this.#simHost.node(id)));
     this.#count = nodes;
     for (const { id } of this.hosts) this.start(id);
   }
@@ -189,7 +189,7 @@ export class NodeNetwork {
 
   /** Sets what a disk keeps after a power cut during a call. */
   set crashMode(mode: CrashMode) {
-    for (const { id } of this.#hosts) this.#places.node(id).crashMode = mode;
+    for (const { id } of this.#hosts) this.#simHost.node(id).crashMode = mode;
   }
 
   /** Runs until a node leads. */
@@ -269,7 +269,7 @@ export class NodeNetwork {
 
   /** Stops checking invariants, because a disk loses durable data. The script must check the rest itself. */
   stopChecking(): void {
-    this.#isJudged = false;
+    this.#checksInvariants = false;
   }
 
   /** See {@link Invariants.restored}. */
@@ -297,14 +297,14 @@ export class NodeNetwork {
   /** Makes the current disk call of a node last until `untilMs`. Must be called during that call. */
   stall(id: NodeId, untilMs: number): void {
     this.host(id).stalledUntilMs = untilMs;
-    this.#places.node(id).disk.busyMs += untilMs - this.nowMs;
+    this.#simHost.node(id).disk.busyMs += untilMs - this.nowMs;
   }
 
   /** Sends a request to a node. */
   submit(node: NodeId, request: Request, options: SubmitOptions = { forward: true }): Submission {
     const submission: Submission = { node, request, outcome: undefined };
-    const id = this.#scheduler.submit(node, request, (answer) => this.#settle(id, answer), options);
-    this.#open.set(id, submission);
+    const id = this.#scheduler.submit(node, request, (response) => this.#settle(id, response), options);
+    this.#pendingRequests.set(id, submission);
     return submission;
   }
 
@@ -328,15 +328,15 @@ export class NodeNetwork {
   }
 
   /** Called when the response leaves the node, because scripts do not wait until it reaches a client. */
-  #settle(id: number, answer: ClientResponse): void {
-    const submission = this.#open.get(id);
-    if (submission !== undefined) submission.outcome = answer;
-    this.#open.delete(id);
+  #settle(id: number, response: ClientResponse): void {
+    const submission = this.#pendingRequests.get(id);
+    if (submission !== undefined) submission.outcome = response;
+    this.#pendingRequests.delete(id);
   }
 
   #wentDown(host: TestNode, result: Extract<HostResult, { readonly kind: 'down' }>, inTurn: boolean): void {
     host.stalledUntilMs = 0;
-    if (this.#isJudged) this.#invariants.wentDown(host.id, result, inTurn);
+    if (this.#checksInvariants) this.#invariants.wentDown(host.id, result, inTurn);
     this.#down = result;
     const { cause, reason } = result;
     if (!inTurn) host.reason = reason;

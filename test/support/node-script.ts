@@ -36,13 +36,13 @@ import { type TestNode, NodeNetwork, type NodeNetworkOptions, type Submission } 
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { ExpectationFailure, getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
 import {
-  change,
+  parseMemberChange,
   parseCrashMode,
   parseFault,
-  id,
+  parseId,
   isCallKind,
   parseMilliseconds,
-  option,
+  getOption,
   parseRaftConfig,
 } from './script-parsing.ts';
 import {
@@ -65,56 +65,57 @@ import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts
 const HIDDEN: readonly string[] = ['commit', 'quiesce', 'drop', 'reject'];
 
 /** The broken rules and safety hooks with which the nodes of a script run. */
-type Broken = { readonly rules?: Rules; readonly safetyHooks?: SafetyHooks };
+type MutantParts = { readonly rules?: Rules; readonly safetyHooks?: SafetyHooks };
 
 /** Creates a script runner for whole nodes. Without `broken`, the nodes are correct. */
-export function createNodeScript(broken: Broken = {}): Script<InFlightMessage> {
-  return new Script((script) => new Nodes(script, broken));
+export function createNodeScript(broken: MutantParts = {}): Script<InFlightMessage> {
+  return new Script((script) => new NodeCommands(script, broken));
 }
 
-class Nodes implements ScriptCluster<InFlightMessage> {
+class NodeCommands implements ScriptCluster<InFlightMessage> {
   readonly commands: Commands = {
     cluster: (args) => this.#begin(args),
-    join: () => this.#tellNow(`n${this.#nodes.join()} waits to be added`),
-    send: ([name = '', ...request]) => this.#ask(name, request),
+    join: () => this.#printNow(`n${this.#nodes.join()} waits to be added`),
+    send: ([name = '', ...request]) => this.#submit(name, request),
     await: ([name = '']) => this.#await(name),
     ...Object.fromEntries(
       ['put', 'get', 'delete', 'session', 'compact', 'transfer', 'change'].map((verb) => [
         verb,
         (args: Words) => {
           const request = [verb, ...args];
-          this.#ask(request.join(' '), request);
+          this.#submit(request.join(' '), request);
           this.#await(request.join(' '));
         },
       ]),
     ),
     fill: (args) =>
-      this.#fill(id(args[0]), Number(args[1]), {
-        bytes: Number(option(args, 'bytes') ?? 8),
-        keys: Number(option(args, 'keys') ?? Infinity),
+      this.#fill(parseId(args[0]), Number(args[1]), {
+        bytes: Number(getOption(args, 'bytes') ?? 8),
+        keys: Number(getOption(args, 'keys') ?? Infinity),
       }),
     data: (args) => {
-      for (const node of this.#script.nodes(args)) this.#tellNow(`n${node}: ${formatData(this.#host(node))}`);
+      for (const node of this.#script.nodes(args))
+        this.#printNow(`n${node}: ${formatData(this.#host(node))}`);
     },
-    files: ([node, directory = '']) => this.#tellNow(...listFiles(this.#host(node), directory)),
-    'power-cut': ([node, mode = 'worst']) => this.#nodes.cutPower(id(node), parseCrashMode(mode)),
-    wipe: ([node]) => this.#nodes.wipe(id(node)),
-    'back-up': ([node]) => this.#nodes.backUp(id(node)),
-    'put-back': ([node]) => this.#nodes.restoreBackup(id(node)),
-    restart: ([node]) => this.#restart(id(node)),
+    files: ([node, directory = '']) => this.#printNow(...listFiles(this.#host(node), directory)),
+    'power-cut': ([node, mode = 'worst']) => this.#nodes.cutPower(parseId(node), parseCrashMode(mode)),
+    wipe: ([node]) => this.#nodes.wipe(parseId(node)),
+    'back-up': ([node]) => this.#nodes.backUp(parseId(node)),
+    'put-back': ([node]) => this.#nodes.restoreBackup(parseId(node)),
+    restart: ([node]) => this.#restart(parseId(node)),
     freeze: ([node, time, how]) =>
-      this.#nodes.freeze(id(node), this.#nodes.nowMs + parseMilliseconds(time), how === 'in-turn'),
+      this.#nodes.freeze(parseId(node), this.#nodes.nowMs + parseMilliseconds(time), how === 'in-turn'),
     stall: ([node, time]) =>
-      this.#intercept(id(node), 'sync', '', () => {
-        this.#nodes.stall(id(node), this.#nodes.nowMs + parseMilliseconds(time));
+      this.#intercept(parseId(node), 'sync', '', () => {
+        this.#nodes.stall(parseId(node), this.#nodes.nowMs + parseMilliseconds(time));
         return undefined;
       }),
     fail: (args) => this.#fail(args),
     corrupt: ([node, directory = '', text = '']) => {
       const { fs } = this.#host(node);
       const { path, bytes, offset } = findFile(fs, directory, text);
-      const harmed = bytes.map((byte, i) => (i === offset ? byte ^ 1 : byte));
-      fs.poke(path, harmed);
+      const corruptedBytes = bytes.map((byte, i) => (i === offset ? byte ^ 1 : byte));
+      fs.poke(path, corruptedBytes);
     },
     tear: ([node, directory = '', count]) => {
       const { fs } = this.#host(node);
@@ -125,28 +126,28 @@ class Nodes implements ScriptCluster<InFlightMessage> {
       this.#nodes.stopChecking();
     },
     slow: ([link = '', time]) => {
-      const [from, to] = link.split('>').map(id);
-      this.#nodes.link(id(String(from)), id(String(to)), { jitterMs: parseMilliseconds(time) });
+      const [from, to] = link.split('>').map(parseId);
+      this.#nodes.link(parseId(String(from)), parseId(String(to)), { jitterMs: parseMilliseconds(time) });
     },
     copy: (args) => this.#nodes.messages.copy(this.#script.parseChoice(args)),
-    held: () => this.#tellNow(...this.#nodes.messages.held.map(formatEnvelope)),
+    held: () => this.#printNow(...this.#nodes.messages.held.map(formatEnvelope)),
     release: ([order]) => this.#nodes.messages.release(order === 'reversed'),
   };
   readonly getKind: ScriptCluster<InFlightMessage>['getKind'] = ({ envelope }) =>
     getEnvelopeKindName(envelope);
   network: NodeNetwork | undefined;
   readonly #script: Script<InFlightMessage>;
-  readonly #broken: Broken;
+  readonly #broken: MutantParts;
   #printed: string[] = [];
   #requests: Map<string, Submission> = new Map();
   /** The requests whose responses have not been printed yet, each with its label. */
-  #open: Map<Submission, string> = new Map();
+  #pendingRequests: Map<Submission, string> = new Map();
   #sessions: Map<string, number> = new Map();
   #filled = 0;
   /** The output that a node produces after a disk call which has not completed yet. */
-  #later: { readonly atMs: number; readonly text: string }[] = [];
+  #delayedOutput: { readonly atMs: number; readonly text: string }[] = [];
 
-  constructor(script: Script<InFlightMessage>, broken: Broken) {
+  constructor(script: Script<InFlightMessage>, broken: MutantParts) {
     this.#script = script;
     this.#broken = broken;
     for (const kind of HIDDEN) script.hidden.add(kind);
@@ -173,8 +174,8 @@ class Nodes implements ScriptCluster<InFlightMessage> {
   }
 
   end(): void {
-    this.#tellAnswers();
-    this.#tellLate();
+    this.#printResponses();
+    this.#printDelayed();
   }
 
   findMismatch([first = '', second, ...more]: Words): string | undefined {
@@ -196,13 +197,13 @@ class Nodes implements ScriptCluster<InFlightMessage> {
 
   #begin(args: Words): void {
     const number = (name: string): number | undefined => {
-      const value = option(args, name);
+      const value = getOption(args, name);
       return value === undefined ? undefined : Number(value);
     };
-    const voters = option(args, 'voters');
+    const voters = getOption(args, 'voters');
     const options: { -readonly [K in keyof NodeNetworkOptions]: NodeNetworkOptions[K] } = {
       nodes: number('nodes') ?? 3,
-      seed: option(args, 'seed') ?? 1,
+      seed: getOption(args, 'seed') ?? 1,
       raft: parseRaftConfig(args),
       ...this.#broken,
     };
@@ -218,46 +219,48 @@ class Nodes implements ScriptCluster<InFlightMessage> {
     }
     const network = new NodeNetwork(options);
     network.crashMode = 'worst';
-    network.afterTurn = (host) => this.#turned(host);
+    network.afterTurn = (host) => this.#afterTurn(host);
     this.network = network;
     this.#requests = new Map();
-    this.#open = new Map();
+    this.#pendingRequests = new Map();
     this.#sessions = new Map();
-    this.#later = [];
+    this.#delayedOutput = [];
     this.#printed = [];
   }
 
-  #turned(host: TestNode): void {
-    this.#tellLate();
+  #afterTurn(host: TestNode): void {
+    this.#printDelayed();
     for (const { kind, text } of host.takeEvents()) {
       this.#printed.push(`n${host.id} ${text}`);
-      if (!this.#script.hidden.has(kind)) this.#tell(host, `n${host.id} ${text}`);
+      if (!this.#script.hidden.has(kind)) this.#printFromNode(host, `n${host.id} ${text}`);
     }
-    this.#tellAnswers();
+    this.#printResponses();
   }
 
-  #tell(host: TestNode, text: string): void {
+  #printFromNode(host: TestNode, text: string): void {
     const atMs = host.stalledUntilMs;
-    if (atMs > this.#nodes.nowMs) this.#later.push({ atMs, text });
-    else this.#tellNow(text);
+    if (atMs > this.#nodes.nowMs) this.#delayedOutput.push({ atMs, text });
+    else this.#printNow(text);
   }
 
-  #tellLate(): void {
+  #printDelayed(): void {
     const nowMs = this.#nodes.nowMs;
-    this.#tellNow(...this.#later.filter(({ atMs }) => atMs <= nowMs).map(({ text }) => text));
-    this.#later = this.#later.filter(({ atMs }) => atMs > nowMs);
+    this.#printNow(...this.#delayedOutput.filter(({ atMs }) => atMs <= nowMs).map(({ text }) => text));
+    this.#delayedOutput = this.#delayedOutput.filter(({ atMs }) => atMs > nowMs);
   }
 
   #fail(args: Words): void {
-    const node = id(args[0]);
+    const node = parseId(args[0]);
     const fault = parseFault(args.slice(2));
     this.#nodes.crashMode = parseCrashMode(args.find((arg) => arg === 'best' || arg === 'any') ?? 'worst');
     if (args[1] === 'all') {
       this.#host(node).fs.intercept = () => fault;
       return;
     }
-    let left = Number(option(args, 'nth') ?? 1);
-    this.#intercept(node, args[1] ?? '', option(args, 'path') ?? '', () => (--left === 0 ? fault : 'later'));
+    let left = Number(getOption(args, 'nth') ?? 1);
+    this.#intercept(node, args[1] ?? '', getOption(args, 'path') ?? '', () =>
+      --left === 0 ? fault : 'later',
+    );
   }
 
   /** Injects `what` at the next call of this kind whose path contains `path`, and tries again as long as it returns `later`. */
@@ -278,27 +281,27 @@ class Nodes implements ScriptCluster<InFlightMessage> {
   #restart(node: NodeId): void {
     try {
       if (this.#nodes.start(node)) return;
-      this.#tellNow(`n${node} does not start: ${this.#nodes.host(node).reason}`);
+      this.#printNow(`n${node} does not start: ${this.#nodes.host(node).reason}`);
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
       this.#nodes.host(node).reason = `refused its disk: ${error.message}`;
-      this.#tellNow(`n${node} refuses to start: ${error.message}`);
+      this.#printNow(`n${node} refuses to start: ${error.message}`);
     }
   }
 
-  #ask(name: string, [verb = '', node, ...args]: Words): void {
+  #submit(name: string, [verb = '', node, ...args]: Words): void {
     const before = this.#requests.get(name);
-    if (before !== undefined) this.#open.delete(before);
-    const submission = this.#nodes.submit(id(node), this.#request(verb, args));
+    if (before !== undefined) this.#pendingRequests.delete(before);
+    const submission = this.#nodes.submit(parseId(node), this.#parseRequest(verb, args));
     this.#requests.set(name, submission);
-    this.#open.set(submission, name);
+    this.#pendingRequests.set(submission, name);
     if (verb === 'session') this.#sessions.set(at(args, 0), -1);
   }
 
-  #request(verb: string, args: Words): Request {
+  #parseRequest(verb: string, args: Words): Request {
     const [what = '', tag] = args;
     const [key = '', value = ''] = what.split('=');
-    const session = tag === undefined ? undefined : this.#tag(tag);
+    const session = tag === undefined ? undefined : this.#parseSessionTag(tag);
     switch (verb) {
       case 'put':
         return createWriteRequest(createPut(key, value), session);
@@ -311,15 +314,15 @@ class Nodes implements ScriptCluster<InFlightMessage> {
       case 'compact':
         return { kind: 'compact' };
       case 'transfer':
-        return { kind: 'transferLeader', to: id(what) };
+        return { kind: 'transferLeader', to: parseId(what) };
       case 'change':
-        return { kind: 'changeMembers', changes: args.map(change) };
+        return { kind: 'changeMembers', changes: args.map(parseMemberChange) };
       default:
         throw new Error(`Not a request: ${verb}`);
     }
   }
 
-  #tag(tag: string): { readonly id: number; readonly seq: number; readonly ackedBelow: number } {
+  #parseSessionTag(tag: string): { readonly id: number; readonly seq: number; readonly ackedBelow: number } {
     const [name = '', seq] = tag.split('#');
     const session = this.#sessions.get(name);
     assert(session !== undefined && session > 0, `Session ${name} is not open`);
@@ -329,30 +332,31 @@ class Nodes implements ScriptCluster<InFlightMessage> {
   #await(name: string): void {
     const submission = this.#submission(name);
     this.#nodes.runUntil(() => submission.outcome !== undefined, RUN_MS_MAX);
-    this.#tellAnswers();
+    this.#printResponses();
     if (submission.outcome === undefined) throw new ExpectationFailure(`No answer: ${name}`);
   }
 
-  #tellAnswers(): void {
-    for (const [submission, name] of this.#open) {
+  #printResponses(): void {
+    for (const [submission, name] of this.#pendingRequests) {
       const { outcome } = submission;
       if (outcome === undefined) continue;
-      this.#open.delete(submission);
-      if (name !== '') this.#tell(this.#nodes.host(submission.node), `${name}: ${formatReply(outcome)}`);
+      this.#pendingRequests.delete(submission);
+      if (name !== '')
+        this.#printFromNode(this.#nodes.host(submission.node), `${name}: ${formatReply(outcome)}`);
       if (outcome === 'lost' || outcome.kind !== 'session') continue;
       for (const [session, number] of this.#sessions) if (number < 0) this.#sessions.set(session, outcome.id);
     }
   }
 
-  #fill(node: NodeId, count: number, of: { readonly bytes: number; readonly keys: number }): void {
+  #fill(node: NodeId, count: number, sizes: { readonly bytes: number; readonly keys: number }): void {
     const asked: Submission[] = [];
     for (let i = 0; i < count; i++) {
       const number = this.#filled++;
-      const key = `f${String(number % of.keys).padStart(5, '0')}`;
-      const value = String(number).padStart(of.bytes, '0');
+      const key = `f${String(number % sizes.keys).padStart(5, '0')}`;
+      const value = String(number).padStart(sizes.bytes, '0');
       const submission = this.#nodes.submit(node, createWriteRequest(createPut(key, value)));
       asked.push(submission);
-      this.#open.set(submission, '');
+      this.#pendingRequests.set(submission, '');
       this.#nodes.runUntil(() => submission.outcome !== undefined, RUN_MS_MAX);
     }
     const failed = asked.find(
@@ -368,10 +372,10 @@ class Nodes implements ScriptCluster<InFlightMessage> {
   }
 
   #host(node: string | NodeId | undefined): TestNode {
-    return this.#nodes.host(id(String(node)));
+    return this.#nodes.host(parseId(String(node)));
   }
 
-  #tellNow(...lines: Words): void {
+  #printNow(...lines: Words): void {
     this.#script.lines.push(...lines);
   }
 }

@@ -18,7 +18,7 @@ import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import type { CorePlan } from '../../src/sim/fuzz/core/plan.ts';
 import type { TrackedRequest } from '../../src/sim/fuzz/core/requests.ts';
 import { formatOutcome } from '../../src/sim/fuzz/core/trace.ts';
-import { type Packet, formatPacket, text, formatWrite } from './raft-trace.ts';
+import { type Packet, formatPacket, formatPayload, formatWrite } from './raft-trace.ts';
 import type { ScriptHooks } from '../../src/sim/fuzz/core/observers.ts';
 import { CoreCluster } from '../../src/sim/fuzz/core/core-cluster.ts';
 
@@ -60,7 +60,7 @@ export class RaftNetwork {
     deliver: (packets) => this.#deliver(packets),
   });
   readonly #cluster: CoreCluster;
-  readonly #tell: TraceListener | undefined;
+  readonly #onTrace: TraceListener | undefined;
   /** Applied entries by index. */
   readonly #history: Entry[] = [];
   /** These map the number of each request to its name, and the name to its number. */
@@ -68,7 +68,7 @@ export class RaftNetwork {
   readonly #ids: Map<string, number> = new Map();
 
   constructor(options: NetworkOptions) {
-    this.#tell = options.tell;
+    this.#onTrace = options.tell;
     this.#cluster = new CoreCluster(
       createPlan(options),
       { rules: options.rules ?? RULES, safetyHooks: SAFETY_HOOKS },
@@ -239,7 +239,7 @@ export class RaftNetwork {
   crash(id: NodeId, kept = 0): void {
     const node = this.node(id);
     const lost = node.disk.pendingCount - kept;
-    if (lost > 0) this.#tell?.(`n${id} loses ${lost} ${lost === 1 ? 'write' : 'writes'}`, {});
+    if (lost > 0) this.#onTrace?.(`n${id} loses ${lost} ${lost === 1 ? 'write' : 'writes'}`, {});
     for (const number of node.pendingRequests)
       this.#cluster.requests.get(number).outcome = {
         id: number,
@@ -273,22 +273,22 @@ export class RaftNetwork {
         const { snapshot } = node.disk;
         this.#send({ kind: 'snapshot', from: node.id, to, term: node.core.status.term, snapshot });
       },
-      event: ({ id }, event, told) => {
+      event: ({ id }, event, eventText) => {
         const by = event.kind === 'commit' ? ` (${event.by.map((voter) => `n${voter}`).join(' ')})` : '';
-        this.#tell?.(`n${id} ${told}${by}`, { node: id, event });
+        this.#onTrace?.(`n${id} ${eventText}${by}`, { node: id, event });
       },
       onOutcome: (node, outcome) => {
-        this.#tell?.(`n${node.id} ${this.#names.get(outcome.id)}: ${formatOutcome(outcome)}`, {});
+        this.#onTrace?.(`n${node.id} ${this.#names.get(outcome.id)}: ${formatOutcome(outcome)}`, {});
       },
       applied: (node, entries) => {
         for (const entry of entries) this.#history[entry.index] = entry;
-        this.#tell?.(
-          `n${node.id} applies ${entries.map((entry) => `${entry.index}=${text(entry)}`).join(' ')}`,
+        this.#onTrace?.(
+          `n${node.id} applies ${entries.map((entry) => `${entry.index}=${formatPayload(entry)}`).join(' ')}`,
           {},
         );
       },
       onStuckWrite: ({ id }, write) =>
-        this.#tell?.(`n${id} begins write ${write.seq}: ${formatWrite(write)}`, {}),
+        this.#onTrace?.(`n${id} begins write ${write.seq}: ${formatWrite(write)}`, {}),
     };
   }
 
@@ -331,7 +331,7 @@ export class RaftNetwork {
 
   #send(packet: Packet): void {
     const lost = this.messages.isLost(packet);
-    this.#tell?.(formatPacket(packet, lost ? '⇥' : '→'), { packet });
+    this.#onTrace?.(formatPacket(packet, lost ? '⇥' : '→'), { packet });
     if (!lost) this.messages.take(packet);
     else if (packet.kind === 'snapshot') this.#report(packet, false);
   }

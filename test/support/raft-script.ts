@@ -33,12 +33,12 @@ import { type InitialDisk, RaftNetwork } from './raft-network.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import { isDefiniteRejection } from '../../src/sim/fuzz/core/requests.ts';
 import {
-  change,
+  parseMemberChange,
   getConditionFields,
-  id,
+  parseId,
   parseMilliseconds,
   findFieldMismatch,
-  option,
+  getOption,
   parseRaftConfig,
 } from './script-parsing.ts';
 import { formatPosition as position, formatOutcome } from '../../src/sim/fuzz/core/trace.ts';
@@ -48,40 +48,42 @@ import {
   formatPacket,
   classifyPacket,
   formatStatusLines,
-  text,
+  formatPayload,
 } from './raft-trace.ts';
 import { type ScriptCluster, type Commands, Script, type Words } from './script.ts';
 
 /** Creates a script runner for Raft cores. Every cluster of the script uses `rules`, which default to those of Raft. */
 export function createRaftScript(rules?: Rules): Script<Packet> {
-  return new Script((script) => new Cores(script, rules));
+  return new Script((script) => new CoreCommands(script, rules));
 }
 
-class Cores implements ScriptCluster<Packet> {
+class CoreCommands implements ScriptCluster<Packet> {
   readonly commands: Commands = {
     cluster: (args) => this.#begin(args),
     campaign: (args) => this.#step(args, { kind: 'campaign' }),
-    propose: ([node, ...names]) => this.#cores.propose(id(node), ...names),
+    propose: ([node, ...names]) => this.#cores.propose(parseId(node), ...names),
     change: ([node, name = '', ...changes]) =>
-      this.#cores.changeMembers(id(node), name, ...changes.map(change)),
-    read: ([node, ...names]) => this.#cores.read('index', id(node), ...names),
-    lease: ([node, ...names]) => this.#cores.read('lease', id(node), ...names),
-    transfer: ([node, name = '', to]) => this.#cores.transfer(id(node), name, to === 'best' ? 0 : id(to)),
+      this.#cores.changeMembers(parseId(node), name, ...changes.map(parseMemberChange)),
+    read: ([node, ...names]) => this.#cores.read('index', parseId(node), ...names),
+    lease: ([node, ...names]) => this.#cores.read('lease', parseId(node), ...names),
+    transfer: ([node, name = '', to]) =>
+      this.#cores.transfer(parseId(node), name, to === 'best' ? 0 : parseId(to)),
     short: (args) => this.#step(args, { kind: 'shortage', isShort: args[1] === 'on' }),
     awaited: (args) => this.#step(args, { kind: 'awaited', isAwaited: args[1] === 'on' }),
-    unreachable: (args) => this.#step(args, { kind: 'unreachable', peer: id(args[1]) }),
-    compact: ([node, index]) => this.#cores.compact(id(node), Number(index)),
+    unreachable: (args) => this.#step(args, { kind: 'unreachable', peer: parseId(args[1]) }),
+    compact: ([node, index]) => this.#cores.compact(parseId(node), Number(index)),
     damage: (args) => this.#damage(args),
-    wipe: ([node]) => this.#cores.wipe(id(node)),
-    restart: ([node]) => this.#cores.restart(id(node)),
-    freeze: ([node]) => this.#cores.freeze(id(node), true),
-    thaw: ([node]) => this.#cores.freeze(id(node), false),
+    wipe: ([node]) => this.#cores.wipe(parseId(node)),
+    restart: ([node]) => this.#cores.restart(parseId(node)),
+    freeze: ([node]) => this.#cores.freeze(parseId(node), true),
+    thaw: ([node]) => this.#cores.freeze(parseId(node), false),
     sync: ([node, mode]) => {
       assert(mode === 'held' || mode === 'auto', 'sync wants held or auto');
-      this.#cores.holdWrites(id(node), mode === 'held');
+      this.#cores.holdWrites(parseId(node), mode === 'held');
     },
-    persist: ([node, count]) => this.#cores.persist(id(node), count === undefined ? Infinity : Number(count)),
-    fail: ([node]) => this.#cores.failDisk(id(node)),
+    persist: ([node, count]) =>
+      this.#cores.persist(parseId(node), count === undefined ? Infinity : Number(count)),
+    fail: ([node]) => this.#cores.failDisk(parseId(node)),
     tick: ([time]) => this.#cores.advance(this.#cores.nowMs + parseMilliseconds(time)),
     wait: ([time]) => this.#cores.wait(parseMilliseconds(time)),
     deliver: (args) =>
@@ -143,11 +145,13 @@ class Cores implements ScriptCluster<Packet> {
       return hasConverged(cores.running) ? undefined : cores.nodes.map(formatLog).join(' and ');
     if (first === 'committed') return cores.committed >= Number(second) ? undefined : String(cores.committed);
     if (first === 'applied') {
-      const entries = cores.appliedBy(cores.node(id(second))).filter((entry) => entry.kind === 'command');
-      const found = entries.map(text).join(' ');
+      const entries = cores
+        .appliedBy(cores.node(parseId(second)))
+        .filter((entry) => entry.kind === 'command');
+      const found = entries.map(formatPayload).join(' ');
       return found === more.join(' ') ? undefined : found;
     }
-    if (/^\d+$/.test(first)) return mismatch(cores.node(Number(first)), [second ?? '', ...more]);
+    if (/^\d+$/.test(first)) return findCoreMismatch(cores.node(Number(first)), [second ?? '', ...more]);
     const { outcome } = cores.request(first);
     if (outcome === undefined) return second === 'pending' ? undefined : 'pending';
     const found = formatOutcome(outcome);
@@ -160,27 +164,27 @@ class Cores implements ScriptCluster<Packet> {
   }
 
   #begin(args: Words): void {
-    const nodes = Number(option(args, 'nodes') ?? 3);
+    const nodes = Number(getOption(args, 'nodes') ?? 3);
     const disks = new Map<NodeId, InitialDisk>();
     for (let node = 1; node <= nodes; node++) {
-      const terms = option(args, `n${node}`)?.split(',').map(Number) ?? [];
-      disks.set(node, { terms, term: Number(option(args, `t${node}`) ?? option(args, 'term') ?? 0) });
+      const terms = getOption(args, `n${node}`)?.split(',').map(Number) ?? [];
+      disks.set(node, { terms, term: Number(getOption(args, `t${node}`) ?? getOption(args, 'term') ?? 0) });
     }
-    const ofEach = (name: string): ReadonlyMap<NodeId, number> =>
+    const parsePerNodeOption = (name: string): ReadonlyMap<NodeId, number> =>
       new Map(
         [...disks.keys()].flatMap((node) => {
-          const value = option(args, `${name}${node}`);
+          const value = getOption(args, `${name}${node}`);
           return value === undefined ? [] : [[node, Number(value)] as const];
         }),
       );
     const rules = this.#rules;
-    const voters = option(args, 'voters');
+    const voters = getOption(args, 'voters');
     this.network = new RaftNetwork({
       nodes,
-      seed: option(args, 'seed') ?? 1,
+      seed: getOption(args, 'seed') ?? 1,
       config: parseRaftConfig(args),
-      rates: ofEach('clock'),
-      timeoutOffsets: ofEach('offset'),
+      rates: parsePerNodeOption('clock'),
+      timeoutOffsets: parsePerNodeOption('offset'),
       disks,
       ...(rules === undefined ? {} : { rules }),
       ...(voters === undefined ? {} : { voters: voters.split(',').length }),
@@ -193,17 +197,17 @@ class Cores implements ScriptCluster<Packet> {
   }
 
   #step([node]: Words, input: Input): void {
-    this.#cores.step(id(node), input);
+    this.#cores.step(parseId(node), input);
   }
 
   #damage(args: Words): void {
-    const node = this.#cores.node(id(args[0]));
+    const node = this.#cores.node(parseId(args[0]));
     assert(node.raft === undefined, 'The node is running');
     const how = args.includes('blind') ? 'blind' : args.includes('unnoticed') ? 'unnoticed' : 'noticed';
-    const after = Number(option(args, 'after'));
+    const after = Number(getOption(args, 'after'));
     node.disk.damage(after, how);
     if (!args.includes('reverted')) return;
-    const first = defined(this.#firstLogs.get(id(args[0])), 'the first log of the node');
+    const first = defined(this.#firstLogs.get(parseId(args[0])), 'the first log of the node');
     node.disk.hard = { ...node.disk.hard, commit: Math.min(node.disk.hard.commit, after) };
     for (const entry of first.slice(after)) node.disk.log.push(entry);
   }
@@ -225,7 +229,7 @@ function hasConverged(nodes: readonly Replica[]): boolean {
   );
 }
 
-function mismatch(node: Replica, wanted: readonly string[]): string | undefined {
+function findCoreMismatch(node: Replica, wanted: readonly string[]): string | undefined {
   const { status } = node;
   if (status === undefined) return wanted[0] === 'down' ? undefined : 'a node that is down';
   return findFieldMismatch(

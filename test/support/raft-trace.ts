@@ -65,7 +65,7 @@ export function formatStatusLines(node: Replica): readonly string[] {
 }
 
 function formatEntry(entry: Entry): string {
-  return `${formatPosition(entry)}=${text(entry)}`;
+  return `${formatPosition(entry)}=${formatPayload(entry)}`;
 }
 
 export function formatWrite(write: Write): string {
@@ -80,7 +80,7 @@ export function formatWrite(write: Write): string {
   return parts.join(', ');
 }
 
-export function text(entry: Entry): string {
+export function formatPayload(entry: Entry): string {
   if (entry.kind === 'noop') return 'no-op';
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
   return config === undefined ? decodeUtf8Lossy(entry.payload.subarray(4)) : `[${describeConfig(config)}]`;

@@ -94,26 +94,26 @@ export function parseCrashMode(mode: string): CrashMode {
 }
 
 /** Returns the value of `name=value`. */
-export function option(args: readonly string[], name: string): string | undefined {
+export function getOption(args: readonly string[], name: string): string | undefined {
   return args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1);
 }
 
-export function id(arg: string | undefined): NodeId {
+export function parseId(arg: string | undefined): NodeId {
   return defined(parseNodeId(arg ?? ''), `node called "${arg}"`);
 }
 
 /** Parses a membership change such as `add=4`. */
-export function change(arg: string): MemberChange {
+export function parseMemberChange(arg: string): MemberChange {
   const [kind = '', node] = arg.split('=');
   switch (kind) {
     case 'add':
-      return { kind: 'add', node: id(node), address: '' };
+      return { kind: 'add', node: parseId(node), address: '' };
     case 'learner':
-      return { kind: 'addLearner', node: id(node), address: '' };
+      return { kind: 'addLearner', node: parseId(node), address: '' };
     case 'promote':
-      return { kind: 'promote', node: id(node) };
+      return { kind: 'promote', node: parseId(node) };
     case 'remove':
-      return { kind: 'remove', node: id(node) };
+      return { kind: 'remove', node: parseId(node) };
     default:
       throw new Error(`Not a change of members: ${arg}`);
   }
@@ -128,7 +128,7 @@ export function parseRaftConfig(args: readonly string[]): Partial<RaftConfig> {
   const config: { -readonly [K in keyof RaftConfig]?: RaftConfig[K] } = {};
   const names = Object.keys(RAFT_CONFIG).filter((name): name is keyof RaftConfig => name in RAFT_CONFIG);
   for (const name of names) {
-    const value = option(args, name);
+    const value = getOption(args, name);
     if (value === undefined) continue;
     if (
       name === 'leaseReads' ||

@@ -28,7 +28,7 @@ import {
   parseSelector,
   matchesSelector,
 } from '../../src/sim/engine/selectors.ts';
-import { id, parseMilliseconds, option } from './script-parsing.ts';
+import { parseId, parseMilliseconds, getOption } from './script-parsing.ts';
 
 /** The simulated time after which a `run until` without `within`, or any wait for a response, gives up. */
 export const RUN_MS_MAX = 20_000;
@@ -72,12 +72,12 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   readonly lines: string[] = [];
   /** The kinds of events that the trace omits. */
   readonly hidden: Set<string> = new Set();
-  readonly #cast: ScriptCluster<M>;
+  readonly #cluster: ScriptCluster<M>;
   readonly #commands: Commands;
 
-  constructor(newCast: (script: Script<M>) => ScriptCluster<M>) {
-    this.#cast = newCast(this);
-    this.#commands = { ...this.#common(this.#cast), ...this.#cast.commands };
+  constructor(createCluster: (script: Script<M>) => ScriptCluster<M>) {
+    this.#cluster = createCluster(this);
+    this.#commands = { ...this.#createCommonCommands(this.#cluster), ...this.#cluster.commands };
   }
 
   /** Runs one command, and returns its output. @throws ExpectationFailure or InvariantViolation */
@@ -85,14 +85,14 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     this.lines.length = 0;
     const [verb = '', ...args] = command.trim().split(/\s+/);
     defined(this.#commands[verb], `command "${verb}"`)(args);
-    this.#cast.end?.();
+    this.#cluster.end?.();
     return this.lines.join('\n');
   }
 
   /** Parses a selector into a predicate for messages. */
   parseChoice(args: Words): MessageFilter<M> {
     const wanted = selector(args);
-    return (message) => matchesSelector(wanted, message.from, message.to, this.#cast.getKind(message));
+    return (message) => matchesSelector(wanted, message.from, message.to, this.#cluster.getKind(message));
   }
 
   /** Selects messages in flight. A selector that matches none is a mistake in the script. */
@@ -105,23 +105,23 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
 
   /** Returns the nodes that `args` names, or all nodes if it names none. */
   nodes(args: Words): readonly NodeId[] {
-    return args.length === 0 ? this.#cast.nodeIds : args.map(id);
+    return args.length === 0 ? this.#cluster.nodeIds : args.map(parseId);
   }
 
   get #network(): Network<M> {
-    return defined(this.#cast.network, 'cluster (a script must begin with the command "cluster")');
+    return defined(this.#cluster.network, 'cluster (a script must begin with the command "cluster")');
   }
 
   get #messages(): MessageControl<M> {
     return this.#network.messages;
   }
 
-  #common(cast: ScriptCluster<M>): Commands {
+  #createCommonCommands(cluster: ScriptCluster<M>): Commands {
     const { lines, hidden } = this;
     const lose = (args: Words): void => this.#messages.lose(this.parseChoice(args));
     return {
-      crash: (args) => this.#network.crash(id(args[0]), Number(option(args, 'kept') ?? 0)),
-      elect: (args) => this.#elect(id(args[0])),
+      crash: (args) => this.#network.crash(parseId(args[0]), Number(getOption(args, 'kept') ?? 0)),
+      elect: (args) => this.#elect(parseId(args[0])),
       partition: (args) => this.#network.partition(defined(parseGroups(args.join(' ')), 'groups')),
       cut: lose,
       lose,
@@ -145,23 +145,23 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
       show: (args) => {
         for (const kind of args.length === 0 ? [...hidden] : args) hidden.delete(kind);
       },
-      status: (args) => void lines.push(...this.nodes(args).flatMap((node) => cast.getStatus(node))),
+      status: (args) => void lines.push(...this.nodes(args).flatMap((node) => cluster.getStatus(node))),
     };
   }
 
   /** Returns what was found instead, or undefined if the condition holds. */
   #findMismatch(condition: Words): string | undefined {
     const [first, second] = condition;
-    if (first !== 'leader' && first !== 'no') return this.#cast.findMismatch(condition);
+    if (first !== 'leader' && first !== 'no') return this.#cluster.findMismatch(condition);
     const leader = this.#network.leader?.id ?? 0;
-    const isSo =
-      first === 'no' ? leader === 0 : leader > 0 && (second === undefined || id(second) === leader);
-    return isSo ? undefined : `n${leader}`;
+    const isMet =
+      first === 'no' ? leader === 0 : leader > 0 && (second === undefined || parseId(second) === leader);
+    return isMet ? undefined : `n${leader}`;
   }
 
   #elect(node: NodeId): void {
     const before = this.lines.length;
-    this.#cast.elect(node);
+    this.#cluster.elect(node);
     if (this.#network.leader?.id !== node) throw new ExpectationFailure(`n${node} is not elected`);
     this.lines.length = before;
   }

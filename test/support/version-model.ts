@@ -154,7 +154,7 @@ const ALPHABETS = ['\0\xff', '\0a\xff', 'ab', '0123456789', '\x7f\x80'].map((tex
 const HELD_MAX = 6;
 
 /** Two iterators that must yield the same versions. They are opened at a revision that stays readable for them. */
-interface HeldPair {
+interface IteratorPair {
   readonly what: string;
   readonly a: IterableIterator<Version>;
   readonly b: IterableIterator<Version>;
@@ -171,7 +171,7 @@ export class RandomScenario {
   readonly #jumpMax: number;
   readonly #valueBytesMax: number;
   readonly #weights: readonly number[];
-  #held: HeldPair[] = [];
+  #openIterators: IteratorPair[] = [];
   #horizon: number;
 
   constructor(a: EngineSubject, b: EngineSubject, random: Random) {
@@ -196,23 +196,23 @@ export class RandomScenario {
 
   /** Runs the scenario, and fails at the first result that differs. Returns the number of results compared. */
   run(steps: number): number {
-    let answers = 0;
+    let resultCount = 0;
     for (let step = 0; step < steps; step++) {
       if (this.#random.chance(0.5)) this.#write();
-      else answers += this.#act();
+      else resultCount += this.#runRandomAction();
     }
-    for (const pair of this.#held) answers += this.#advance(pair, Infinity);
+    for (const pair of this.#openIterators) resultCount += this.#advance(pair, Infinity);
     finishWork(this.#a.engine);
     finishWork(this.#b.engine);
     const whole = collectResults(this.#a.engine, this.#horizon);
     expect(whole).toEqual(collectResults(this.#b.engine, this.#horizon));
     for (const key of this.#keys) this.#get(key);
-    return answers + whole.length;
+    return resultCount + whole.length;
   }
 
   #write(): void {
     this.#writer.next(this.#random.int(1, this.#jumpMax));
-    const keys = new Set(Array.from({ length: this.#random.int(1, this.#batchMax) }, () => this.#key()));
+    const keys = new Set(Array.from({ length: this.#random.int(1, this.#batchMax) }, () => this.#pickKey()));
     for (const key of keys) {
       if (this.#random.chance(this.#tombstones)) this.#writer.delete(key);
       else {
@@ -222,27 +222,30 @@ export class RandomScenario {
     }
   }
 
-  #act(): number {
-    switch (this.#choice()) {
+  #runRandomAction(): number {
+    switch (this.#chooseAction()) {
       case 0:
-        return this.#get(this.#key());
+        return this.#get(this.#pickKey());
       case 1: {
         const pair = this.#openScan();
-        const answers = this.#advance(pair, this.#random.chance(0.3) ? this.#random.int(0, 10) : Infinity);
+        const resultCount = this.#advance(
+          pair,
+          this.#random.chance(0.3) ? this.#random.int(0, 10) : Infinity,
+        );
         pair.a.return?.();
         pair.b.return?.();
-        return answers;
+        return resultCount;
       }
       case 2:
         return this.#hold(this.#openScan());
       case 3:
         return this.#hold(this.#openChanges());
       case 4: {
-        const pair = this.#held[this.#random.int(0, this.#held.length - 1)];
+        const pair = this.#openIterators[this.#random.int(0, this.#openIterators.length - 1)];
         return pair === undefined ? 0 : this.#advance(pair, this.#random.int(1, 20));
       }
       case 5: {
-        const to = this.#revision();
+        const to = this.#pickRevision();
         this.#a.engine.compact(to);
         this.#b.engine.compact(to);
         this.#horizon = Math.max(this.#horizon, to);
@@ -262,7 +265,7 @@ export class RandomScenario {
   }
 
   #get(key: string): number {
-    const revision = this.#random.chance(0.2) ? NOW : this.#revision();
+    const revision = this.#random.chance(0.2) ? NOW : this.#pickRevision();
     const [a, b] = [this.#a, this.#b].map(({ engine }) => {
       const version = engine.get(key, revision);
       const mayBeGone = version?.version === 0 && version.revision <= this.#horizon;
@@ -272,9 +275,9 @@ export class RandomScenario {
     return 1;
   }
 
-  #openScan(): HeldPair {
-    const range = this.#range();
-    const revision = this.#revision();
+  #openScan(): IteratorPair {
+    const range = this.#pickRange();
+    const revision = this.#pickRevision();
     return {
       what: `scan(${JSON.stringify(range)}, ${revision})`,
       a: this.#a.engine.scan(range, revision),
@@ -282,10 +285,10 @@ export class RandomScenario {
     };
   }
 
-  #openChanges(): HeldPair {
-    const range = this.#range();
-    const after = this.#revision();
-    const upTo = Math.max(after, this.#revision());
+  #openChanges(): IteratorPair {
+    const range = this.#pickRange();
+    const after = this.#pickRevision();
+    const upTo = Math.max(after, this.#pickRevision());
     return {
       what: `changes(${JSON.stringify(range)}, ${after}, ${upTo})`,
       a: this.#a.engine.changes(range, after, upTo),
@@ -293,17 +296,17 @@ export class RandomScenario {
     };
   }
 
-  #hold(pair: HeldPair): number {
-    this.#held.push(pair);
-    const oldest = this.#held.length > HELD_MAX ? this.#held.shift() : undefined;
+  #hold(pair: IteratorPair): number {
+    this.#openIterators.push(pair);
+    const oldest = this.#openIterators.length > HELD_MAX ? this.#openIterators.shift() : undefined;
     if (oldest === undefined) return 0;
-    const answers = this.#advance(oldest, this.#random.chance(0.5) ? Infinity : 3);
+    const resultCount = this.#advance(oldest, this.#random.chance(0.5) ? Infinity : 3);
     oldest.a.return?.();
     oldest.b.return?.();
-    return answers;
+    return resultCount;
   }
 
-  #advance({ what, a, b }: HeldPair, limit: number): number {
+  #advance({ what, a, b }: IteratorPair, limit: number): number {
     for (let i = 0; i < limit; i++) {
       const x = a.next();
       const y = b.next();
@@ -314,7 +317,7 @@ export class RandomScenario {
     return limit;
   }
 
-  #choice(): number {
+  #chooseAction(): number {
     let left = this.#random.int(
       0,
       this.#weights.reduce((sum, weight) => sum + weight, 0),
@@ -326,22 +329,22 @@ export class RandomScenario {
     return 0;
   }
 
-  #key(): string {
+  #pickKey(): string {
     return pick(this.#random, this.#keys);
   }
 
   /** Picks a revision that may be read. */
-  #revision(): number {
+  #pickRevision(): number {
     const now = this.#writer.revision;
     if (this.#random.chance(0.4)) return now;
     // The revision stays close to the present, because most older ones precede the first write of the scenario.
     return Math.max(this.#horizon, now - this.#random.int(0, 200));
   }
 
-  #range(): KeyRange {
+  #pickRange(): KeyRange {
     if (this.#random.chance(0.3)) return ALL_KEYS;
-    const end = this.#random.chance(0.3) ? undefined : this.#key();
-    return { start: this.#random.chance(0.3) ? '' : this.#key(), end };
+    const end = this.#random.chance(0.3) ? undefined : this.#pickKey();
+    return { start: this.#random.chance(0.3) ? '' : this.#pickKey(), end };
   }
 }
 

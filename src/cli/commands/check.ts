@@ -42,7 +42,7 @@ export const command: CliCommand = {
   async run(args, context) {
     const budgetMs = args.integer('budget-ms', { min: 1, max: 86_400_000 }, undefined);
     const progress = new ProgressLine(context, args);
-    const history = await read(args.positional(0), context, progress).catch((error: unknown) => {
+    const history = await readHistory(args.positional(0), context, progress).catch((error: unknown) => {
       progress.clear();
       throw convertReadError(error);
     });
@@ -59,7 +59,11 @@ export const command: CliCommand = {
   },
 };
 
-async function read(path: string, context: Context, progress: ProgressLine): Promise<readonly Operation[]> {
+async function readHistory(
+  path: string,
+  context: Context,
+  progress: ProgressLine,
+): Promise<readonly Operation[]> {
   const reader = new HistoryReader();
   if (path === '-') {
     reader.push(await context.readStdin(HISTORY_LIMITS.bytesMax));
@@ -90,11 +94,17 @@ function convertVerdictToJson(verdict: CheckResult, history: readonly Operation[
       return { result: 'undecided', operations, keys: verdict.keys, steps: verdict.after };
     case 'violation': {
       const { keys, explanation } = verdict;
-      const told = explanation.lines.map(({ operation, text }) => {
+      const explanationSteps = explanation.lines.map(({ operation, text }) => {
         const fields: unknown = JSON.parse(formatOperation(operation));
         return { text, operation: fields };
       });
-      return { result: 'violation', operations, keys, reason: explanation.reason, explanation: told };
+      return {
+        result: 'violation',
+        operations,
+        keys,
+        reason: explanation.reason,
+        explanation: explanationSteps,
+      };
     }
     default:
       return unreachable(verdict);
@@ -148,10 +158,10 @@ type ExplanationLines = readonly { readonly operation: Operation; readonly text:
 function formatExplanation(lines: ExplanationLines, history: readonly Operation[]): readonly string[] {
   let origin = history[0]?.start ?? 0n;
   for (const { start } of history) if (start < origin) origin = start;
-  const ms = (time: bigint): string => `${(Number(time - origin) / 1e6).toFixed(3)} ms`;
+  const formatTime = (time: bigint): string => `${(Number(time - origin) / 1e6).toFixed(3)} ms`;
   const rows = lines.map(({ operation: { start, end, process }, text }, index) => [
     `#${index + 1}`,
-    `${ms(start)} ${end === undefined ? 'without an end' : `to ${ms(end)}`}`,
+    `${formatTime(start)} ${end === undefined ? 'without an end' : `to ${formatTime(end)}`}`,
     `process ${process}`,
     text,
   ]);

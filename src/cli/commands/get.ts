@@ -28,11 +28,11 @@ export const command: CliCommand = {
     const base64 = args.has('base64');
     const value = await withStore(args, { out, err, ...rest }, (client) => client.get(key));
     if (args.has('json')) {
-      const found = value === undefined ? {} : createJsonField('value', value, base64);
+      const valueField = value === undefined ? {} : createJsonField('value', value, base64);
       out.json({
         found: value !== undefined,
         ...createJsonField('key', key, args.has('base64-key')),
-        ...found,
+        ...valueField,
       });
     } else if (value === undefined) {
       err.line(`Key "${decodeUtf8Lossy(key)}" not found`);

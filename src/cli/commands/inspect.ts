@@ -40,11 +40,11 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const path = args.positional(0).replace(/(?<=.)\/+$/, '');
-    const found = statSync(path, { throwIfNoEntry: false });
-    const paths = found?.isDirectory() === true ? listNodeDirectories(path) : [];
+    const stats = statSync(path, { throwIfNoEntry: false });
+    const paths = stats?.isDirectory() === true ? listNodeDirectories(path) : [];
     if (paths.length === 0) {
       const why =
-        found === undefined
+        stats === undefined
           ? 'it does not exist'
           : 'it has neither a node.json nor a cluster.json, so it is not a data directory';
       throw new CommandError('bad_request', `Cannot inspect "${path}": ${why}`, {
@@ -67,23 +67,23 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
   const [path, ...others] = paths;
   if (path === undefined || others.length > 0)
     throw new UsageError('Option --keys reads one node', 'Name its directory, such as oxide-kv-data/node-1');
-  const { identity } = read(path, args, undefined);
+  const { identity } = readReport(path, args, undefined);
   if (identity === undefined)
     throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
   const prefix = toLatin1(readKey(args.text('keys') ?? '', args));
   const stored = openKeyValues({ path, engine: identity.engine, prefix });
   try {
-    for (const row of stored.rows) {
+    for (const keyValue of stored.rows) {
       if (out.isClosed) break;
       out.json({
-        ...createJsonField('key', fromLatin1(row.key), false),
-        ...createJsonField('value', fromLatin1(row.value), false),
-        ttlMs: stored.getTtlMs(row),
+        ...createJsonField('key', fromLatin1(keyValue.key), false),
+        ...createJsonField('value', fromLatin1(keyValue.value), false),
+        ttlMs: stored.getTtlMs(keyValue),
       });
     }
     const { index, committed, revision } = stored;
-    const open = committed < index ? `; entries after ${committed} may not be committed` : '';
-    if (!args.has('json')) err.line(`As of index ${index}, revision ${revision}${open}`);
+    const uncommittedText = committed < index ? `; entries after ${committed} may not be committed` : '';
+    if (!args.has('json')) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);
     if (stored.damage === undefined) return EXIT.ok;
     err.line(`Later writes are missing, the log is damaged: ${stored.damage}`);
     return EXIT.failed;
@@ -100,11 +100,11 @@ interface Inspection {
 /** Inspects one directory, and prints the report unless `--json` is given. */
 async function inspectOne(path: string, args: Args, context: Context): Promise<Inspection> {
   const progress = new ProgressLine(context, args);
-  let report = read(path, args, progress);
+  let report = readReport(path, args, progress);
   let holder = await findLockHolder(path);
   for (let attempt = 1; attempt < ATTEMPTS_MAX && holder !== undefined; attempt++) {
     if (report.findings.length === 0) break;
-    report = read(path, args, progress);
+    report = readReport(path, args, progress);
     holder = await findLockHolder(path);
   }
   progress.clear();
@@ -114,7 +114,7 @@ async function inspectOne(path: string, args: Args, context: Context): Promise<I
   return { report, holder };
 }
 
-function read(path: string, args: Args, progress: ProgressLine | undefined): NodeReport {
+function readReport(path: string, args: Args, progress: ProgressLine | undefined): NodeReport {
   const options = { path, verify: args.has('verify') };
   const total = estimateBytesToRead(options);
   const work = inspect(options);

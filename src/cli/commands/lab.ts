@@ -105,11 +105,11 @@ async function checkAtEverySave(check: Check, stop: AbortSignal): Promise<void> 
   const watcher = new SaveWatcher();
   await watcher.add([resolve(check.path)]);
   while (!stop.aborted) {
-    const outdated = new AbortController();
-    const saved = watcher.waitForSave(stop).then(() => outdated.abort());
+    const checkController = new AbortController();
+    const saved = watcher.waitForSave(stop).then(() => checkController.abort());
     out.write(env['TERM'] === 'dumb' ? '\n' : CLEAR_SCREEN);
     const startedAtMs = Date.now();
-    const result = await checkAndPrint(check, outdated.signal);
+    const result = await checkAndPrint(check, checkController.signal);
     if (result !== undefined) {
       await watcher.add(result.files, startedAtMs);
       out.line('');
@@ -130,9 +130,9 @@ async function checkAndPrint(
   const { out, env } = context;
   const progress = new ProgressLine(context, args);
   let activity = 'Loading';
-  let turns = 0;
+  let spinnerFrame = 0;
   const spinner = setInterval(
-    () => progress.show(`${SPINNER.charAt(turns++ % SPINNER.length)} ${activity}`),
+    () => progress.show(`${SPINNER.charAt(spinnerFrame++ % SPINNER.length)} ${activity}`),
     SPINNER_MS,
   );
   const onProgress = ({ stage }: { readonly stage: Stage }): void => {

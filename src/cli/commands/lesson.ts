@@ -26,16 +26,16 @@ export const command: CliCommand = {
     'oxide-kv lesson link my-level.txt': 'Send it to a class',
   },
   async run(args, context) {
-    const verb = [CHECK, LINK].find((each) => args.positional(0) === each);
-    if (verb === undefined && args.positionals.length > 1)
+    const action = [CHECK, LINK].find((each) => args.positional(0) === each);
+    if (action === undefined && args.positionals.length > 1)
       throw new UsageError(
         `There is no action "${args.positional(0)}"`,
         `Use ${CHECK} or ${LINK}, or give FILE alone`,
       );
-    const path = args.positional(verb === undefined ? 0 : 1);
+    const path = args.positional(action === undefined ? 0 : 1);
     if (path === '')
       throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
-    if (verb !== undefined) checkAction(args, verb, 2, ['host', 'port', 'name']);
+    if (action !== undefined) checkAction(args, action, 2, ['host', 'port', 'name']);
     const { parseLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(
       'level',
@@ -43,10 +43,10 @@ export const command: CliCommand = {
       (text) => ({ level: parseLevel(text), source: text }),
       context,
     );
-    if (verb === CHECK) return await check(level, args.has('json'), context);
+    if (action === CHECK) return await check(level, args.has('json'), context);
     const { createLevelAddress } = await import('../../demo/lessons/level-link.ts');
     const fragment = await createLevelAddress(source);
-    if (verb === undefined) return await servePage(args, context, fragment);
+    if (action === undefined) return await servePage(args, context, fragment);
     const link = `oxide-kv.html#${fragment}`;
     if (args.has('json')) context.out.json({ link });
     else context.out.line(link);
@@ -63,15 +63,15 @@ async function check(level: Level, json: boolean, context: Context): Promise<num
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const counts = { good: 0, bad: 0 };
   const printFindings = async (cluster: ShownCluster): Promise<void> => {
-    const stage = new Executor(cluster);
+    const executor = new Executor(cluster);
     try {
-      for await (const { isGood, text } of checkLevel(level, stage)) {
+      for await (const { isGood, text } of checkLevel(level, executor)) {
         counts[isGood ? 'good' : 'bad'] += 1;
         if (json) out.json({ ok: isGood, text });
         else out.line(`${isGood ? 'ok    ' : 'FAILED'} ${text}`);
       }
     } finally {
-      await stage.close();
+      await executor.close();
     }
   };
   const start = (): Promise<ShownCluster> =>

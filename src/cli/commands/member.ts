@@ -45,7 +45,7 @@ export const command: CliCommand = {
     checkAction(args, `member ${action}`, count, action === 'add' ? [] : ['learner']);
     switch (action) {
       case 'list':
-        return await list(args, context);
+        return await listMembers(args, context);
       case 'add': {
         const id = parseNodeId(args.positional(1), 'member add');
         if (args.positional(2) === '')
@@ -64,8 +64,8 @@ export const command: CliCommand = {
               : error;
           }
         });
-        const what = learner ? 'as a learner' : 'and becomes a voter once it has caught up';
-        return reportSuccess(args, context, { index }, `Node ${id} is a member ${what}`);
+        const roleText = learner ? 'as a learner' : 'and becomes a voter once it has caught up';
+        return reportSuccess(args, context, { index }, `Node ${id} is a member ${roleText}`);
       }
       case 'promote': {
         const id = parseNodeId(args.positional(1), 'member promote');
@@ -89,12 +89,12 @@ export const command: CliCommand = {
 /** `addr` is the address given on the command line, which may differ from the member's current address. */
 function createAlreadyMemberError(status: StatusDocument, id: number, addr: string): CommandError {
   const { address = '' } = parseStatusMembers(status).find((member) => member.id === id) ?? {};
-  const where = address === '' || address === addr ? '' : `, at ${address}`;
+  const addressText = address === '' || address === addr ? '' : `, at ${address}`;
   const remedy = `If it has moved or lost its data: \`oxide-kv member remove ${id}\`, and add it again`;
-  return new CommandError('already_member', `Node ${id} is a member already${where}. ${remedy}`);
+  return new CommandError('already_member', `Node ${id} is a member already${addressText}. ${remedy}`);
 }
 
-async function list(args: Args, context: Context): Promise<number> {
+async function listMembers(args: Args, context: Context): Promise<number> {
   const status = await withCluster(args, context, (client) => client.status());
   if (!Array.isArray(status['members']))
     throw new CommandError('unknown', 'Cannot read the response: it has no members');

@@ -32,7 +32,7 @@ import { SECRET_OPTION, readSecret } from '../secret.ts';
 
 /** The default client port is the peer port plus this offset. */
 const CLIENT_PORT_OFFSET = 1000;
-const OPEN_REMEDY =
+const PUBLIC_PEER_PORT_REMEDY =
   'Give all nodes the same --secret FILE, or add --insecure-listen if the network is private';
 const SNAPSHOT_ENTRIES = 100_000;
 const SNAPSHOT_ENTRIES_MAX = 1_000_000_000;
@@ -96,11 +96,11 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     if (args.has('events') && !args.has('json')) throw new UsageError('Option --events needs --json');
-    const plan = parseNodeOptions(args);
+    const nodeOptions = parseNodeOptions(args);
     const signal = context.watchSignals();
     try {
       const secret = await readSecret(args);
-      return await runNode({ ...plan, ...omitUndefined({ secret }) }, args, context, signal.stopped);
+      return await runNode({ ...nodeOptions, ...omitUndefined({ secret }) }, args, context, signal.stopped);
     } finally {
       signal.release();
     }
@@ -202,7 +202,7 @@ function readAddresses(args: Args): Addresses {
       throw new UsageError(`Clients and nodes cannot both use ${text}`, 'Give another --client-addr');
   }
   const isAllowed = args.has('insecure-listen');
-  if (!args.has('secret')) checkListen([listen.host], isAllowed, OPEN_REMEDY);
+  if (!args.has('secret')) checkListen([listen.host], isAllowed, PUBLIC_PEER_PORT_REMEDY);
   checkListen([clientListen.host], isAllowed || args.has('client-ca'));
   return { addr, client, listen, clientListen };
 }
@@ -227,43 +227,45 @@ function formatAddCommands({ id, addr, wasFounder }: SingleNodeOptions): string 
 }
 
 async function runNode(
-  plan: SingleNodeOptions,
+  nodeOptions: SingleNodeOptions,
   args: Args,
   context: Context,
   stopped: Promise<void>,
 ): Promise<number> {
   const { out, err } = context;
-  const { id, addr, peers, clientAddr, dataDir, listen = addr, clientListen = clientAddr } = plan;
+  const { id, addr, peers, clientAddr, dataDir, listen = addr, clientListen = clientAddr } = nodeOptions;
   const unprotected = [
-    ...(plan.secret === undefined ? [listen] : []),
+    ...(nodeOptions.secret === undefined ? [listen] : []),
     ...(args.has('client-ca') ? [] : [clientListen]),
   ];
-  const open = [...new Set(unprotected)].filter(
+  const publicAddresses = [...new Set(unprotected)].filter(
     (address) => !isLoopback(parseAddress(address, 'Address').host),
   );
-  if (open.length > 0) {
-    err.line(`Warning: every machine that reaches ${open.join(' or ')} can read and change all data`);
+  if (publicAddresses.length > 0) {
+    err.line(
+      `Warning: every machine that reaches ${publicAddresses.join(' or ')} can read and change all data`,
+    );
   }
-  warnOfExpiry(plan.tls, err);
+  warnOfExpiry(nodeOptions.tls, err);
   for (const address of [listen, clientListen])
     if (!(await waitUntilResolvable(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;
   const { startSingleNode } = await import('../../cluster/standalone-node.ts');
   const startedMs = Date.now();
-  const node = await awaitStart(startSingleNode(plan));
+  const node = await awaitStart(startSingleNode(nodeOptions));
   try {
     printWarnings(node, startedMs, err);
     if (args.has('json')) {
       out.json({ event: 'ready', id, addr, client: clientAddr });
     } else {
       const others = peers.map((peer) => `${peer.id} at ${peer.addr}`).join(', ');
-      const size = plan.join ? '' : ` of ${peers.length + 1}`;
+      const size = nodeOptions.join ? '' : ` of ${peers.length + 1}`;
       out.line(`Oxide-KV node ${id}${size}, data in ${dataDir}. Ctrl-C stops`);
       const etcdctl = `etcdctl --endpoints ${clientAddr}${formatTlsFlags(args, '--cacert')}`;
       out.line(`  for clients  ${clientAddr}; etcd clients too: ${etcdctl} endpoint status`);
       out.line(
         `  for nodes    ${addr}${others === '' ? ' (no peers: a cluster of one)' : `; peers ${others}`}`,
       );
-      if (plan.join) out.line(`  to add it    ${formatAddCommands(plan)}`);
+      if (nodeOptions.join) out.line(`  to add it    ${formatAddCommands(nodeOptions)}`);
     }
     if (args.has('events')) printJsonEvents(node, out);
     // The events of a requested stop are not logged.

@@ -82,14 +82,14 @@ export const command: CliCommand = {
     await withStore(args, context, async (client) => {
       let count = 0;
       // Asking for one more key shows whether the limit has truncated the result.
-      const found = async (): Promise<AsyncIterable<ScanItem>> =>
+      const startScan = async (): Promise<AsyncIterable<ScanItem>> =>
         mergeSorted((await client.scans(range, limit + 1)).map(readKeyValues), ({ key }) => toLatin1(key));
-      const rows = isWatch ? client.watch(prefix, { after: 0 }) : await found();
-      for await (const row of rows) {
+      const rows = isWatch ? client.watch(prefix, { after: 0 }) : await startScan();
+      for await (const keyValue of rows) {
         if (out.isClosed) return;
         if (count === limit)
           return err.line(`Stopped after ${formatCount(limit, 'key')}; there are more (--limit, --after)`);
-        print(row);
+        print(keyValue);
         count += 1;
       }
     });
@@ -101,9 +101,9 @@ export const command: CliCommand = {
 async function* readKeyValues({ store, pages }: StoreScan): AsyncGenerator<ScanItem, void> {
   for await (const { rows } of pages) {
     const leases = await fetchLeases(rows, store);
-    for (const row of rows) {
-      const ttlMs = leases.get(row.lease)?.ttlMs;
-      yield { key: fromLatin1(row.key), value: row.value, ...toKeyMetadata(row), ttlMs };
+    for (const keyValue of rows) {
+      const ttlMs = leases.get(keyValue.lease)?.ttlMs;
+      yield { key: fromLatin1(keyValue.key), value: keyValue.value, ...toKeyMetadata(keyValue), ttlMs };
     }
   }
 }

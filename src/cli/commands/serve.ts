@@ -170,11 +170,11 @@ function createReadyEvent(leader: number, { nodes }: Pick<ClusterHandle, 'nodes'
 }
 
 /** These options have no meaning together with `--test`. */
-const NOT_IN_TESTS = ['data', 'engine', 'transport', 'history-revisions', 'no-forward', 'events'];
+const NON_TEST_OPTIONS = ['data', 'engine', 'transport', 'history-revisions', 'no-forward', 'events'];
 
 /** Runs the test server, until a signal ends it. */
 async function serveTests(args: Args, host: string, context: Context): Promise<number> {
-  const inapplicable = NOT_IN_TESTS.find((name) => args.has(name));
+  const inapplicable = NON_TEST_OPTIONS.find((name) => args.has(name));
   if (inapplicable !== undefined)
     throw new UsageError(
       `Option --${inapplicable} does nothing with --test: that cluster is simulated in memory`,

@@ -18,7 +18,7 @@ import { appendFileSync } from 'node:fs';
 /** The maximum number of runs that are spent on shrinking a failure. */
 const SHRINK_RUNS_MAX = 300;
 /** The number of seeds in one job, for each profile. A job should take seconds, so that progress is visible and Ctrl-C works. */
-const BATCH = {
+const SEEDS_PER_JOB = {
   core: 50,
   log: 20,
   full: 5,
@@ -73,11 +73,11 @@ export const command: CliCommand = {
       return EXIT.ok;
     }
     const fuzzRun = parseFuzzRun(args);
-    const [only] = fuzzRun.seeds;
-    const isOne = only !== undefined && countSeeds(fuzzRun.seeds) === 1;
-    if (args.has('trace') && !isOne) throw new UsageError('Option --trace needs --seed N');
-    if (fuzzRun.omit.size > 0 && !isOne) throw new UsageError('Option --omit needs --seed N');
-    return isOne ? runOne(fuzzRun, only.from, args, context) : runMany(fuzzRun, args, context);
+    const [firstRange] = fuzzRun.seeds;
+    const isSingleSeed = firstRange !== undefined && countSeeds(fuzzRun.seeds) === 1;
+    if (args.has('trace') && !isSingleSeed) throw new UsageError('Option --trace needs --seed N');
+    if (fuzzRun.omit.size > 0 && !isSingleSeed) throw new UsageError('Option --omit needs --seed N');
+    return isSingleSeed ? runOne(fuzzRun, firstRange.from, args, context) : runMany(fuzzRun, args, context);
   },
 };
 
@@ -87,11 +87,11 @@ function parseFuzzRun(args: Args): FuzzRun {
     throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
   const broken = args.text('broken');
   if (broken !== undefined && !MUTANTS.some(({ name }) => name === broken)) {
-    const near = findNearestWord(
+    const suggestion = findNearestWord(
       broken,
       MUTANTS.map(({ name }) => name),
     );
-    const hint = near === undefined ? 'See: oxide-kv sim --broken list' : `Did you mean ${near}?`;
+    const hint = suggestion === undefined ? 'See: oxide-kv sim --broken list' : `Did you mean ${suggestion}?`;
     throw new UsageError(`There is no broken rule "${broken}"`, hint);
   }
   const text = args.text('seed') ?? args.text('seeds') ?? '1..1000';
@@ -143,8 +143,8 @@ async function runMany(fuzzRun: FuzzRun, args: Args, context: Context): Promise<
   const { out, err } = context;
   const startedMs = performance.now();
   const progress = new ProgressLine(context, args);
-  const { totals, isStopped } = await runBatches(fuzzRun, context, (soFar) =>
-    progress.show(formatProgress(soFar, countSeeds(fuzzRun.seeds), performance.now() - startedMs)),
+  const { totals, isStopped } = await runBatches(fuzzRun, context, (totalsSoFar) =>
+    progress.show(formatProgress(totalsSoFar, countSeeds(fuzzRun.seeds), performance.now() - startedMs)),
   );
   progress.clear();
   const seconds = (performance.now() - startedMs) / 1000;
@@ -180,7 +180,7 @@ async function runBatches(
     maxThreads: fuzzRun.jobs,
   });
   const signal = context.watchSignals();
-  const batches = splitIntoBatches(fuzzRun.seeds, BATCH[profile]);
+  const batches = splitIntoBatches(fuzzRun.seeds, SEEDS_PER_JOB[profile]);
   const state = { totals: NO_TOTALS, isStopped: false };
   void signal.stopped.then(() => {
     state.isStopped = true;
@@ -191,9 +191,9 @@ async function runBatches(
     for (const seeds of batches) {
       if (isDone()) return;
       const batch: Batch = { profile, seeds, broken, doubledEvery, stopsAtFailure: broken !== undefined };
-      const done = await pool.run(batch);
+      const batchTotals = await pool.run(batch);
       // The totals must be read after the wait, because other threads add to them in the meantime.
-      state.totals = addTotals(state.totals, done);
+      state.totals = addTotals(state.totals, batchTotals);
       onProgress(state.totals);
     }
   };

@@ -58,11 +58,11 @@ async function saveInNodes(args: Args, context: Context): Promise<number> {
       exitCodes.add(EXIT.ok);
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      const unreached = describeConnectFailure(error);
-      const message = unreached ?? error.message;
+      const connectFailure = describeConnectFailure(error);
+      const message = connectFailure ?? error.message;
       if (isJson) context.out.json({ endpoint, code: error.code, message });
       else context.err.line(`${endpoint} has saved no snapshot: ${message}`);
-      exitCodes.add(unreached === undefined ? EXIT.failed : EXIT.unavailable);
+      exitCodes.add(connectFailure === undefined ? EXIT.failed : EXIT.unavailable);
     } finally {
       stopWaiting();
     }

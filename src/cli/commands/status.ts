@@ -62,14 +62,14 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const untilMs = performance.now() + (args.time('wait') ?? 0);
-    const isAboutNodes = args.has('node') || args.has('wait');
+    const checksReadiness = args.has('node') || args.has('wait');
     const clusters = parseClusters(args, context.env);
     const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
-    const queryAll = (): Promise<readonly (readonly Row[])[]> =>
+    const queryAll = (): Promise<readonly (readonly EndpointStatus[])[]> =>
       Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, context)));
-    const poll = (): Promise<readonly [readonly (readonly Row[])[], readonly string[]]> =>
-      Promise.all([queryAll(), isAboutNodes ? listUnreadyEndpoints(clusters.flat(), options) : []]);
-    let shards: readonly (readonly Row[])[] = [];
+    const poll = (): Promise<readonly [readonly (readonly EndpointStatus[])[], readonly string[]]> =>
+      Promise.all([queryAll(), checksReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
+    let shards: readonly (readonly EndpointStatus[])[] = [];
     let unready: readonly string[] = ['Not all nodes have answered yet'];
     const stopWaiting = reportWait(context, async () => unready[0]);
     try {
@@ -91,19 +91,19 @@ export const command: CliCommand = {
       for (const rows of shards) {
         for (const line of [...formatStatusTable(rows), ...listClusterNames(rows), ...listProblems(rows)])
           context.out.line(line);
-        if (findLeaderId(rows) === undefined && !isAboutNodes)
+        if (findLeaderId(rows) === undefined && !checksReadiness)
           context.err.line('No leader among the nodes that answered');
       }
     }
-    const mixed = shards.flatMap(checkSameCluster);
-    for (const line of [...mixed, ...unready]) context.err.line(line);
+    const clusterMismatches = shards.flatMap(checkSameCluster);
+    for (const line of [...clusterMismatches, ...unready]) context.err.line(line);
     if (shards.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
-    const isHealthy = mixed.length + unready.length === 0;
-    return isHealthy && (isAboutNodes || hasLeader) ? EXIT.ok : EXIT.failed;
+    const isHealthy = clusterMismatches.length + unready.length === 0;
+    return isHealthy && (checksReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
   },
 };
 
-function createStatusJson(rows: readonly Row[]): object {
+function createStatusJson(rows: readonly EndpointStatus[]): object {
   const nodes = rows.map(({ endpoint, status, why }) => ({
     endpoint,
     ...(status ?? { code: 'unavailable', message: why }),
@@ -117,7 +117,7 @@ function chooseAttemptTimeoutMs(args: Args): number {
   return args.has('wait') ? Math.min(ATTEMPT_MS_MAX, timeoutMs) : timeoutMs;
 }
 
-interface Row {
+interface EndpointStatus {
   readonly endpoint: string;
   /** The status of the node, or undefined if it did not respond. */
   readonly status?: StatusDocument;
@@ -127,22 +127,26 @@ interface Row {
 }
 
 /** Queries all endpoints of a cluster in parallel. Without `--node`, it then queries the other members that they report. */
-async function queryCluster(given: readonly string[], args: Args, context: Context): Promise<readonly Row[]> {
+async function queryCluster(
+  givenEndpoints: readonly string[],
+  args: Args,
+  context: Context,
+): Promise<readonly EndpointStatus[]> {
   const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
-  let endpoints = given;
+  let endpoints = givenEndpoints;
   const queried = new Set<string>();
-  const rows: Row[] = [];
+  const rows: EndpointStatus[] = [];
   while (endpoints.length > 0 && queried.size < ENDPOINTS_MAX) {
     for (const endpoint of endpoints) queried.add(endpoint);
     rows.push(...(await Promise.all(endpoints.map((endpoint) => query(endpoint, options)))));
     if (args.has('node')) break;
     const ids = new Set(rows.map((row) => getNumber(row, 'raft', 'id')));
-    const named = rows.flatMap(({ endpoint, status = {} }) =>
+    const discoveredEndpoints = rows.flatMap(({ endpoint, status = {} }) =>
       parseStatusMembers(status)
         .filter((member) => member.client !== '' && !ids.has(member.id) && !isLocalOnly(member, status))
         .map(({ client }) => resolveReportedAddress(endpoint, client)),
     );
-    endpoints = [...new Set(named)].filter((endpoint) => !queried.has(endpoint));
+    endpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queried.has(endpoint));
   }
   return args.has('node') ? rows : [...rows, ...listLocalOnlyMembers(rows)];
 }
@@ -153,27 +157,27 @@ async function queryCluster(given: readonly string[], args: Args, context: Conte
  */
 function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): boolean {
   const self = parseStatusMembers(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
-  const [host, clientHost, own] = [address, client, self?.address ?? ''].map(
+  const [host, clientHost, ownHost] = [address, client, self?.address ?? ''].map(
     (text) => tryParseAddress(text)?.host,
   );
-  if (host === undefined || clientHost === undefined || own === undefined) return false;
-  return isLoopback(clientHost) && !isLoopback(host) && host !== own;
+  if (host === undefined || clientHost === undefined || ownHost === undefined) return false;
+  return isLoopback(clientHost) && !isLoopback(host) && host !== ownHost;
 }
 
 /** Returns a row for each member that cannot be queried because it accepts only local clients on another machine. */
-function listLocalOnlyMembers(rows: readonly Row[]): readonly Row[] {
-  const found = new Map<number, Row>();
+function listLocalOnlyMembers(rows: readonly EndpointStatus[]): readonly EndpointStatus[] {
+  const rowsById = new Map<number, EndpointStatus>();
   for (const { status = {} } of rows) {
     for (const member of parseStatusMembers(status).filter((each) => isLocalOnly(each, status))) {
       const why = `accepts only local clients, on ${tryParseAddress(member.address)?.host}`;
-      found.set(member.id, { endpoint: member.client, why, localOnlyId: member.id });
+      rowsById.set(member.id, { endpoint: member.client, why, localOnlyId: member.id });
     }
   }
-  for (const row of rows) found.delete(getNodeId(row));
-  return [...found.values()];
+  for (const row of rows) rowsById.delete(getNodeId(row));
+  return [...rowsById.values()];
 }
 
-async function query(endpoint: string, options: ConnectOptions): Promise<Row> {
+async function query(endpoint: string, options: ConnectOptions): Promise<EndpointStatus> {
   try {
     return { endpoint, status: await withNode(endpoint, options, (client) => client.status()) };
   } catch (error) {
@@ -185,7 +189,7 @@ async function query(endpoint: string, options: ConnectOptions): Promise<Row> {
  * Returns the id of the leader with the highest term. If no leader responded, returns a local-only member that other nodes
  * follow.
  */
-function findLeaderId(rows: readonly Row[]): number | undefined {
+function findLeaderId(rows: readonly EndpointStatus[]): number | undefined {
   const leaders = rows.filter((row) => getText(row, 'raft', 'role') === 'leader');
   const highest = leaders.toSorted((a, b) => getNumber(b, 'raft', 'term') - getNumber(a, 'raft', 'term'))[0];
   if (highest !== undefined) return getNodeId(highest);
@@ -195,7 +199,7 @@ function findLeaderId(rows: readonly Row[]): number | undefined {
 }
 
 /** Returns the id of the node, or 0 if it did not respond. */
-function getNodeId(row: Row): number {
+function getNodeId(row: EndpointStatus): number {
   return row.localOnlyId ?? getNumber(row, 'raft', 'id');
 }
 
@@ -203,13 +207,13 @@ const HEADER: readonly string[] =
   'NODE ENDPOINT ROLE TERM LEADER COMMIT APPLIED LAST WAL FREE ENGINE KEYS REVISION VERSION'.split(' ');
 
 /** Lists the cluster names, which a joining node needs. Normally there is only one. */
-function listClusterNames(rows: readonly Row[]): readonly string[] {
+function listClusterNames(rows: readonly EndpointStatus[]): readonly string[] {
   const names = rows.flatMap(({ status }) => (status === undefined ? [] : [getClusterName(status)]));
   return [...new Set(names)].map((name) => sanitize(`Cluster ${name}`));
 }
 
 /** Returns an error message if two endpoints that should share a cluster belong to different clusters. */
-function checkSameCluster(rows: readonly Row[]): readonly string[] {
+function checkSameCluster(rows: readonly EndpointStatus[]): readonly string[] {
   const [first, ...others] = rows.filter(({ status }) => status !== undefined);
   const other = others.find(
     ({ status = {} }) => getClusterName(status) !== getClusterName(first?.status ?? {}),
@@ -220,7 +224,7 @@ function checkSameCluster(rows: readonly Row[]): readonly string[] {
 }
 
 /** Returns a line for each problem, with the nodes that report it. */
-function listProblems(rows: readonly Row[]): readonly string[] {
+function listProblems(rows: readonly EndpointStatus[]): readonly string[] {
   const reporters = new Map<string, string[]>();
   for (const row of rows) {
     const problems = row.status?.['problems'];
@@ -236,14 +240,14 @@ const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
   ['short', 'cannot write'],
 ]);
 
-function formatState(row: Row): string {
+function formatState(row: EndpointStatus): string {
   const storage = getText(row, 'storage');
   if (storage === 'failed') return 'stopped';
   const exhaustion = EXHAUSTION_LABELS.get(storage);
   return `${formatRole(row)}${formatLeaderNote(row)}${exhaustion === undefined ? '' : `, ${exhaustion}`}`;
 }
 
-function formatStatusTable(rows: readonly Row[]): readonly string[] {
+function formatStatusTable(rows: readonly EndpointStatus[]): readonly string[] {
   const sorted = rows.toSorted((a, b) => getNodeId(a) - getNodeId(b));
   const cells = sorted.map((row) =>
     row.status === undefined
@@ -274,7 +278,7 @@ function formatOptionalBytes(value: unknown): string {
 }
 
 /** Returns the Raft role of a node. A follower that is a learner, or is not a member, is labelled as such. */
-function formatRole(row: Row): string {
+function formatRole(row: EndpointStatus): string {
   const role = getText(row, 'raft', 'role');
   if (role !== 'follower' || !Array.isArray(row.status?.['members'])) return role;
   const self = parseStatusMembers(row.status).find(({ id }) => id === getNumber(row, 'raft', 'id'));
@@ -283,24 +287,24 @@ function formatRole(row: Row): string {
 }
 
 /** Returns a note on a leader: the target of its leadership transfer, or `(lease)` if its lease outlasts the next heartbeat. */
-function formatLeaderNote(row: Row): string {
+function formatLeaderNote(row: EndpointStatus): string {
   const to = getNumber(row, 'raft', 'transfer_to');
   if (to !== 0) return ` (transfers to ${to})`;
   const leaseUntilMs = getNumber(row, 'raft', 'lease_until_ms');
   return leaseUntilMs > getNumber(row, 'raft', 'deadline_ms') ? ' (lease)' : '';
 }
 
-function getNumber({ status }: Row, ...path: readonly string[]): number {
+function getNumber({ status }: EndpointStatus, ...path: readonly string[]): number {
   const value = getValueAtPath(status, ...path);
   return typeof value === 'number' ? value : 0;
 }
 
-function getText({ status }: Row, ...path: readonly string[]): string {
+function getText({ status }: EndpointStatus, ...path: readonly string[]): string {
   const value = getValueAtPath(status, ...path);
   return typeof value === 'string' ? value : '';
 }
 
-function formatCell({ status }: Row, ...path: readonly string[]): string {
+function formatCell({ status }: EndpointStatus, ...path: readonly string[]): string {
   const value = getValueAtPath(status, ...path);
   return typeof value === 'number' ? String(value) : '?';
 }

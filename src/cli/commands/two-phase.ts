@@ -29,8 +29,8 @@ export const command: CliCommand = {
     const { Cluster: Clusters } = await import('../../cluster/cluster.ts');
     const clusters = await awaitStart(Promise.all(['A', 'B'].map(() => Clusters.start({ nodes: 1 }))));
     try {
-      const whole = new Presentation(clusters, context).run().then(() => EXIT.ok);
-      return await Promise.race([whole, signal.stopped.then(() => EXIT.interrupted)]);
+      const presentation = new Presentation(clusters, context).run().then(() => EXIT.ok);
+      return await Promise.race([presentation, signal.stopped.then(() => EXIT.interrupted)]);
     } finally {
       await Promise.all(clusters.map((cluster) => cluster.stop()));
       signal.release();
@@ -72,15 +72,15 @@ applies the write that the lock holds. Bob has ${sum}.`);
     const machine = at(this.#clusters, 0).node(1);
     await machine.crash();
     const reading = this.#readBalance('bob');
-    const silence = new Promise(
+    const timeout = new Promise(
       (resolve) => void setTimeout(resolve, SILENCE_MS, '… no answer for two seconds'),
     );
     await this.#say(`The textbook protocol keeps the decision on one machine. To show that, shard A has a single node, which
 goes down after Finn has prepared. Did he pay? Shard B cannot know, and must not guess.
-Bob has ${String(await Promise.race([reading, silence]))}.`);
+Bob has ${String(await Promise.race([reading, timeout]))}.`);
     await machine.restart();
-    const late = await reading;
-    const end = `The machine is back, and Bob has ${late}. With three nodes on shard A, another one would have become
+    const lateBalance = await reading;
+    const end = `The machine is back, and Bob has ${lateBalance}. With three nodes on shard A, another one would have become
 leader after half a second. Replicating the decision keeps two-phase commit from blocking.`;
     await this.#show(end, true);
   }
@@ -91,15 +91,15 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     run: (tx: Attempt) => T | Promise<T>,
     writes = Infinity,
   ): Promise<T | undefined> {
-    let left = writes;
-    let die: ((nothing: undefined) => void) | undefined;
-    const death = new Promise<undefined>((resolve) => (die = resolve));
+    let remainingWrites = writes;
+    let signalCrash: ((nothing: undefined) => void) | undefined;
+    const crashed = new Promise<undefined>((resolve) => (signalCrash = resolve));
     const hosts = this.#clients.map((client): TransactionHost => ({
       query: (query) => client.query(query),
       operate: (operation) => {
-        left -= 1;
-        if (left >= 0) return client.operate(operation);
-        die?.(undefined);
+        remainingWrites -= 1;
+        if (remainingWrites >= 0) return client.operate(operation);
+        signalCrash?.(undefined);
         return new Promise(() => {});
       },
     }));
@@ -114,7 +114,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
       await protocol.close();
       return value;
     };
-    return Promise.race([death, runToCompletion()]);
+    return Promise.race([crashed, runToCompletion()]);
   }
 
   async #readBalance(name: string): Promise<string | undefined> {
@@ -126,10 +126,13 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     const columns = await Promise.all(
       this.#clients.map(async (client) => (await client.scan('')).map(formatKeyValue)),
     );
-    const [a = [], b = []] = columns;
-    const lines = Array.from({ length: Math.max(a.length, b.length) }, (_, i) => [a[i] ?? '', b[i] ?? '']);
+    const [shardALines = [], shardBLines = []] = columns;
+    const lines = Array.from({ length: Math.max(shardALines.length, shardBLines.length) }, (_, i) => [
+      shardALines[i] ?? '',
+      shardBLines[i] ?? '',
+    ]);
     const rows = [['SHARD A', 'SHARD B'], ...lines].map(
-      ([left = '', right = '']) => `    ${left.padEnd(COLUMN_CHARS)}${right}`,
+      ([remainingWrites = '', right = '']) => `    ${remainingWrites.padEnd(COLUMN_CHARS)}${right}`,
     );
     await this.#say([text, ...rows.map((row) => row.trimEnd())].join('\n'), isLast);
   }

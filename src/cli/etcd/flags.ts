@@ -53,13 +53,13 @@ const IGNORED_OPTIONS = `
   warning-unary-request-duration`;
 
 const splitWords = (text: string): string[] => text.trim().split(/\s+/);
-const honoured = Object.keys(HONOURED_FLAGS).map((shown) => splitWords(shown.slice(2)));
+const honouredFlagWords = Object.keys(HONOURED_FLAGS).map((flagSyntax) => splitWords(flagSyntax.slice(2)));
 const SWITCHES = new Set([
-  ...honoured.filter(({ length }) => length === 1).flat(),
+  ...honouredFlagWords.filter(({ length }) => length === 1).flat(),
   ...splitWords(IGNORED_SWITCHES),
 ]);
-const IGNORED = splitWords(IGNORED_SWITCHES + IGNORED_OPTIONS);
-const KNOWN = [...honoured.map(([name = '']) => name), ...IGNORED];
+const IGNORED_FLAGS = splitWords(IGNORED_SWITCHES + IGNORED_OPTIONS);
+const KNOWN_FLAGS = [...honouredFlagWords.map(([name = '']) => name), ...IGNORED_FLAGS];
 
 /** Go's flag package exits with this code. */
 const EXIT_BAD_FLAG = 2;
@@ -82,7 +82,7 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
   for (const [variable, value = ''] of variables.filter(([each]) => each.startsWith('ETCD_'))) {
     const name = normalizeName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'));
     // Install scripts often export ETCD_VERSION.
-    if (!KNOWN.includes(name) || name === 'version') unknownVariables.push(variable);
+    if (!KNOWN_FLAGS.includes(name) || name === 'version') unknownVariables.push(variable);
     else if (onCommandLine.has(name))
       throw new UsageError(
         `conflicting environment variable ${variable} is shadowed by the flag --${name}: remove one of them`,
@@ -92,10 +92,10 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
   // Falling back on the default would open a port that nobody has asked for.
   if (values.get('listen-client-urls')?.replaceAll(/[\s,]/g, '') === '')
     throw new UsageError('Option --listen-client-urls needs a URL');
-  const set = [...values].filter(([name, value]) => value !== (SWITCHES.has(name) ? 'false' : ''));
+  const activeFlags = [...values].filter(([name, value]) => value !== (SWITCHES.has(name) ? 'false' : ''));
   return {
-    args: new Args([], new Map(set.map(([name, value]) => [name, [value]]))),
-    ignored: [...values.keys()].filter((name) => IGNORED.includes(name)).map((name) => `--${name}`),
+    args: new Args([], new Map(activeFlags.map(([name, value]) => [name, [value]]))),
+    ignored: [...values.keys()].filter((name) => IGNORED_FLAGS.includes(name)).map((name) => `--${name}`),
     unknownVariables,
   };
 }
@@ -105,21 +105,21 @@ function parseWords(argv: readonly string[]): Map<string, string> {
   const values = new Map<string, string>();
   const words = argv.at(-1) === '--' ? argv.slice(0, -1) : [...argv];
   for (let word = words.shift(); word !== undefined; word = words.shift()) {
-    const [, typed, inline] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(word) ?? [];
-    if (typed === undefined)
+    const [, typedName, inlineValue] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(word) ?? [];
+    if (typedName === undefined)
       throw new UsageError(
         `'${word}' is not a valid flag. There are no subcommands, and a switch is written as --flag=false`,
       );
-    if (typed === 'help' || typed === 'h') return new Map([['help', 'true']]);
-    const name = normalizeName(typed);
-    if (!KNOWN.includes(name)) {
-      const near = findNearestWord(name, KNOWN);
+    if (typedName === 'help' || typedName === 'h') return new Map([['help', 'true']]);
+    const name = normalizeName(typedName);
+    if (!KNOWN_FLAGS.includes(name)) {
+      const suggestion = findNearestWord(name, KNOWN_FLAGS);
       throw createFlagError(
-        `flag provided but not defined: -${typed}. ${near ? `Did you mean --${near}?` : 'See: oxide-etcd --help'}`,
+        `flag provided but not defined: -${typedName}. ${suggestion ? `Did you mean --${suggestion}?` : 'See: oxide-etcd --help'}`,
       );
     }
-    const value = inline ?? (SWITCHES.has(name) ? 'true' : words.shift());
-    if (value === undefined) throw createFlagError(`flag needs an argument: -${typed}`);
+    const value = inlineValue ?? (SWITCHES.has(name) ? 'true' : words.shift());
+    if (value === undefined) throw createFlagError(`flag needs an argument: -${typedName}`);
     values.set(name, normalizeValue(name, value));
   }
   return values;

@@ -9,8 +9,9 @@ import { UsageError } from '../failure.ts';
 
 /** A test that sets a smaller quota presumably intends to exceed it. */
 const QUOTA_BYTES_MIN = 64 * 1024 * 1024;
-const ONE_PROCESS = 'the whole cluster runs in this process. Start it once, and give all clients its address';
-const ONLY_CA = 'client certificates are checked only against --trusted-ca-file';
+const ONE_PROCESS_REASON =
+  'the whole cluster runs in this process. Start it once, and give all clients its address';
+const ONLY_CA_REASON = 'client certificates are checked only against --trusted-ca-file';
 
 /** Returns the warnings. @throws UsageError for the first flag that is rejected */
 export function checkLimits(args: Args): readonly string[] {
@@ -18,20 +19,20 @@ export function checkLimits(args: Args): readonly string[] {
     args.integer(name, { min: -1, max: Number.MAX_SAFE_INTEGER }, 0);
   const isBelow = (name: string, limit: number): boolean => readNumber(name) > 0 && readNumber(name) < limit;
   const members = new Set(args.list('initial-cluster').map((member) => member.split('=')[0]));
-  const operations = `a transaction has at most ${TXN_OPERATIONS_MAX} operations`;
-  const bytes = `a request has at most ${LIMITS.requestBytesMax} bytes`;
+  const operationsReason = `a transaction has at most ${TXN_OPERATIONS_MAX} operations`;
+  const bytesReason = `a request has at most ${LIMITS.requestBytesMax} bytes`;
   const rejections: readonly Rule[] = [
     ['config-file', true, 'pass its settings as flags or as ETCD_* variables'],
-    ['initial-cluster', members.size > 1, ONE_PROCESS],
-    ['initial-cluster-state', args.text('initial-cluster-state') !== 'new', ONE_PROCESS],
-    ['discovery', true, ONE_PROCESS],
-    ['discovery-srv', true, ONE_PROCESS],
-    ['discovery-endpoints', true, ONE_PROCESS],
-    ['proxy', args.text('proxy') !== 'off', ONE_PROCESS],
-    ['client-crl-file', true, ONLY_CA],
-    ['client-cert-allowed-hostname', true, ONLY_CA],
-    ['max-txn-ops', isBelow('max-txn-ops', TXN_OPERATIONS_MAX), operations],
-    ['max-request-bytes', isBelow('max-request-bytes', LIMITS.requestBytesMax), bytes],
+    ['initial-cluster', members.size > 1, ONE_PROCESS_REASON],
+    ['initial-cluster-state', args.text('initial-cluster-state') !== 'new', ONE_PROCESS_REASON],
+    ['discovery', true, ONE_PROCESS_REASON],
+    ['discovery-srv', true, ONE_PROCESS_REASON],
+    ['discovery-endpoints', true, ONE_PROCESS_REASON],
+    ['proxy', args.text('proxy') !== 'off', ONE_PROCESS_REASON],
+    ['client-crl-file', true, ONLY_CA_REASON],
+    ['client-cert-allowed-hostname', true, ONLY_CA_REASON],
+    ['max-txn-ops', isBelow('max-txn-ops', TXN_OPERATIONS_MAX), operationsReason],
+    ['max-request-bytes', isBelow('max-request-bytes', LIMITS.requestBytesMax), bytesReason],
     [
       'quota-backend-bytes',
       isBelow('quota-backend-bytes', QUOTA_BYTES_MIN),
@@ -39,8 +40,8 @@ export function checkLimits(args: Args): readonly string[] {
     ],
   ];
   const warnings: readonly Rule[] = [
-    ['max-txn-ops', readNumber('max-txn-ops') > TXN_OPERATIONS_MAX, operations],
-    ['max-request-bytes', readNumber('max-request-bytes') > LIMITS.requestBytesMax, bytes],
+    ['max-txn-ops', readNumber('max-txn-ops') > TXN_OPERATIONS_MAX, operationsReason],
+    ['max-request-bytes', readNumber('max-request-bytes') > LIMITS.requestBytesMax, bytesReason],
     [
       'auto-compaction-retention',
       args.text('auto-compaction-retention') !== '0',

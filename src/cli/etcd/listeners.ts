@@ -16,9 +16,9 @@ interface Url extends Address {
 
 /** Returns at least one address. @throws UsageError */
 export function readListeners(args: Args): TestStoreOptions['listen'] {
-  const asked = readUrls(args, 'listen-client-urls');
+  const requestedUrls = readUrls(args, 'listen-client-urls');
   const urls = [
-    ...(asked.length > 0 ? asked : [{ scheme: 'http', host: 'localhost', port: 2379 }]),
+    ...(requestedUrls.length > 0 ? requestedUrls : [{ scheme: 'http', host: 'localhost', port: 2379 }]),
     ...readUrls(args, 'listen-client-http-urls'),
   ];
   const probes = listSockets(readUrls(args, 'listen-metrics-urls'));

@@ -93,15 +93,15 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
   }
   const keys = new Map<string, KeyPosition & { readonly lease: bigint }>();
   let revision = 1;
-  let number = 0;
+  let rowCount = 0;
   for (const row of reader.readBucket('key')) {
-    const { key, version, lease, revision: changed } = readRow(parseVersion, row, path);
-    revision = changed;
-    number += 1;
+    const { key, version, lease, revision: changeRevision } = readRow(parseVersion, row, path);
+    revision = changeRevision;
+    rowCount += 1;
     // The key is deleted first, so that the map stays in the order of revisions.
     keys.delete(key);
     if (version > 0) keys.set(key, { revision, offset: row.offset, bytes: row.value.length, lease });
-    if (number % ROWS_PER_STEP === 0) yield { file: path, bytes: 0 };
+    if (rowCount % ROWS_PER_STEP === 0) yield { file: path, bytes: 0 };
   }
   // A key without its lease expires at once. Without a checksum, damage is the more likely reason for the missing lease.
   for (const { lease, offset } of lacksChecksum ? keys.values() : [])

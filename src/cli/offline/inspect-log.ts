@@ -38,7 +38,7 @@ export function* inspectLog(
   directory: string,
   findings: Findings,
 ): Generator<ReadProgress, LogContents> {
-  const reading: ReadState = {
+  const readState: ReadState = {
     segments: [],
     replay: createEmptyReplay(),
     isBroken: false,
@@ -50,49 +50,49 @@ export function* inspectLog(
     const name = formatSegmentName(number);
     const bytes = findings.attempt(`wal/${name}`, () => readFile(fs, `${directory}/wal/${name}`));
     if (bytes === undefined) {
-      reading.isBroken = true;
+      readState.isBroken = true;
       continue;
     }
-    const found = readSegment(bytes, number, { previous, isLast: position === numbers.length - 1 });
-    previous = { number, bytes: found.bytes };
-    for (const { segment, offset, why, isNewerFormat } of found.faults) {
+    const parsedSegment = readSegment(bytes, number, { previous, isLast: position === numbers.length - 1 });
+    previous = { number, bytes: parsedSegment.bytes };
+    for (const { segment, offset, why, isNewerFormat } of parsedSegment.faults) {
       findings.add(
         `wal/${formatSegmentName(segment)}`,
         isNewerFormat ? 'unreadable' : 'damaged',
         `offset ${offset}: ${why}`,
       );
     }
-    const entries = found.records.flatMap(decodeEntries);
-    reading.segments.push({
+    const entries = parsedSegment.records.flatMap(decodeEntries);
+    readState.segments.push({
       name,
-      bytes: found.bytes,
-      records: found.records.length,
+      bytes: parsedSegment.bytes,
+      records: parsedSegment.records.length,
       entries: entries.length,
       ...findRange(entries),
-      tornBytes: found.isTorn ? found.bytes - found.end : 0,
+      tornBytes: parsedSegment.isTorn ? parsedSegment.bytes - parsedSegment.end : 0,
     });
     // These are the records before the damage, if there is any.
-    for (const record of found.records) replay(reading, `wal/${name}`, record, findings);
-    if (found.faults.some(({ segment }) => segment === number)) reading.isBroken = true;
+    for (const record of parsedSegment.records) replay(readState, `wal/${name}`, record, findings);
+    if (parsedSegment.faults.some(({ segment }) => segment === number)) readState.isBroken = true;
     yield { file: `wal/${name}`, bytes: bytes.length };
   }
-  const { hard, entries } = reading.replay;
+  const { hard, entries } = readState.replay;
   const report = {
-    segments: reading.segments,
-    hardState: reading.hasRecords ? hard : undefined,
+    segments: readState.segments,
+    hardState: readState.hasRecords ? hard : undefined,
     ...findRange(entries),
   };
-  return { report, replay: reading.replay };
+  return { report, replay: readState.replay };
 }
 
-function replay(reading: ReadState, file: string, record: WalRecord, findings: Findings): void {
-  if (reading.isBroken) return;
+function replay(readState: ReadState, file: string, record: WalRecord, findings: Findings): void {
+  if (readState.isBroken) return;
   const decoded = decodeLogRecord(record.type, record.payload);
-  const why = typeof decoded === 'string' ? decoded : replayRecord(reading.replay, decoded);
-  reading.hasRecords = true;
+  const why = typeof decoded === 'string' ? decoded : replayRecord(readState.replay, decoded);
+  readState.hasRecords = true;
   if (why === undefined) return;
   findings.add(file, 'damaged', why);
-  reading.isBroken = true;
+  readState.isBroken = true;
 }
 
 function decodeEntries({ type, payload }: WalRecord): readonly Entry[] {

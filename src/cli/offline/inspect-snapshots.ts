@@ -45,10 +45,10 @@ export function* inspectSnapshots(
       findings.add(file, 'unreadable', 'it does not belong there; move it away');
     } else {
       const path = `${directory}/${file}`;
-      const found = yield* inspectSnapshot(fs, path, { name: file, index, verify, findings });
-      if (found === undefined) continue;
-      reports.push(found.report);
-      config = findings.attempt(file, () => parseSnapshotConfig(found.meta)) ?? config;
+      const inspection = yield* inspectSnapshot(fs, path, { name: file, index, verify, findings });
+      if (inspection === undefined) continue;
+      reports.push(inspection.report);
+      config = findings.attempt(file, () => parseSnapshotConfig(inspection.meta)) ?? config;
     }
   }
   return { reports, config, leftovers };
@@ -80,7 +80,7 @@ export function* inspectSnapshot(
   if (file === undefined) return undefined;
   try {
     if (verify) yield* verifySnapshot(file, { name, index, findings });
-    return findings.attempt(name, () => peek(file, name, { verify, findings }));
+    return findings.attempt(name, () => readSummary(file, name, { verify, findings }));
   } finally {
     file.close();
   }
@@ -93,11 +93,11 @@ function* verifySnapshot(
   const { name, index, findings } = options;
   const expected = index === undefined ? {} : { index };
   const snapshot = new SnapshotFile(file, { action: 'Cannot read it', expected });
-  let left = snapshot.totalBytes;
+  let remainingBytes = snapshot.totalBytes;
   for (;;) {
     const verdict = findings.attempt(name, () => snapshot.verify());
-    const step = Math.min(left, STEP_BYTES);
-    left -= step;
+    const step = Math.min(remainingBytes, STEP_BYTES);
+    remainingBytes -= step;
     if (step > 0) yield { file: name, bytes: step };
     if (verdict?.kind === 'more') continue;
     if (verdict?.kind === 'damaged') findings.add(name, 'damaged', verdict.why);
@@ -113,10 +113,10 @@ function checkVersions(snapshot: SnapshotFile): void {
 }
 
 /** Reads only the first and the last line. */
-function peek(
+function readSummary(
   file: File,
   name: string,
-  how: { readonly verify: boolean; readonly findings: Findings },
+  peekOptions: { readonly verify: boolean; readonly findings: Findings },
 ): { readonly report: SnapshotReport; readonly meta: SnapshotFields } | undefined {
   const bytes = file.size();
   const head = parseLineFields(file.read(0, Math.min(bytes, HEADER_BYTES_MAX)), 'first');
@@ -126,13 +126,13 @@ function peek(
   const { end, lines } = tail ?? {};
   if (!isNatural(format) || !isNatural(index) || !isNatural(term) || end !== true || !isNatural(lines)) {
     // With `verify`, the verification has already reported the reason.
-    if (!how.verify)
-      how.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
+    if (!peekOptions.verify)
+      peekOptions.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
     return undefined;
   }
   const versions = format === SNAPSHOT_FORMAT && isNatural(stateLines) ? lines - stateLines : undefined;
   return {
-    report: { name, bytes, format, index, term, versions, verified: how.verify },
+    report: { name, bytes, format, index, term, versions, verified: peekOptions.verify },
     meta: { ...head, index, term },
   };
 }

@@ -62,9 +62,9 @@ function* inspectTableFile(
 ): Generator<ReadProgress, void> {
   const path = getTablePath(root, meta.number);
   const name = `lsm${path.slice(root.length)}`;
-  const isThere = findings.attempt(name, () => fs.exists(path));
-  if (isThere === undefined) return;
-  if (!isThere) {
+  const exists = findings.attempt(name, () => fs.exists(path));
+  if (exists === undefined) return;
+  if (!exists) {
     findings.add(name, 'damaged', 'it is missing');
     return;
   }
@@ -139,13 +139,14 @@ function listLeftovers(
   tree: { readonly state: TreeState; readonly manifest: string; readonly findings: Findings },
 ): readonly string[] {
   const { state, manifest, findings } = tree;
-  const live = new Set([CURRENT, manifest]);
-  for (const { meta } of iterateTables(state.levels)) live.add(getTablePath('', meta.number).slice(1));
-  if (state.checkpoint !== undefined) live.add(getStatePath('', state.checkpoint.number).slice(1));
+  const referencedFiles = new Set([CURRENT, manifest]);
+  for (const { meta } of iterateTables(state.levels))
+    referencedFiles.add(getTablePath('', meta.number).slice(1));
+  if (state.checkpoint !== undefined) referencedFiles.add(getStatePath('', state.checkpoint.number).slice(1));
   const leftovers: string[] = [];
   findings.attempt('lsm', () => {
     for (const name of fs.list(root)) {
-      if (name.startsWith('.') || live.has(name)) continue;
+      if (name.startsWith('.') || referencedFiles.has(name)) continue;
       if (isTreeFile(name)) leftovers.push(`lsm/${name}`);
       else findings.add(`lsm/${name}`, 'unreadable', 'it does not belong there; move it away');
     }

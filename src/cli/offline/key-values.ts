@@ -81,9 +81,13 @@ function readEntries(fs: FileSystem, path: string): LogEntries {
     const unreadable = findings.list.find(({ kind }) => kind === 'unreadable');
     if (unreadable !== undefined)
       throw new StorageError(`Cannot read keys of "${path}": ${unreadable.file}: ${unreadable.message}`);
-    const [found] = findings.list;
+    const [firstFinding] = findings.list;
     const { entries, hard } = step.value.replay;
-    return { entries, commit: hard.commit, damage: found && `${found.file}: ${found.message}` };
+    return {
+      entries,
+      commit: hard.commit,
+      damage: firstFinding && `${firstFinding.file}: ${firstFinding.message}`,
+    };
   }
 }
 

@@ -38,15 +38,15 @@ const REVISIONS_SKIPPED = 1_000_000_000;
  * is above all earlier revisions, including those of earlier restores. Hence fencing tokens of locks keep increasing, and a watch that
  * resumes from a revision of the old store is refused. It has at most 14 digits, because clients in Lua round longer numbers.
  *
- * @param saved the revision of the snapshot
+ * @param savedRevision the revision of the snapshot
  * @param epochMs the time of the restore
  */
-export function computeRestoreRevision(saved: number, epochMs: number): number {
+export function computeRestoreRevision(savedRevision: number, epochMs: number): number {
   const elapsedMs = Math.max(0, epochMs - REVISION_EPOCH_MS);
-  const byClock = elapsedMs * REVISIONS_PER_MS;
+  const clockRevision = elapsedMs * REVISIONS_PER_MS;
   // A snapshot is ahead of the clock if the clock is wrong, or if an etcd's revision was raised. The time is still added, so that
   // a later restore of the same file begins at a higher revision.
-  return byClock > saved ? byClock : saved + REVISIONS_SKIPPED + elapsedMs;
+  return clockRevision > savedRevision ? clockRevision : savedRevision + REVISIONS_SKIPPED + elapsedMs;
 }
 
 /** A node of the new cluster. */
@@ -130,27 +130,27 @@ export class SnapshotToRestore {
     const config = toPlainConfig(bootstrapConfig(target.initialMembers));
     const stateCounters = new StateCounters(snapshot);
     let index = 1;
-    let sinceReport = 0;
-    for (const [done, position] of snapshot.keys.entries()) {
+    let bytesSinceReport = 0;
+    for (const [keyIndex, position] of snapshot.keys.entries()) {
       const version = { ...snapshot.readVersion(position), sub: stateCounters.nextSubRevision(position) };
       store.engine.put(version);
       stateCounters.add(version.key, version.value.length, version.lease);
       stateCounters.hash.addVersion(version);
-      sinceReport += position.bytes;
-      if ((done + 1) % KEYS_PER_STEP > 0) continue;
+      bytesSinceReport += position.bytes;
+      if ((keyIndex + 1) % KEYS_PER_STEP > 0) continue;
       if (store.isDue) {
-        write(store, { index, term: TERM, config }, []);
+        writeCheckpoint(store, { index, term: TERM, config }, []);
         index += 1;
         while (store.engine.work());
       }
-      yield { file: target.directory, bytes: sinceReport };
-      sinceReport = 0;
+      yield { file: target.directory, bytes: bytesSinceReport };
+      bytesSinceReport = 0;
     }
     const lines = stateCounters.buildStateLines(computeRestoreRevision(snapshot.revision, target.epochMs));
     // A trial restore detects a state that the node would reject when it starts.
     new StateMachine(store.engine).restore(index, lines);
-    write(store, { index, term: TERM, config }, lines);
-    yield { file: target.directory, bytes: sinceReport };
+    writeCheckpoint(store, { index, term: TERM, config }, lines);
+    yield { file: target.directory, bytes: bytesSinceReport };
   }
 }
 
@@ -162,7 +162,7 @@ function createMemoryFile(bytes: Uint8Array): Readable & { close(): void } {
   };
 }
 
-function write(store: CheckpointStore, meta: SnapshotFields, state: readonly string[]): void {
+function writeCheckpoint(store: CheckpointStore, meta: SnapshotFields, state: readonly string[]): void {
   const writer = store.begin(meta, state);
   while (!writer.advance());
 }

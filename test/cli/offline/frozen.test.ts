@@ -75,10 +75,10 @@ test('there is a fixture for each engine', () => {
 });
 
 describe.each(NAMES)('the frozen directory %s', (name) => {
-  const frozen = loadFixture(name);
+  const fixture = loadFixture(name);
 
   test('is valid, and reading it changes nothing', () => {
-    const fs = createDisk(frozen, 'data/node-1');
+    const fs = createDisk(fixture, 'data/node-1');
     const before = readAllFiles(fs);
     const report = inspectDirectory(fs, true);
     expect(report.findings).toEqual([]);
@@ -90,7 +90,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
   });
 
   test('can have its keys read without a node, and without any change', () => {
-    const fs = createDisk(frozen, 'data/node-1');
+    const fs = createDisk(fixture, 'data/node-1');
     const before = readAllFiles(fs);
     const { identity, log } = inspectDirectory(fs, false);
     const stored = openKeyValues({
@@ -103,14 +103,14 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     expect(stored.index).toBe(log?.lastIndex);
     expect(stored.committed).toBe(log?.hardState?.commit);
     expect(stored.committed).toBe(stored.index - 1);
-    expect(Array.from(stored.rows, ({ key, value }) => [key, value])).toEqual(frozen.rows);
+    expect(Array.from(stored.rows, ({ key, value }) => [key, value])).toEqual(fixture.rows);
     stored.close();
     expect(readAllFiles(fs)).toEqual(before);
     expect(fs.openFiles).toBe(0);
   });
 
   test('opens in a node, which has exactly the known keys before and after a restart', () => {
-    const fs = createDisk(frozen, DIRECTORY);
+    const fs = createDisk(fixture, DIRECTORY);
     const directory = openDataDirectory({
       fs,
       path: DIRECTORY,
@@ -119,7 +119,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       newIncarnation: () => 'never used',
     });
     expect(directory.fresh).toBe(false);
-    for (let life = 1; life <= 2; life++) {
+    for (let boot = 1; boot <= 2; boot++) {
       const solo = new Solo({
         fs,
         voters: [1],
@@ -131,7 +131,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       const replies = solo.ask(READ_ALL);
       solo.turn();
       const [reply] = replies;
-      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(frozen.rows);
+      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.rows);
       const written = solo.ask(createWriteRequest(createPut('color', 'red')));
       solo.turn();
       expect(written).toMatchObject([{ kind: 'done' }]);
@@ -147,8 +147,8 @@ function nest(create: (i: number) => Txn): Txn {
 }
 
 test('entries without a budget are replayed without a limit, and the same request is rejected now', () => {
-  const frozen = loadFixture('log-without-budget.json');
-  const fs = createDisk(frozen, DIRECTORY);
+  const fixture = loadFixture('log-without-budget.json');
+  const fs = createDisk(fixture, DIRECTORY);
   const { incarnation } = openDataDirectory({
     fs,
     path: DIRECTORY,
@@ -160,7 +160,7 @@ test('entries without a budget are replayed without a limit, and the same reques
   solo.turn(10_000);
   const replies = solo.ask(READ_ALL);
   solo.turn();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(frozen.rows);
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.rows);
 
   const puts = nest((i) =>
     createTxn(
@@ -181,8 +181,8 @@ test('entries without a budget are replayed without a limit, and the same reques
 });
 
 test('a node recovers its vote, log and peers from the frozen directory of a member, and continues with them', () => {
-  const frozen = loadFixture('member-memory.json');
-  const fs = createDisk(frozen, DIRECTORY);
+  const fixture = loadFixture('member-memory.json');
+  const fs = createDisk(fixture, DIRECTORY);
   const { incarnation } = openDataDirectory({
     fs,
     path: DIRECTORY,
@@ -204,5 +204,5 @@ test('a node recovers its vote, log and peers from the frozen directory of a mem
   solo.turn();
   const replies = solo.ask({ ...READ_ALL, serializable: true });
   solo.turn();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(frozen.rows);
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.rows);
 });

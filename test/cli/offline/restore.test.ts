@@ -144,11 +144,11 @@ function ask(solo: Solo, query: Query): QueryResult {
 
 /** Returns the last event of a watch on all keys after a revision. */
 function watch(solo: Solo, after: number): WatchEvent | undefined {
-  const heard: WatchEvent[] = [];
+  const watchEvents: WatchEvent[] = [];
   const request = { range: EVERYTHING.range, after, prevKv: false };
-  solo.node.watch(request, { forward: true }, (event) => heard.push(event));
+  solo.node.watch(request, { forward: true }, (event) => watchEvents.push(event));
   solo.turn();
-  return heard.at(-1);
+  return watchEvents.at(-1);
 }
 
 describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (engine) => {
@@ -157,9 +157,9 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     restore(fs, engine);
     expect(fs.openFiles).toBe(0);
     expect(readIdentity(fs, 'data')).toMatchObject({ cluster: 'new', nodeId: 1, engine });
-    for (let life = 0; life < 2; life++) {
+    for (let boot = 0; boot < 2; boot++) {
       const solo = start(fs, engine);
-      const revision = RESTORED + life;
+      const revision = RESTORED + boot;
       expect(ask(solo, EVERYTHING)).toEqual({ kind: 'page', revision, rows: ROWS, more: false });
       expect(ask(solo, { kind: 'leases' })).toMatchObject({ ids: [-7n, 99n] });
       const lease = { grantedTtlSeconds: 60, remainingMs: expect.closeTo(41_800, -3), keys: ['pear'] };
@@ -170,7 +170,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
       solo.turn();
       expect(replies).toMatchObject([{ kind: 'done' }]);
       const undone = ROWS.findIndex(({ key }) => key === '\xff');
-      ROWS[undone] = row('\xff', '', revision + 1, { createRevision: 2, version: 2 + life });
+      ROWS[undone] = row('\xff', '', revision + 1, { createRevision: 2, version: 2 + boot });
     }
     ROWS[3] = row('\xff', '', 2);
   });

@@ -96,9 +96,9 @@ async function createObjects(port: number, onThird: () => Promise<void>): Promis
     if (i === OBJECTS / 3) killed = onThird();
     const object = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: `x${i}` } };
     const startMs = performance.now();
-    const answer = await sendRequest(port, 'POST', OBJECTS_PATH, object);
-    const text = await readBody(answer);
-    if (answer.statusCode !== 201) throw new Error(`Object ${i}: ${answer.statusCode} ${text}`);
+    const response = await sendRequest(port, 'POST', OBJECTS_PATH, object);
+    const text = await readBody(response);
+    if (response.statusCode !== 201) throw new Error(`Object ${i}: ${response.statusCode} ${text}`);
     longestMs = Math.max(longestMs, performance.now() - startMs);
   }
   await killed;

@@ -54,7 +54,7 @@ export const PATRONI: Program = {
   },
 };
 
-const here = (port: number): string => `127.0.0.1:${port}`;
+const formatLocalAddress = (port: number): string => `127.0.0.1:${port}`;
 
 function startServer(directory: string, rest: number, endpoints: readonly string[]): Server {
   const port = rest + 1;
@@ -68,12 +68,12 @@ function startServer(directory: string, rest: number, endpoints: readonly string
   const config = {
     scope: 'demo',
     name: `server${port}`,
-    restapi: { listen: here(rest), connect_address: here(rest) },
+    restapi: { listen: formatLocalAddress(rest), connect_address: formatLocalAddress(rest) },
     etcd3: { hosts: endpoints },
     bootstrap: { dcs: { ttl: 20, loop_wait: 1, retry_timeout: 5 }, initdb: [{ encoding: 'UTF8' }] },
     postgresql: {
-      listen: here(port),
-      connect_address: here(port),
+      listen: formatLocalAddress(port),
+      connect_address: formatLocalAddress(port),
       data_dir: join(directory, String(port)),
       bin_dir: programs,
       pg_hba: trust,

@@ -33,13 +33,13 @@ export async function killLeader(nodes: NodeProcesses): Promise<void> {
 /** Polls until a condition holds, treating errors as false. Throws after `withinMs`. */
 export async function until(
   what: string,
-  isSo: () => boolean | Promise<boolean>,
+  isMet: () => boolean | Promise<boolean>,
   withinMs: number,
 ): Promise<void> {
   const endMs = performance.now() + withinMs;
   for (;;) {
     try {
-      if (await isSo()) return;
+      if (await isMet()) return;
     } catch (error) {
       if (performance.now() > endMs) throw error;
     }

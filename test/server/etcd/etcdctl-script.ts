@@ -19,7 +19,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
-import { Cli, type Finished } from '../../cli/processes.ts';
+import { Cli, type ProcessResult } from '../../cli/processes.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
 import { play } from '../../support/script-parsing.ts';
 import { GrpcClient } from './grpc-client.ts';
@@ -142,7 +142,7 @@ export class EtcdctlScript {
     }
   }
 
-  async #finish(command: string): Promise<Finished> {
+  async #finish(command: string): Promise<ProcessResult> {
     const [words = '', input = ''] = command.split(/ <(.*)/s);
     const process = this.#start(words);
     process.child.stdin.end(expandInput(this.#expandPlaceholders(input)));
@@ -181,7 +181,7 @@ export class EtcdctlScript {
   }
 
   /** Formats the output of a command, without its log lines. */
-  #formatOutput({ out, err }: Pick<Finished, 'out' | 'err'>): string {
+  #formatOutput({ out, err }: Pick<ProcessResult, 'out' | 'err'>): string {
     const problems = err.split('\n').filter((line) => !line.startsWith('{'));
     return [...out.split('\n'), ...problems]
       .filter((line) => line !== '')
