@@ -13,7 +13,7 @@ export type Members = Pick<Config, 'voters' | 'outgoing'>;
 
 export class ConfigChecker {
   /** The configuration at each observed position, as text. */
-  readonly #positions: Map<string, string> = new Map();
+  readonly #configsByPosition: Map<string, string> = new Map();
   /** The newest committed configuration. */
   committed: { readonly index: LogIndex; readonly config: Members };
   /** The configuration of the leader of the highest term, committed or not. */
@@ -34,23 +34,26 @@ export class ConfigChecker {
    * @param commit the highest index that any node has committed
    */
   observed(
-    seen: Observation,
+    observation: Observation,
     last: Observation | undefined,
     hash: number | undefined,
     commit: LogIndex,
   ): void {
-    const { raft } = seen;
+    const { raft } = observation;
     const isNew =
-      last === undefined || last.raft.configIndex !== raft.configIndex || seen.cutAfter !== undefined;
+      last === undefined || last.raft.configIndex !== raft.configIndex || observation.cutAfter !== undefined;
     if (isNew) {
       this.#comparePosition(raft, hash);
-      if (last !== undefined) this.#compareWithLast(seen, last, commit);
+      if (last !== undefined) this.#compareWithLast(observation, last, commit);
     }
     if (raft.role === 'leader' && raft.term >= this.leaderConfig.term)
       this.leaderConfig = { term: raft.term, config: raft.config };
     // A node may commit one configuration and append the next in the same turn. A configuration that a snapshot replaced may
     // never have been committed.
-    const isInLog = last !== undefined && isKept(last, seen) && last.raft.configIndex > seen.base.index;
+    const isInLog =
+      last !== undefined &&
+      isConfigStillInLog(last, observation) &&
+      last.raft.configIndex > observation.base.index;
     for (const { configIndex: index, config } of isInLog ? [last.raft, raft] : [raft])
       if (index <= raft.commit && index > this.committed.index) this.committed = { index, config };
   }
@@ -60,16 +63,16 @@ export class ConfigChecker {
     if (hash === undefined || configIndex === 0) return;
     const position = `${configIndex}/${hash}`;
     const text = formatConfig(config);
-    const known = this.#positions.get(position);
-    if (known === undefined) this.#positions.set(position, text);
+    const known = this.#configsByPosition.get(position);
+    if (known === undefined) this.#configsByPosition.set(position, text);
     else if (known !== text)
       fail('configuration safety', `n${id} has the members ${text} at ${configIndex}, another has ${known}`);
   }
 
-  #compareWithLast(seen: Observation, last: Observation, commit: LogIndex): void {
-    const now = seen.raft;
+  #compareWithLast(observation: Observation, last: Observation, commit: LogIndex): void {
+    const now = observation.raft;
     const before = last.raft;
-    if (now.configIndex <= before.configIndex || !isKept(last, seen)) return;
+    if (now.configIndex <= before.configIndex || !isConfigStillInLog(last, observation)) return;
     if (before.configIndex > commit)
       fail(
         'configuration safety',
@@ -87,7 +90,7 @@ export class ConfigChecker {
 }
 
 /** Whether the last configuration that was observed is still in the log. */
-function isKept(last: Observation, { cutAfter = Infinity }: Observation): boolean {
+function isConfigStillInLog(last: Observation, { cutAfter = Infinity }: Observation): boolean {
   return cutAfter >= last.raft.configIndex;
 }
 
@@ -96,11 +99,12 @@ function isKept(last: Observation, { cutAfter = Infinity }: Observation): boolea
  * followed by its new voters alone.
  */
 function canFollow(before: Members, after: Members): boolean {
-  if (before.outgoing.length > 0) return after.outgoing.length === 0 && isSame(after.voters, before.voters);
-  return isSame(after.outgoing.length > 0 ? after.outgoing : after.voters, before.voters);
+  if (before.outgoing.length > 0)
+    return after.outgoing.length === 0 && haveSameNodes(after.voters, before.voters);
+  return haveSameNodes(after.outgoing.length > 0 ? after.outgoing : after.voters, before.voters);
 }
 
-function isSame(a: readonly NodeId[], b: readonly NodeId[]): boolean {
+function haveSameNodes(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id) => b.includes(id));
 }
 

@@ -45,7 +45,7 @@ export class DiskFaults {
    */
   readonly #repairable: Set<NodeId> = new Set();
   /** Nodes whose disks acknowledge syncs without writing, until their power is cut. */
-  readonly #lying: Map<NodeId, Random> = new Map();
+  readonly #lyingDisks: Map<NodeId, Random> = new Map();
   /** Nodes that run partitioned because their disk ignored syncs and then lost power. */
   readonly #isolated: Set<NodeId> = new Set();
 
@@ -69,7 +69,7 @@ export class DiskFaults {
 
   /** Cuts the power of a running node. A disk that did not sync loses its data now. */
   cutPower(id: NodeId, mode: CrashMode): void {
-    const random = this.#lying.get(id);
+    const random = this.#lyingDisks.get(id);
     if (random === undefined) this.#target.scheduler.cutPower(id, mode);
     else this.#cutPowerOfLyingDisk(id, random);
   }
@@ -102,7 +102,7 @@ export class DiskFaults {
       lyingDisk: (id, random) => {
         const durationMs = generateDuration(plan, random);
         if (!this.#tryMarkDamaged(id, 'gone')) return undefined;
-        this.#lying.set(id, random);
+        this.#lyingDisks.set(id, random);
         scheduler.setDisk(id, { ...HEALTHY_DISK, lies: true });
         this.#schedule.later(durationMs, () => this.#cutPowerOfLyingDisk(id, random));
         return `let the disk of n${id} lie about syncs for ${Math.round(durationMs)} ms, and cut its power`;
@@ -113,10 +113,10 @@ export class DiskFaults {
   /** Returns the faults after which the disk works again. */
   #createTransientFaults(): Readonly<Record<TransientFault, InjectFault>> {
     const { plan, scheduler } = this.#target;
-    const arm = (id: NodeId, fault: DiskFault): void =>
+    const scheduleFault = (id: NodeId, fault: DiskFault): void =>
       scheduler.setDisk(id, { ...HEALTHY_DISK, faults: [fault] });
-    const onDisk =
-      (injectors: (id: NodeId, how: FaultOptions, random: Random) => string): InjectFault =>
+    const defineDiskFault =
+      (injectors: (id: NodeId, options: FaultOptions, random: Random) => string): InjectFault =>
       (id, random) => {
         const durationMs = generateDuration(plan, random);
         if (this.#hasLyingDisk(id)) return undefined;
@@ -124,40 +124,44 @@ export class DiskFaults {
         return injectors(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
       };
     return {
-      cutInCall: onDisk((id, { atCall }) => {
-        arm(id, { atCall, fault: { kind: 'powerCut' } });
+      cutInCall: defineDiskFault((id, { atCall }) => {
+        scheduleFault(id, { atCall, fault: { kind: 'powerCut' } });
         return `cut the power of n${id} in its ${atCall}. call to the disk`;
       }),
-      cutAfterSend: onDisk((id, _, random) => {
+      cutAfterSend: defineDiskFault((id, _, random) => {
         // A node sends the messages of a turn before it syncs.
-        arm(id, { atCall: random.int(1, 8), kind: 'sync', fault: { kind: 'powerCut' } });
+        scheduleFault(id, { atCall: random.int(1, 8), kind: 'sync', fault: { kind: 'powerCut' } });
         return `cut the power of n${id} in a sync, with its messages sent`;
       }),
-      ioError: onDisk((id, { atCall, errno }) => {
-        arm(id, { atCall, fault: { kind: 'error', errno } });
+      ioError: defineDiskFault((id, { atCall, errno }) => {
+        scheduleFault(id, { atCall, fault: { kind: 'error', errno } });
         return `fail the ${atCall}. disk call of n${id} with ${errno}`;
       }),
-      shortWrite: onDisk((id, { atCall, errno }, random) => {
-        arm(id, { atCall, kind: 'write', fault: { kind: 'shortWrite', errno, bytes: random.int(0, 80) } });
+      shortWrite: defineDiskFault((id, { atCall, errno }, random) => {
+        scheduleFault(id, {
+          atCall,
+          kind: 'write',
+          fault: { kind: 'shortWrite', errno, bytes: random.int(0, 80) },
+        });
         return `cut a write of n${id} short`;
       }),
-      dropPages: onDisk((id, { atCall, errno }) => {
-        arm(id, { atCall, kind: 'sync', fault: { kind: 'dropPages', errno } });
+      dropPages: defineDiskFault((id, { atCall, errno }) => {
+        scheduleFault(id, { atCall, kind: 'sync', fault: { kind: 'dropPages', errno } });
         return `fail a sync of n${id} and forget what it should have written`;
       }),
-      fullDisk: onDisk((id, { durationMs }, random) => this.#fill(id, durationMs, random)),
+      fullDisk: defineDiskFault((id, { durationMs }, random) => this.#fillDisk(id, durationMs, random)),
       /** All disks fill up at once, as if the nodes shared one disk. */
       fullDisks: (_, random) => {
         const durationMs = generateDuration(plan, random);
         const ids = plan.nodes.filter((id) => !this.#hasLyingDisk(id));
-        return ids.map((id) => this.#fill(id, durationMs, random)).join(', ');
+        return ids.map((id) => this.#fillDisk(id, durationMs, random)).join(', ');
       },
-      noDescriptors: onDisk((id, { durationMs }) =>
-        this.#limit(id, { noDescriptors: true }, durationMs, `let n${id} open no file`),
+      noDescriptors: defineDiskFault((id, { durationMs }) =>
+        this.#limitDisk(id, { noDescriptors: true }, durationMs, `let n${id} open no file`),
       ),
-      slowDisk: onDisk((id, { durationMs }, random) => {
+      slowDisk: defineDiskFault((id, { durationMs }, random) => {
         const syncMs = random.ratio() * random.ratio() * plan.electionMs * 4;
-        return this.#limit(
+        return this.#limitDisk(
           id,
           { syncMs },
           durationMs,
@@ -167,31 +171,31 @@ export class DiskFaults {
     };
   }
 
-  #fill(id: NodeId, durationMs: number, random: Random): string {
+  #fillDisk(id: NodeId, durationMs: number, random: Random): string {
     const freeBytes = random.int(0, 4000);
-    return this.#limit(id, { freeBytes }, durationMs, `leave ${freeBytes} bytes on the disk of n${id}`);
+    return this.#limitDisk(id, { freeBytes }, durationMs, `leave ${freeBytes} bytes on the disk of n${id}`);
   }
 
-  #limit(id: NodeId, state: Partial<DiskState>, durationMs: number, what: string): string {
+  #limitDisk(id: NodeId, state: Partial<DiskState>, durationMs: number, what: string): string {
     const { scheduler } = this.#target;
     scheduler.setDisk(id, { ...HEALTHY_DISK, ...state });
     this.#schedule.later(durationMs, () => {
-      if (!this.#lying.has(id)) scheduler.setDisk(id, HEALTHY_DISK);
+      if (!this.#lyingDisks.has(id)) scheduler.setDisk(id, HEALTHY_DISK);
     });
     return `${what} for ${Math.round(durationMs)} ms`;
   }
 
   /** Whether the node's disk acknowledges syncs without writing, or has done so. */
   #hasLyingDisk(id: NodeId): boolean {
-    return this.#lying.has(id) || this.#isolated.has(id);
+    return this.#lyingDisks.has(id) || this.#isolated.has(id);
   }
 
   #tryMarkDamaged(id: NodeId, kind: 'gone' | 'rotten'): boolean {
     const { nodes, hasWarmUp } = this.#target.plan;
     const isOverBudget = this.damaged.size + 1 > Math.floor((nodes.length - 1) / 2);
     // Before the first handshakes, peers would not notice that a node has lost its directory.
-    const isUnknown = kind === 'gone' && !hasWarmUp;
-    if (isOverBudget || isUnknown || this.damaged.has(id)) return false;
+    const wouldGoUnnoticed = kind === 'gone' && !hasWarmUp;
+    if (isOverBudget || wouldGoUnnoticed || this.damaged.has(id)) return false;
     if (this.#damageKind !== undefined && this.#damageKind !== kind) return false;
     this.#damageKind = kind;
     this.damaged.add(id);
@@ -199,7 +203,7 @@ export class DiskFaults {
   }
 
   #cutPowerOfLyingDisk(id: NodeId, random: Random): void {
-    if (!this.#lying.delete(id)) return;
+    if (!this.#lyingDisks.delete(id)) return;
     const { plan, scheduler, supervisor } = this.#target;
     const others = plan.nodes.filter((other) => other !== id);
     this.wiped.add(id);
@@ -212,10 +216,10 @@ export class DiskFaults {
     scheduler.setDisk(id, HEALTHY_DISK);
     scheduler.cutPower(id, random.pick(['any', 'any', 'worst'] as const));
     supervisor.wentDown(id);
-    this.#schedule.later(plan.electionMs * (2 + 4 * random.ratio()), () => this.#replace(id, others));
+    this.#schedule.later(plan.electionMs * (2 + 4 * random.ratio()), () => this.#replaceDisk(id, others));
   }
 
-  #replace(id: NodeId, others: readonly NodeId[]): void {
+  #replaceDisk(id: NodeId, others: readonly NodeId[]): void {
     if (!this.#isolated.delete(id)) return;
     const { scheduler, supervisor } = this.#target;
     scheduler.wipe(id, false);

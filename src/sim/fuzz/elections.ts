@@ -24,10 +24,13 @@ export class ElectionChecker {
   recordVote({ id, directory }: Omit<Vote, 'candidate'>, term: Term, candidate: NodeId): void {
     const votes = this.#votes.get(term) ?? [];
     if (votes.length === 0) this.#votes.set(term, votes);
-    const known = votes.find((vote) => vote.id === id && vote.directory === directory);
-    if (known === undefined) votes.push({ id, directory, candidate });
-    else if (known.candidate !== candidate)
-      fail('one vote per term', `n${id} votes for n${known.candidate} and n${candidate} in term ${term}`);
+    const earlierVote = votes.find((vote) => vote.id === id && vote.directory === directory);
+    if (earlierVote === undefined) votes.push({ id, directory, candidate });
+    else if (earlierVote.candidate !== candidate)
+      fail(
+        'one vote per term',
+        `n${id} votes for n${earlierVote.candidate} and n${candidate} in term ${term}`,
+      );
   }
 
   /**
@@ -36,15 +39,15 @@ export class ElectionChecker {
    * @param configs the configurations that may have been in effect at its election
    */
   checkWinner(
-    { id, bootId: life }: { readonly id: NodeId; readonly bootId: number },
+    { id, bootId: winnerBootId }: { readonly id: NodeId; readonly bootId: number },
     term: Term,
     configs: readonly Members[],
   ): void {
-    const who = `n${id}, life ${life}`;
+    const winner = `n${id}, life ${winnerBootId}`;
     const other = this.#leaders.get(term);
-    if (other !== undefined && other !== who)
-      fail('election safety', `term ${term} is led by ${other} and by ${who}`);
-    this.#leaders.set(term, who);
+    if (other !== undefined && other !== winner)
+      fail('election safety', `term ${term} is led by ${other} and by ${winner}`);
+    this.#leaders.set(term, winner);
     const voters = new Set<NodeId>();
     for (const vote of this.#votes.get(term) ?? []) if (vote.candidate === id) voters.add(vote.id);
     if (configs.some((config) => isQuorum(config, (voter) => voters.has(voter)))) return;

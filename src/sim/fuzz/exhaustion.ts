@@ -12,12 +12,12 @@ import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { fail } from './violation.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 
-const NAME = 'availability';
+const INVARIANT = 'availability';
 /** How long a resource stays exhausted, and the time limit for each response, in election timeouts. */
 const EXHAUSTION_ELECTIONS = 12;
 const RESPONSE_ELECTIONS = 4;
 /** The time limit for an election after the resource is back, in election timeouts. */
-const ELECTIONS = 20;
+const ELECTIONS_MAX = 20;
 /** The number of requests while a resource is exhausted, and the number of writes that must succeed afterwards. */
 const REQUESTS = 24;
 const WRITES_AFTER = 4;
@@ -63,7 +63,7 @@ function checkExhaustion(
   scheduler.annotate('resources are available again');
   for (const { id } of nodes) scheduler.healDisk(id);
   // Each node notices by itself that the resource is back, and tells the leader in its next heartbeat response.
-  monitor.run((exhaustion.keepsLeader ? RESPONSE_ELECTIONS : ELECTIONS) * plan.electionMs, false);
+  monitor.run((exhaustion.keepsLeader ? RESPONSE_ELECTIONS : ELECTIONS_MAX) * plan.electionMs, false);
   for (let i = 0; i < WRITES_AFTER; i++) {
     const { id } = random.pick(nodes);
     monitor.send(id, createWriteRequest(createPut(KEY, `after ${i}`)), 'done');
@@ -78,17 +78,17 @@ class ExhaustionMonitor {
   /** The leader that must stay, and its term; undefined when it may change. */
   #leader: { readonly node: ScheduledNode; readonly term: number } | undefined;
   /** Whether all nodes have noticed that the resource is exhausted. */
-  #hasBegun = false;
+  #haveAllNoticed = false;
   /** The index of each node's snapshot when the resource ran out. */
-  readonly #snapshots: ReadonlyMap<number, number | undefined>;
-  readonly #open: Map<number, { readonly what: string; readonly sinceMs: number }> = new Map();
+  readonly #snapshotIndexes: ReadonlyMap<number, number | undefined>;
+  readonly #pendingRequests: Map<number, { readonly what: string; readonly sinceMs: number }> = new Map();
 
   constructor(run: RunState, nodes: readonly ScheduledNode[], keepsLeader: boolean) {
     this.#run = run;
     this.#nodes = nodes;
-    this.#snapshots = new Map(nodes.map(({ id, observation }) => [id, observation?.snapshotIndex]));
+    this.#snapshotIndexes = new Map(nodes.map(({ id, observation }) => [id, observation?.snapshotIndex]));
     const node = nodes.find(({ observation }) => observation?.raft.role === 'leader');
-    if (node === undefined) fail(NAME, 'there is no leader, although there are no faults');
+    if (node === undefined) fail(INVARIANT, 'there is no leader, although there are no faults');
     this.#leader = keepsLeader ? { node, term: node.observation?.raft.term ?? 0 } : undefined;
   }
 
@@ -101,19 +101,19 @@ class ExhaustionMonitor {
     const { scheduler } = this.#run;
     const what = `${request.kind} at n${node}`;
     const id = scheduler.submit(node, request, (response) => {
-      this.#open.delete(id);
-      if (response === 'lost') fail(NAME, `n${node} went down during a ${what}`);
+      this.#pendingRequests.delete(id);
+      if (response === 'lost') fail(INVARIANT, `n${node} went down during a ${what}`);
       if (expected === undefined || response.kind === expected) return;
       const why = response.kind === 'error' ? `${response.code}, ${response.message}` : response.kind;
-      fail(NAME, `a ${what} is answered with ${why}`);
+      fail(INVARIANT, `a ${what} is answered with ${why}`);
     });
-    this.#open.set(id, { what, sinceMs: scheduler.nowMs });
+    this.#pendingRequests.set(id, { what, sinceMs: scheduler.nowMs });
   }
 
   run(forMs: number, isExhausted: boolean): void {
     const { scheduler } = this.#run;
     scheduler.run(scheduler.nowMs + forMs, () => {
-      this.#hasBegun ||= this.#nodes.every(({ observation }) => observation?.storage !== 'ok');
+      this.#haveAllNoticed ||= this.#nodes.every(({ observation }) => observation?.storage !== 'ok');
       // A node that has freed space by compaction can write again, and may become leader.
       if (isExhausted && this.#nodes.some((node) => this.#hasFreedSpace(node))) this.#leader = undefined;
       this.#check(scheduler.nowMs);
@@ -128,20 +128,22 @@ class ExhaustionMonitor {
   #hasFreedSpace({ id, observation }: ScheduledNode): boolean {
     return (
       observation?.storage === 'ok' &&
-      (this.#hasBegun || observation.snapshotIndex !== this.#snapshots.get(id))
+      (this.#haveAllNoticed || observation.snapshotIndex !== this.#snapshotIndexes.get(id))
     );
   }
 
   #check(nowMs: number): void {
     for (const { id, observation } of this.#nodes)
-      if (observation === undefined || observation.storage === 'failed') fail(NAME, `n${id} has stopped`);
+      if (observation === undefined || observation.storage === 'failed')
+        fail(INVARIANT, `n${id} has stopped`);
     if (this.#leader === undefined) return;
     const { node, term } = this.#leader;
     const raft = node.observation?.raft;
     if (raft?.role !== 'leader' || raft.term !== term)
-      fail(NAME, `n${node.id} no longer leads term ${term}, although no other node can write`);
+      fail(INVARIANT, `n${node.id} no longer leads term ${term}, although no other node can write`);
     const withinMs = RESPONSE_ELECTIONS * this.#run.plan.electionMs;
-    for (const { what, sinceMs } of this.#open.values())
-      if (nowMs - sinceMs > withinMs) fail(NAME, `a ${what} has no answer after ${Math.round(withinMs)} ms`);
+    for (const { what, sinceMs } of this.#pendingRequests.values())
+      if (nowMs - sinceMs > withinMs)
+        fail(INVARIANT, `a ${what} has no answer after ${Math.round(withinMs)} ms`);
   }
 }

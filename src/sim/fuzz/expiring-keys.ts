@@ -24,7 +24,7 @@ interface ExpiringOptions extends Pick<WorkloadOptions, 'nowMs' | 'send'> {
   readonly clockSpread: number;
 }
 
-type Done = Parameters<WorkloadOptions['send']>[2];
+type ResponseCallback = Parameters<WorkloadOptions['send']>[2];
 
 export class ExpiringKeys {
   readonly #random: Random;
@@ -51,37 +51,45 @@ export class ExpiringKeys {
     this.deadlineMs = nowMs + random.int(50, 400);
     const node = up[random.int(0, Math.max(0, up.length - 1))];
     if (node === undefined) return;
-    const known = this.#keys[random.int(0, KEYS_MAX)];
-    if (known === undefined) this.#begin(node);
-    else if (random.chance(0.4)) this.#put(node, known, true);
-    else this.#read(node, known);
+    const trackedKey = this.#keys[random.int(0, KEYS_MAX)];
+    if (trackedKey === undefined) this.#createKey(node);
+    else if (random.chance(0.4)) this.#put(node, trackedKey, true);
+    else this.#read(node, trackedKey);
   }
 
-  #begin(node: NodeId): void {
+  #createKey(node: NodeId): void {
     const ttlMs = this.#random.int(200, this.#random.chance(0.5) ? 3000 : 60_000);
     this.#put(node, { key: `x${++this.#count}`, ttlMs, untilMs: 0 }, false);
   }
 
-  #put(node: NodeId, it: ExpiringKey, isRenewal: boolean): void {
+  #put(node: NodeId, expiringKey: ExpiringKey, isRenewal: boolean): void {
     const sentMs = this.#options.nowMs();
     const value = isRenewal ? '' : 'v';
-    const put: Put = { ...createPut(it.key, value, encodeKeyLeaseTtl(it.ttlMs)), ignoreValue: isRenewal };
-    const done: Done = (response) => {
+    const put: Put = {
+      ...createPut(expiringKey.key, value, encodeKeyLeaseTtl(expiringKey.ttlMs)),
+      ignoreValue: isRenewal,
+    };
+    const done: ResponseCallback = (response) => {
       if (response === 'lost' || response.kind !== 'done') return;
       if (response.result.kind !== 'put') return;
-      it.untilMs = Math.max(it.untilMs, sentMs + it.ttlMs / (1 + this.#options.clockSpread));
-      if (!isRenewal && this.#keys.push(it) > KEYS_MAX) this.#keys.shift();
+      expiringKey.untilMs = Math.max(
+        expiringKey.untilMs,
+        sentMs + expiringKey.ttlMs / (1 + this.#options.clockSpread),
+      );
+      if (!isRenewal && this.#keys.push(expiringKey) > KEYS_MAX) this.#keys.shift();
     };
     this.#options.send(node, createWriteRequest(put), done, { forward: true, repeat: true });
   }
 
-  #read(node: NodeId, it: ExpiringKey): void {
-    const done: Done = (response) => {
+  #read(node: NodeId, expiringKey: ExpiringKey): void {
+    const done: ResponseCallback = (response) => {
       if (response === 'lost' || response.kind !== 'read') return;
       if (response.result.kind !== 'row' || response.result.row !== undefined) return;
-      const earlyMs = it.untilMs - this.#options.nowMs();
-      if (earlyMs > 0) fail('time to live', `${it.key} expired ${Math.ceil(earlyMs)} ms early`);
+      const earlyMs = expiringKey.untilMs - this.#options.nowMs();
+      if (earlyMs > 0) fail('time to live', `${expiringKey.key} expired ${Math.ceil(earlyMs)} ms early`);
     };
-    this.#options.send(node, { kind: 'query', query: { kind: 'row', key: it.key } }, done, { forward: true });
+    this.#options.send(node, { kind: 'query', query: { kind: 'row', key: expiringKey.key } }, done, {
+      forward: true,
+    });
   }
 }

@@ -127,7 +127,7 @@ const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>>
  * half as many.
  */
 const OPERATIONS_MIN = 100;
-const SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
+const CLUSTER_SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 
 /** Generates the plan of a run. Equal seeds give equal plans. */
 export function generateRunPlan(profile: NodeProfile, seed: number, broken: string | undefined): RunPlan {
@@ -138,7 +138,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
   const name = `${profile}/${seed}`;
   const random = new Random(`${name}/plan`);
   // Only a minority of the logs may be damaged, which requires at least three nodes.
-  const size = Math.max(random.pick(SIZES), profile === 'damage' ? 3 : 1);
+  const size = Math.max(random.pick(CLUSTER_SIZES), profile === 'damage' ? 3 : 1);
   const electionMs = random.pick([400, 700, 1400, 1400, 2500]);
   const heartbeatMs = Math.max(2, Math.floor(electionMs / random.pick([2, 3, 5, 5, 5])));
   const tuning = generateTuning(profile, random, { electionMs, heartbeatMs });
@@ -147,11 +147,13 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
     jitterMs: random.ratio() * Math.min(5, heartbeatMs / 4),
     ...FAULTLESS,
   };
-  const common = FAULTS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
+  const commonFaults = FAULTS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
   const share = profile === 'damage' ? 0.15 : 0.5;
-  const kinds = common.filter((kind) => random.chance(share) && !EXCLUDED_FAULTS[profile].includes(kind));
+  const kinds = commonFaults.filter(
+    (kind) => random.chance(share) && !EXCLUDED_FAULTS[profile].includes(kind),
+  );
   const spares = profile === 'membership' ? random.int(1, 4) : 0;
-  const favoured = EXTRA_FAULTS[profile] ?? [];
+  const extraFaults = EXTRA_FAULTS[profile] ?? [];
   const faultPhaseMs = Math.min(40_000, random.int(30, 80) * electionMs);
   const clients = random.int(1, 8);
   const hasWarmUp = random.chance(0.7);
@@ -186,7 +188,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
     thinkMsMax: Math.min(random.pick([0.2, 1, 1, 4]) * electionMs, (clients * faultPhaseMs) / OPERATIONS_MIN),
     scans: random.chance(0.2),
     clientTimeoutMs: tuning.requestTimeoutMs + 2000,
-    faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...favoured] }),
+    faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...extraFaults] }),
   };
 }
 
@@ -203,7 +205,7 @@ function generateTuning(
   profile: NodeProfile,
   random: Random,
   { electionMs, heartbeatMs }: { readonly electionMs: number; readonly heartbeatMs: number },
-): Omit<RunPlan['node'], 'voters' | 'seed' | 'broken' | keyof Storage> {
+): Omit<RunPlan['node'], 'voters' | 'seed' | 'broken' | keyof StorageSettings> {
   const leaseReads = random.chance(profile === 'lease' ? 0.9 : 0.15);
   return {
     raft: {
@@ -225,13 +227,13 @@ function generateTuning(
   };
 }
 
-type Storage = Pick<NodePlan, 'historyRevisions' | 'reserveBytes' | 'storage'>;
+type StorageSettings = Pick<NodePlan, 'historyRevisions' | 'reserveBytes' | 'storage'>;
 
 /**
  * Generates the storage settings, with LSM trees so small that they flush and compact all the time. The function uses a random
  * stream of its own, so that it does not affect the rest of the plan.
  */
-function generateStorage(profile: NodeProfile, name: string): Storage {
+function generateStorage(profile: NodeProfile, name: string): StorageSettings {
   const random = new Random(`${name}/storage`);
   const historyRevisions = random.pick([1, 10, 50, 100_000]);
   const options: LsmOptions = {
@@ -246,28 +248,28 @@ function generateStorage(profile: NodeProfile, name: string): Storage {
     levelFactor: random.pick([2, 4, 10]),
     openTablesMax: random.pick([2, 8, 1000]),
   };
-  const hasTree = profile !== 'membership' && profile !== 'lease' && random.chance(0.5);
+  const usesLsm = profile !== 'membership' && profile !== 'lease' && random.chance(0.5);
   const reserveBytes = random.pick([500, 2000, 8000]);
   return {
     historyRevisions,
     reserveBytes,
-    storage: hasTree ? { kind: 'lsm', options } : { kind: 'memory' },
+    storage: usesLsm ? { kind: 'lsm', options } : { kind: 'memory' },
   };
 }
 
 /** Generates the link quality for the fault phase. In most runs, it is worse than `healthyLinks`. */
-function generateLinkFaults(calm: LinkQuality, random: Random, electionMs: number): LinkQuality {
-  const some = (p: number, value: () => number): number => (random.chance(p) ? value() : 0);
-  if (random.chance(0.3)) return calm;
+function generateLinkFaults(baseQuality: LinkQuality, random: Random, electionMs: number): LinkQuality {
+  const generateOrZero = (p: number, value: () => number): number => (random.chance(p) ? value() : 0);
+  if (random.chance(0.3)) return baseQuality;
   return {
-    ...calm,
-    jitterMs: calm.jitterMs + some(0.4, () => (random.ratio() * electionMs) / 6),
-    tail: some(0.5, () => random.ratio() * 0.02),
+    ...baseQuality,
+    jitterMs: baseQuality.jitterMs + generateOrZero(0.4, () => (random.ratio() * electionMs) / 6),
+    tail: generateOrZero(0.5, () => random.ratio() * 0.02),
     tailFactor: random.int(5, 100),
-    loss: some(0.4, () => random.ratio() * random.ratio() * 0.2),
-    duplicate: some(0.5, () => random.ratio() * 0.3),
-    replay: some(0.4, () => random.ratio() * 0.1),
-    reorder: some(0.5, () => random.ratio()),
+    loss: generateOrZero(0.4, () => random.ratio() * random.ratio() * 0.2),
+    duplicate: generateOrZero(0.5, () => random.ratio() * 0.3),
+    replay: generateOrZero(0.4, () => random.ratio() * 0.1),
+    reorder: generateOrZero(0.5, () => random.ratio()),
     framesMax: random.chance(0.2) ? random.int(4, 64) : 100_000,
   };
 }
@@ -278,10 +280,10 @@ function generateFaults(options: {
   readonly random: Random;
   readonly kinds: readonly FaultKind[];
 }): readonly PlannedFault<FaultKind>[] {
-  const { faultPhaseMs: roughMs, electionMs, random, kinds } = options;
+  const { faultPhaseMs: phaseMs, electionMs, random, kinds } = options;
   if (kinds.length === 0) return [];
-  const count = random.int(0, Math.floor(roughMs / (electionMs * random.pick([0.5, 1, 4]))));
-  const times = Array.from({ length: count }, () => random.ratio() * roughMs).toSorted((a, b) => a - b);
+  const count = random.int(0, Math.floor(phaseMs / (electionMs * random.pick([0.5, 1, 4]))));
+  const times = Array.from({ length: count }, () => random.ratio() * phaseMs).toSorted((a, b) => a - b);
   return times.map((atMs, i) => ({ number: i + 1, atMs, kind: random.pick(kinds) }));
 }
 

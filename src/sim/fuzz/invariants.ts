@@ -15,10 +15,10 @@ import { LogHashes, extendHash } from './log-hashes.ts';
 import { fail } from './violation.ts';
 
 /** No run has this many entries, so a term and an index can be encoded in one safe integer. */
-const INDEXES = 2 ** 32;
+const INDEX_LIMIT = 2 ** 32;
 
-type Up = Extract<HostResult, { readonly kind: 'up' }>;
-type Down = Pick<Extract<HostResult, { readonly kind: 'down' }>, 'cause' | 'reason' | 'granted'>;
+type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
+type DownResult = Pick<Extract<HostResult, { readonly kind: 'down' }>, 'cause' | 'reason' | 'granted'>;
 type Progress = Pick<RaftStatus, 'id' | 'term' | 'vote' | 'commit' | 'applied'>;
 
 /** The state of one node, across its restarts. */
@@ -45,7 +45,7 @@ interface TrackedNode {
 }
 
 /** The committed entry at an index. */
-interface Committed {
+interface CommittedEntry {
   readonly hash: number;
   /** The term in which the entry was observed as committed. Leaders of later terms must have the entry. */
   readonly term: Term;
@@ -57,11 +57,11 @@ export class Invariants {
   readonly #nodes: Map<NodeId, TrackedNode> = new Map();
   readonly #elections: ElectionChecker = new ElectionChecker();
   /** Maps each (term, index) that any log has ever had to the hash of the log up to that position. */
-  readonly #positions: Map<number, number> = new Map([[0, 0]]);
-  readonly #committed: Map<LogIndex, Committed> = new Map();
+  readonly #hashesByPosition: Map<number, number> = new Map([[0, 0]]);
+  readonly #committed: Map<LogIndex, CommittedEntry> = new Map();
   #commit: LogIndex = 0;
   /** The hash of the state machine at each applied index that was observed. */
-  readonly #states: Map<LogIndex, string> = new Map();
+  readonly #stateHashes: Map<LogIndex, string> = new Map();
 
   /** @param options.voters the initial voters of the cluster */
   constructor(options: { readonly voters: readonly NodeId[] }) {
@@ -70,7 +70,7 @@ export class Invariants {
 
   /** Records that the nodes start with a snapshot from before this run, as they do after a restore. */
   restored({ term, index }: LogPosition): void {
-    this.#positions.set(encodePosition(term, index), extendHash(0, term, index));
+    this.#hashesByPosition.set(encodePosition(term, index), extendHash(0, term, index));
   }
 
   /** Records that a node has started with the given boot id. */
@@ -85,7 +85,7 @@ export class Invariants {
    *
    * @param inTurn whether the node went down during a turn or a start, so that the state of its disk is unknown
    */
-  wentDown(node: NodeId, { cause, reason, granted }: Down, inTurn: boolean): void {
+  wentDown(node: NodeId, { cause, reason, granted }: DownResult, inTurn: boolean): void {
     const tracked = this.#getTracked(node);
     for (const { term, candidate } of granted) this.#elections.recordVote(tracked, term, candidate);
     tracked.seen = undefined;
@@ -100,7 +100,7 @@ export class Invariants {
   }
 
   /** Checks the state of a node after a turn or a start. */
-  observed(node: NodeId, { seen, granted }: Pick<Up, 'seen' | 'granted'>): void {
+  observed(node: NodeId, { seen, granted }: Pick<UpResult, 'seen' | 'granted'>): void {
     const tracked = this.#getTracked(node);
     const last = tracked.seen;
     if (last !== undefined && granted.length === 0 && isUnchanged(last, seen)) return;
@@ -111,11 +111,11 @@ export class Invariants {
     }
     this.#checkOrder(tracked, seen);
     this.#checkMonotonic(tracked, last, seen.raft);
-    const isOldLeader = last !== undefined && isStillLeader(last.raft, seen.raft);
-    if (isOldLeader) this.#checkAppendOnly(tracked, seen);
+    const wasLeader = last !== undefined && isStillLeader(last.raft, seen.raft);
+    if (wasLeader) this.#checkAppendOnly(tracked, seen);
     if (last === undefined) this.#checkRecoveredLog(tracked, seen);
-    else this.#followLog(tracked, seen);
-    if (seen.raft.role === 'leader' && !isOldLeader) this.#checkNewLeader(tracked, last, seen.raft);
+    else this.#updateLog(tracked, seen);
+    if (seen.raft.role === 'leader' && !wasLeader) this.#checkNewLeader(tracked, last, seen.raft);
     tracked.durable = Math.min(seen.raft.durable, tracked.log.last);
     const isRestoring = last !== undefined && tracked.mayHoldMore && tracked.durable < tracked.log.last;
     tracked.mayHoldMore = seen.isAbstaining || isRestoring;
@@ -163,8 +163,9 @@ export class Invariants {
    */
   #checkOrder(tracked: TrackedNode, seen: Observation): void {
     const { raft, snapshotIndex, base } = seen;
-    const promised = Math.min(raft.durable, raft.first - 1);
-    const isWaiting = isExhausted(seen) && (promised < raft.first - 1 || promised <= tracked.durable);
+    const durableBaseIndex = Math.min(raft.durable, raft.first - 1);
+    const isWaiting =
+      isExhausted(seen) && (durableBaseIndex < raft.first - 1 || durableBaseIndex <= tracked.durable);
     const isOrdered =
       (isWaiting || (base.index <= snapshotIndex && raft.first - 1 <= snapshotIndex)) &&
       snapshotIndex <= raft.applied &&
@@ -197,15 +198,15 @@ export class Invariants {
   #checkRecoveredLog(tracked: TrackedNode, seen: Observation): void {
     const { log } = tracked;
     const index = Math.min(this.#commit, tracked.durable);
-    const held = log.at(index);
+    const previousHash = log.at(index);
     log.reset(seen.base.index, this.#checkBaseHash(tracked, seen));
     this.#append(tracked, seen);
-    const isHeld = held !== undefined && held === this.#committed.get(index)?.hash;
-    if (isHeld && !seen.isAbstaining && seen.base.index <= index && log.at(index) !== held)
+    const hadCommittedEntry = previousHash !== undefined && previousHash === this.#committed.get(index)?.hash;
+    if (hadCommittedEntry && !seen.isAbstaining && seen.base.index <= index && log.at(index) !== previousHash)
       fail('committed is durable', `n${tracked.id} lost entry ${index}, which it had on its disk`);
   }
 
-  #followLog(tracked: TrackedNode, seen: Observation): void {
+  #updateLog(tracked: TrackedNode, seen: Observation): void {
     const { log } = tracked;
     const { base, cutAfter } = seen;
     if (cutAfter !== undefined && cutAfter >= log.first) log.cutAfter(cutAfter);
@@ -227,7 +228,7 @@ export class Invariants {
    * Returns the hash of the log up to the node's snapshot, and checks that the snapshot contains exactly the committed entries.
    */
   #checkBaseHash({ id }: TrackedNode, { base }: Observation): number {
-    const hash = this.#positions.get(encodePosition(base.term, base.index));
+    const hash = this.#hashesByPosition.get(encodePosition(base.term, base.index));
     if (hash === undefined)
       fail('log matching', `n${id} begins its log after a position that no log ever had`);
     const known = this.#committed.get(base.index)?.hash;
@@ -245,8 +246,8 @@ export class Invariants {
       const hash = extendHash(log.end, term, crc);
       log.push(hash);
       const position = encodePosition(term, index);
-      const known = this.#positions.get(position);
-      if (known === undefined) this.#positions.set(position, hash);
+      const known = this.#hashesByPosition.get(position);
+      if (known === undefined) this.#hashesByPosition.set(position, hash);
       else if (known !== hash)
         fail('log matching', `the logs up to ${index}@${term} differ, as n${id} shows`);
     }
@@ -328,8 +329,8 @@ export class Invariants {
     const { committed, leaderConfig } = this.#configs;
     // A leader that has committed a joint configuration continues with the new voters in the same turn, in which it may crash unobserved.
     const isReplaced = this.#commit > committed.index;
-    const settled = isReplaced ? { ...committed.config, outgoing: [] } : committed.config;
-    if (isQuorum(settled, isHolder) || isQuorum(leaderConfig.config, isHolder)) return;
+    const committedConfig = isReplaced ? { ...committed.config, outgoing: [] } : committed.config;
+    if (isQuorum(committedConfig, isHolder) || isQuorum(leaderConfig.config, isHolder)) return;
     fail(
       'committed is durable',
       `entry ${this.#commit} is committed and on the disk of ${formatNodes(holders)} only`,
@@ -364,8 +365,8 @@ export class Invariants {
   #checkState(tracked: TrackedNode, last: Observation | undefined, seen: Observation): void {
     const { applied } = seen.raft;
     if (last !== undefined && last.raft.applied === applied && last.stateHash === seen.stateHash) return;
-    const known = this.#states.get(applied);
-    if (known === undefined) this.#states.set(applied, seen.stateHash);
+    const known = this.#stateHashes.get(applied);
+    if (known === undefined) this.#stateHashes.set(applied, seen.stateHash);
     else if (known !== seen.stateHash)
       fail('equal states', `n${tracked.id} at ${applied} has state ${seen.stateHash}, another had ${known}`);
   }
@@ -433,5 +434,5 @@ function isExhausted({ storage }: Observation): boolean {
 }
 
 function encodePosition(term: Term, index: LogIndex): number {
-  return term * INDEXES + index;
+  return term * INDEX_LIMIT + index;
 }

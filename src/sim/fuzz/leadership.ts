@@ -10,7 +10,7 @@ import { fail } from './violation.ts';
 export class LeaderChecker {
   readonly #storageStallMs: number;
   /** The last term that each node led, with the node's boot id at that time. */
-  readonly #led: Map<NodeId, { readonly term: Term; readonly bootId: number }> = new Map();
+  readonly #lastLedTerms: Map<NodeId, { readonly term: Term; readonly bootId: number }> = new Map();
 
   constructor(options: { readonly storageStallMs: number }) {
     this.#storageStallMs = options.storageStallMs;
@@ -30,9 +30,9 @@ export class LeaderChecker {
   ): void {
     const raft = node.observation?.raft;
     if (raft === undefined || raft.role !== 'leader') return;
-    const before = this.#led.get(node.id);
+    const before = this.#lastLedTerms.get(node.id);
     if (before?.term === raft.term && before.bootId === node.bootId) return this.#checkDisk(node, turn);
-    this.#led.set(node.id, { term: raft.term, bootId: node.bootId });
+    this.#lastLedTerms.set(node.id, { term: raft.term, bootId: node.bootId });
     for (const { id, observation, clock } of others)
       if (id !== node.id)
         checkLease({ winner: node.id, term: raft.term }, observation?.raft, clock.read(nowMs));

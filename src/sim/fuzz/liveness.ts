@@ -24,11 +24,11 @@ const WRITERS = 4;
 /** The longest allowed gap between acknowledged writes, in election timeouts of up to twice `electionMs`. */
 const GAP_ELECTIONS = 5;
 /** Messages in flight arrive within this time. */
-const LATE_MS = 2000;
+const IN_FLIGHT_MS_MAX = 2000;
 /** Every healthy node has started after this delay. */
 const START_MS = 25;
 /** The time that a majority may take to elect a leader, in election timeouts of up to twice `electionMs`. */
-const ELECTIONS = 10;
+const ELECTIONS_MAX = 10;
 const RETRY_MS = 10;
 const CATCH_UP_MS = 30_000;
 
@@ -65,9 +65,11 @@ function finishMemberChanges(run: RunState): void {
   for (const { id, isUp } of scheduler.nodes) {
     scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
-    revive(run, id, 0);
+    ensureRunning(run, id, 0);
   }
-  scheduler.run(scheduler.nowMs + 2 * plan.node.requestTimeoutMs + ELECTIONS * 2 * plan.electionMs + LATE_MS);
+  scheduler.run(
+    scheduler.nowMs + 2 * plan.node.requestTimeoutMs + ELECTIONS_MAX * 2 * plan.electionMs + IN_FLIGHT_MS_MAX,
+  );
 }
 
 /**
@@ -76,8 +78,8 @@ function finishMemberChanges(run: RunState): void {
  */
 function pickMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
-  const known = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
-  const [first] = known.filter(({ voters }) => voters.length > 0);
+  const configs = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
+  const [first] = configs.filter(({ voters }) => voters.length > 0);
   const members = first === undefined ? [] : listMembers(first);
   // Nodes that wait to be added, or were removed, may have any configuration.
   const isAgreed = scheduler.nodes.every(
@@ -104,7 +106,7 @@ function healMajority(run: RunState, core: readonly NodeId[], random: Random): H
   for (const { id, isUp } of scheduler.nodes) {
     scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
-    if (core.includes(id)) revive(run, id, random.ratio() * 20);
+    if (core.includes(id)) ensureRunning(run, id, random.ratio() * 20);
     else {
       const picked = random.pick(MINORITY_FAULTS);
       // Without pre-vote and check-quorum, a node that can send but not receive blocks the majority forever (thesis §6.2, §9.6).
@@ -131,7 +133,7 @@ function injectFault(
   const { network } = scheduler;
   const others = plan.nodes.filter((other) => other !== id);
   const isUp = scheduler.node(id).isUp;
-  if (fault !== 'dead') revive(run, id, 0);
+  if (fault !== 'dead') ensureRunning(run, id, 0);
   switch (fault) {
     case 'dead':
       if (isUp) scheduler.crash(id);
@@ -173,7 +175,7 @@ function findLeaderAndMembers(
 }
 
 /** Starts a node that is down, and restarts one whose disk has failed. */
-function revive(run: RunState, id: NodeId, delayMs: number): void {
+function ensureRunning(run: RunState, id: NodeId, delayMs: number): void {
   const node = run.scheduler.node(id);
   if (node.isUp && node.observation?.storage === 'failed') run.scheduler.crash(id);
   if (!node.isUp) run.supervisor.startAfter(id, delayMs);
@@ -181,7 +183,7 @@ function revive(run: RunState, id: NodeId, delayMs: number): void {
 
 function awaitElection(run: RunState, { core, slow }: HealthyNodes): void {
   const { scheduler, plan } = run;
-  const withinMs = ELECTIONS * 2 * plan.electionMs + 100;
+  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs + 100;
   // Requests wake a quiescent cluster, which would not elect a leader otherwise.
   for (const id of core)
     scheduler.after(
@@ -195,7 +197,7 @@ function awaitElection(run: RunState, { core, slow }: HealthyNodes): void {
   };
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
   const nodes = core.map((id) => scheduler.node(id));
-  fail('liveness', `a healthy majority has no leader after ${withinMs} ms: ${describe(nodes)}`);
+  fail('liveness', `a healthy majority has no leader after ${withinMs} ms: ${describeNodes(nodes)}`);
 }
 
 function isFollowing({ observation }: ScheduledNode, leader: NodeId, term: number): boolean {
@@ -205,29 +207,29 @@ function isFollowing({ observation }: ScheduledNode, leader: NodeId, term: numbe
 /** Runs a few clients that write one value after another, and retry failed writes. */
 function checkWrites(run: RunState, { core, slow }: HealthyNodes, random: Random): void {
   const { scheduler, plan } = run;
-  const watch = new AvailabilityChecker(GAP_ELECTIONS * 2 * plan.electionMs, scheduler.nowMs);
-  let begun = 0;
-  let done = 0;
-  let asked = 0;
-  const next = (): void => {
-    if (begun < OPERATIONS) write(begun++);
+  const availability = new AvailabilityChecker(GAP_ELECTIONS * 2 * plan.electionMs, scheduler.nowMs);
+  let startedWrites = 0;
+  let finishedWrites = 0;
+  let attemptCount = 0;
+  const startNextWrite = (): void => {
+    if (startedWrites < OPERATIONS) write(startedWrites++);
   };
   const write = (i: number): void => {
     const available = findLeaderAndMembers(run, core, slow)?.map(({ id }) => id) ?? core;
-    const value = `value ${String((asked += 1)).padStart(4, '0')}`;
+    const value = `value ${String((attemptCount += 1)).padStart(4, '0')}`;
     const request = createWriteRequest(createPut(`live${i}`, value));
     scheduler.submit(random.pick(available), request, (response) => {
       const isDone = response !== 'lost' && response.kind === 'done';
       if (!isDone) return scheduler.after(RETRY_MS, () => write(i));
-      done += 1;
-      watch.acknowledged(scheduler.nowMs);
-      scheduler.after(random.ratio() * plan.electionMs, next);
+      finishedWrites += 1;
+      availability.acknowledged(scheduler.nowMs);
+      scheduler.after(random.ratio() * plan.electionMs, startNextWrite);
     });
   };
-  for (let i = 0; i < WRITERS; i++) next();
+  for (let i = 0; i < WRITERS; i++) startNextWrite();
   // A leader that sends one entry at a time may need long to commit the entries from before the recovery. That counts as
   // progress.
-  const left = Math.max(
+  const lastOldIndex = Math.max(
     ...core.concat(slow).map((id) => scheduler.node(id).observation?.raft.last.index ?? 0),
   );
   let committed = 0;
@@ -237,12 +239,12 @@ function checkWrites(run: RunState, { core, slow }: HealthyNodes, random: Random
     const raft = findLeaderAndMembers(run, core, slow)?.[0]?.observation?.raft;
     if (raft !== undefined && raft.commit > committed) {
       const backlog = raft.last.index - raft.commit;
-      if (committed < left || backlog < backlogMin) watch.acknowledged(scheduler.nowMs);
+      if (committed < lastOldIndex || backlog < backlogMin) availability.acknowledged(scheduler.nowMs);
       committed = raft.commit;
       backlogMin = Math.min(backlogMin, backlog);
     }
-    if (done < OPERATIONS) watch.check(scheduler.nowMs);
-    return done === OPERATIONS;
+    if (finishedWrites < OPERATIONS) availability.check(scheduler.nowMs);
+    return finishedWrites === OPERATIONS;
   };
   // The gap is checked only after an event, so the loop needs a time limit of its own.
   const withinMs = OPERATIONS * GAP_ELECTIONS * 2 * plan.electionMs;
@@ -250,7 +252,7 @@ function checkWrites(run: RunState, { core, slow }: HealthyNodes, random: Random
   const nodes = core.map((id) => scheduler.node(id));
   fail(
     'liveness',
-    `a healthy majority did ${done} of ${OPERATIONS} writes in ${withinMs} ms: ${describe(nodes)}`,
+    `a healthy majority did ${finishedWrites} of ${OPERATIONS} writes in ${withinMs} ms: ${describeNodes(nodes)}`,
   );
 }
 
@@ -262,7 +264,7 @@ function healAll(run: RunState): void {
   scheduler.network.heal(plan.healthyLinks);
   for (const id of run.intact) {
     scheduler.healDisk(id);
-    revive(run, id, 0);
+    ensureRunning(run, id, 0);
   }
   run.serve(run.intact);
   run.driveClients();
@@ -280,17 +282,17 @@ function healAll(run: RunState): void {
 function awaitConvergence(run: RunState, failureMessage: string): readonly ScheduledNode[] {
   const { scheduler, workload, plan } = run;
   const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;
-  const isSettled = (): boolean => {
+  const hasConverged = (): boolean => {
     if (!workload.isIdle || scheduler.nodes.some(({ unanswered }) => unanswered.size > 0)) return false;
     const members = findLeaderAndMembers(run, run.intact);
     const last = members?.[0]?.observation?.raft.last.index;
     return members !== undefined && members.every((node) => isUpToDate(node, last));
   };
-  const isDone = scheduler.run(untilMs, isSettled);
+  const isDone = scheduler.run(untilMs, hasConverged);
   const members = findLeaderAndMembers(run, run.intact);
   const why = workload.isIdle ? '' : '; clients wait';
   if (!isDone || members === undefined)
-    fail('liveness', `${failureMessage}: ${describe(scheduler.nodes)}${why}`);
+    fail('liveness', `${failureMessage}: ${describeNodes(scheduler.nodes)}${why}`);
   return members;
 }
 
@@ -300,7 +302,7 @@ function isUpToDate({ observation }: ScheduledNode, last: number | undefined): b
   return leader !== 0 && applied === own.index && own.index === last && config.outgoing.length === 0;
 }
 
-function describe(nodes: readonly ScheduledNode[]): string {
+function describeNodes(nodes: readonly ScheduledNode[]): string {
   return nodes
     .map(({ id, observation, unanswered }) => {
       const waiting = unanswered.size > 0 ? `, ${unanswered.size} requests wait` : '';

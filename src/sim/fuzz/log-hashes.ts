@@ -10,8 +10,8 @@ import type { LogIndex, Term } from '../../raft/entry.ts';
  *
  * @param contentHash a hash of the entry's content
  */
-export function extendHash(before: number, term: Term, contentHash: number): number {
-  let h = Math.imul(before ^ contentHash, 0x85ebca6b);
+export function extendHash(previousHash: number, term: Term, contentHash: number): number {
+  let h = Math.imul(previousHash ^ contentHash, 0x85ebca6b);
   h = Math.imul(h ^ (h >>> 13) ^ term, 0xc2b2ae35);
   return (h ^ (h >>> 16)) >>> 0;
 }

@@ -34,7 +34,7 @@ export class Nemesis {
   readonly schedule: FaultSchedule;
   readonly #target: FaultTarget;
   /** Callbacks that wait for a node to truncate its log. Each truncation triggers one of them. */
-  readonly #traps: ((id: NodeId) => void)[] = [];
+  readonly #truncationCallbacks: ((id: NodeId) => void)[] = [];
   readonly #injectors: Readonly<Record<FaultKind, InjectFault>>;
 
   constructor(target: FaultTarget) {
@@ -69,7 +69,7 @@ export class Nemesis {
   /** Must be called after each turn of a node. */
   observed(id: NodeId, seen: Observation): void {
     this.disks.observed(id, seen);
-    if (seen.cutAfter !== undefined && !this.schedule.isOver) this.#traps.pop()?.(id);
+    if (seen.cutAfter !== undefined && !this.schedule.isOver) this.#truncationCallbacks.pop()?.(id);
   }
 
   /** Damages the log of a node that has just replaced entries. If that record is lost, the replaced entries come back. */
@@ -92,8 +92,8 @@ export class Nemesis {
   /** Picks a node. The leader is preferred, because faults of the leader find more bugs. */
   #pickNode(random: Random): NodeId {
     const { plan, scheduler } = this.#target;
-    const anyone = random.pick(plan.nodes);
-    return random.chance(0.4) && scheduler.leader !== 0 ? scheduler.leader : anyone;
+    const randomNode = random.pick(plan.nodes);
+    return random.chance(0.4) && scheduler.leader !== 0 ? scheduler.leader : randomNode;
   }
 
   #createLinkFaults(): Readonly<
@@ -101,7 +101,7 @@ export class Nemesis {
   > {
     const { plan, scheduler } = this.#target;
     const { network } = scheduler;
-    const generate = (id: NodeId, random: Random) => {
+    const generateLinkFault = (id: NodeId, random: Random) => {
       const durationMs = generateDuration(plan, random);
       const how = random.pick(PARTITIONS);
       const pairs = generatePartition(how, plan.nodes, id, random);
@@ -109,20 +109,22 @@ export class Nemesis {
       const forMs = `for ${Math.round(durationMs)} ms`;
       return { id, pairs, where: `(${how}) around n${id}`, other, durationMs, forMs };
     };
-    const around =
-      (inject: (links: ReturnType<typeof generate>, random: Random) => string | undefined): InjectFault =>
+    const defineLinkFault =
+      (
+        inject: (links: ReturnType<typeof generateLinkFault>, random: Random) => string | undefined,
+      ): InjectFault =>
       (id, random) =>
-        plan.nodes.length < 2 ? undefined : inject(generate(id, random), random);
+        plan.nodes.length < 2 ? undefined : inject(generateLinkFault(id, random), random);
     return {
-      partition: around(({ pairs, where, durationMs, forMs }) => {
-        this.#cut(pairs, durationMs);
+      partition: defineLinkFault(({ pairs, where, durationMs, forMs }) => {
+        this.#cutLinks(pairs, durationMs);
         return `partition ${where} ${forMs}`;
       }),
-      flap: around(({ pairs, where, durationMs, forMs }, random) => {
+      flap: defineLinkFault(({ pairs, where, durationMs, forMs }, random) => {
         this.#flap(pairs, random.int(2, 6), durationMs / 6);
         return `flap ${where} ${forMs}`;
       }),
-      noise: around(({ pairs, where, durationMs, forMs }, random) => {
+      noise: defineLinkFault(({ pairs, where, durationMs, forMs }, random) => {
         const loss = random.ratio() * 0.3;
         const jitterMs = random.ratio() * plan.electionMs;
         for (const [from, to] of pairs)
@@ -137,11 +139,11 @@ export class Nemesis {
         });
         return `make links ${where} lose ${Math.round(loss * 100)} % and take up to ${Math.round(jitterMs)} ms ${forMs}`;
       }),
-      clog: around(({ pairs, where, durationMs, forMs }) => {
+      clog: defineLinkFault(({ pairs, where, durationMs, forMs }) => {
         for (const [from, to] of pairs) network.clog(from, to, scheduler.nowMs + durationMs);
         return `clog links ${where} ${forMs}`;
       }),
-      reconnect: around(({ id, other }) => {
+      reconnect: defineLinkFault(({ id, other }) => {
         if (other === id) return undefined;
         scheduler.reconnect(id, other);
         return `break the connection of n${id} and n${other}`;
@@ -162,7 +164,7 @@ export class Nemesis {
     if (leader === 0) return undefined;
     const durationMs = plan.electionMs * (1.5 + 2 * random.ratio());
     const writes = random.int(1, DEPOSED_WRITES_MAX);
-    this.#cut(generatePartition('isolate', plan.nodes, leader, random), durationMs);
+    this.#cutLinks(generatePartition('isolate', plan.nodes, leader, random), durationMs);
     for (let i = 0; i < writes; i++) {
       const request = createWriteRequest(createPut('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
       this.schedule.later((random.ratio() * plan.electionMs) / 4, () => {
@@ -173,7 +175,7 @@ export class Nemesis {
   }
 
   /** Cuts links for `durationMs`, and calls `then` when they are restored. */
-  #cut(pairs: readonly Pair[], durationMs: number, then: () => void = () => undefined): void {
+  #cutLinks(pairs: readonly Pair[], durationMs: number, then: () => void = () => undefined): void {
     const { network } = this.#target.scheduler;
     for (const [from, to] of pairs) network.cut(from, to);
     this.schedule.later(durationMs, () => {
@@ -183,7 +185,7 @@ export class Nemesis {
   }
 
   #flap(pairs: readonly Pair[], times: number, everyMs: number): void {
-    this.#cut(pairs, everyMs, () => {
+    this.#cutLinks(pairs, everyMs, () => {
       if (times > 1) this.schedule.later(everyMs, () => this.#flap(pairs, times - 1, everyMs));
     });
   }
@@ -199,7 +201,7 @@ export class Nemesis {
     if (leader !== 0 && random.chance(0.5)) scheduler.crash(leader);
     else if (leader !== 0) {
       const pairs = generatePartition(random.chance(0.5) ? 'isolate' : 'halves', nodes, leader, random);
-      this.#cut(pairs, electionMs * (0.5 + 2 * random.ratio()));
+      this.#cutLinks(pairs, electionMs * (0.5 + 2 * random.ratio()));
     }
     if (times > 1)
       this.schedule.later(electionMs * (0.5 + 2.5 * random.ratio()), () =>
@@ -225,11 +227,12 @@ export class Nemesis {
         return `let the clock of n${id} go ${rate.toFixed(3)} times as fast`;
       },
       trap: (_, random) => {
-        for (let i = random.int(1, 3); i > 0; i--) this.#traps.push((id) => this.#crashSoon(id, random));
+        for (let i = random.int(1, 3); i > 0; i--)
+          this.#truncationCallbacks.push((id) => this.#crashSoon(id, random));
         return 'crash the next node that truncates its log';
       },
       rotTrap: (_, random) => {
-        this.#traps.push((id) => this.#corruptLogSoon(id, random));
+        this.#truncationCallbacks.push((id) => this.#corruptLogSoon(id, random));
         return 'corrupt the log of the next node that truncates it';
       },
       crash: (id) => {
@@ -293,7 +296,7 @@ export class Nemesis {
       replaced(id);
       scheduler.wipe(id, true);
       supervisor.wentDown(id);
-      this.#add(id, random, REQUESTS_MAX);
+      this.#addMember(id, random, REQUESTS_MAX);
     });
   }
 
@@ -310,13 +313,13 @@ export class Nemesis {
     );
   }
 
-  #add(id: NodeId, random: Random, requestsLeft: number): void {
+  #addMember(id: NodeId, random: Random, requestsLeft: number): void {
     const { plan, scheduler } = this.#target;
     this.schedule.later(plan.electionMs * REQUEST_EVERY, () => {
       const { config } = scheduler;
       if (config === undefined || listMembers(config).includes(id)) return;
       this.#request({ kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] }, random);
-      if (requestsLeft > 1) this.#add(id, random, requestsLeft - 1);
+      if (requestsLeft > 1) this.#addMember(id, random, requestsLeft - 1);
     });
   }
 }

@@ -148,4 +148,4 @@ export function executeRun(
 }
 
 /** Runs one seed. A violation is part of the result, and never thrown. */
-export type RunSeed = (options: RunOptions, breaker: MutantRegistry) => RunResult;
+export type RunSeed = (options: RunOptions, mutants: MutantRegistry) => RunResult;

@@ -10,7 +10,7 @@ import type { LogIndex } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 
 /** The kind of a successful response, by the kind of the request. */
-const RESPONSES: Readonly<Record<Request['kind'] | 'operation', Reply['kind']>> = {
+const RESPONSE_KINDS: Readonly<Record<Request['kind'] | 'operation', Reply['kind']>> = {
   operation: 'done',
   /** The only write that is not an operation is the one that opens a session. */
   write: 'session',
@@ -27,7 +27,7 @@ export class ResponseChecker {
   /** The response to each (session, seq), as text, until the client has acknowledged it. */
   readonly #sessions: Map<number, Map<number, string>> = new Map();
   /** The write that was acknowledged with each index. */
-  readonly #indexes: Map<LogIndex, string> = new Map();
+  readonly #writesByIndex: Map<LogIndex, string> = new Map();
 
   /** Records that a node received a request. Each `id` must be unique within the run. */
   submitted(id: number, request: Request): void {
@@ -56,28 +56,32 @@ export class ResponseChecker {
     }
     const command = decodeWriteOperation(request);
     const kind = command?.kind ?? request.kind;
-    if (reply.kind !== RESPONSES[kind]) fail('one response', `a ${kind} was answered with ${reply.kind}`);
+    if (reply.kind !== RESPONSE_KINDS[kind])
+      fail('one response', `a ${kind} was answered with ${reply.kind}`);
     if (reply.kind !== 'done') return;
     const session = command?.session;
     const write = session === undefined ? `request ${id}` : describeCommand(session);
-    const other = this.#indexes.get(reply.index);
+    const other = this.#writesByIndex.get(reply.index);
     if (other !== undefined && other !== write)
       fail('exactly once', `${write} was acknowledged with index ${reply.index}, like ${other} before`);
-    this.#indexes.set(reply.index, write);
-    if (session !== undefined) this.#compare(session, reply);
+    this.#writesByIndex.set(reply.index, write);
+    if (session !== undefined) this.#checkSameResponse(session, reply);
   }
 
-  #compare(session: CommandSession, reply: Reply): void {
+  #checkSameResponse(session: CommandSession, reply: Reply): void {
     const responses = this.#sessions.get(session.id) ?? new Map<number, string>();
     this.#sessions.set(session.id, responses);
     const text = JSON.stringify(reply, (_, value: unknown) => {
       if (typeof value === 'bigint') return String(value);
       return value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : value;
     });
-    const known = responses.get(session.seq);
-    if (known === undefined) responses.set(session.seq, text);
-    else if (known !== text)
-      fail('exactly once', `${describeCommand(session)} was answered with ${known}, then with ${text}`);
+    const earlierResponse = responses.get(session.seq);
+    if (earlierResponse === undefined) responses.set(session.seq, text);
+    else if (earlierResponse !== text)
+      fail(
+        'exactly once',
+        `${describeCommand(session)} was answered with ${earlierResponse}, then with ${text}`,
+      );
   }
 }
 

@@ -36,7 +36,7 @@ export function runBatch(batch: Batch): Totals {
     const options: RunOptions = broken === undefined ? { seed } : { seed, broken };
     const first = simulate(profile, options);
     const isRerun = doubledEvery > 0 && seed % doubledEvery === 0;
-    const result = isRerun ? compare(first, simulate(profile, options)) : first;
+    const result = isRerun ? checkDeterminism(first, simulate(profile, options)) : first;
     totals = addTotals(totals, createTotals(result, isRerun));
     if (stopsAtFailure && result.failure !== undefined) break;
   }
@@ -50,11 +50,11 @@ export function shrinkFailure(
   failure: RunFailure,
   runsMax: number,
 ): ShrinkResult {
-  return shrink((shorter) => simulate(profile, shorter), options, failure, runsMax);
+  return shrink((shorterOptions) => simulate(profile, shorterOptions), options, failure, runsMax);
 }
 
 /** Returns the result of the first run, marked as failed if the second run differs. */
-function compare(first: RunResult, second: RunResult): RunResult {
+function checkDeterminism(first: RunResult, second: RunResult): RunResult {
   if (first.failure !== undefined || first.report.hash === second.report.hash) return first;
   const message = `one run ended with ${first.report.hash} after ${first.report.events} events, the other with ${second.report.hash} after ${second.report.events}`;
   const { simulatedMs, events } = first.report;

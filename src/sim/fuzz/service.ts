@@ -14,10 +14,10 @@ export class TrafficMeter {
   readonly #heartbeatMs: number;
   #sinceMs = 0;
   #messages = 0;
-  #copies = 0;
+  #appendedEntries = 0;
   #reads = 0;
   /** The nodes that have just started. Their next observation contains the whole log, not only new entries. */
-  readonly #fresh: Set<NodeId> = new Set();
+  readonly #justStartedNodes: Set<NodeId> = new Set();
 
   constructor(options: { readonly members: number; readonly heartbeatMs: number }) {
     this.#members = options.members;
@@ -25,13 +25,13 @@ export class TrafficMeter {
   }
 
   started(node: NodeId): void {
-    this.#fresh.add(node);
+    this.#justStartedNodes.add(node);
   }
 
   /** Counts the messages that a node has sent and the entries that it has appended in a turn. */
-  recordTurn(node: NodeId, messages: number, copies: number): void {
+  recordTurn(node: NodeId, messages: number, appendedEntries: number): void {
     this.#messages += messages;
-    if (!this.#fresh.delete(node)) this.#copies += copies;
+    if (!this.#justStartedNodes.delete(node)) this.#appendedEntries += appendedEntries;
   }
 
   readReceived(): void {
@@ -42,7 +42,7 @@ export class TrafficMeter {
   begin(nowMs: number): void {
     this.#sinceMs = nowMs;
     this.#messages = 0;
-    this.#copies = 0;
+    this.#appendedEntries = 0;
     this.#reads = 0;
   }
 
@@ -53,12 +53,12 @@ export class TrafficMeter {
   check(nowMs: number): void {
     const durationMs = nowMs - this.#sinceMs;
     const heartbeats = Math.ceil(durationMs / this.#heartbeatMs) + 1;
-    const needed = 4 * this.#copies + (this.#members - 1) * 2 * (this.#reads + heartbeats);
-    if (this.#messages <= TRAFFIC_FACTOR * needed) return;
+    const neededMessages = 4 * this.#appendedEntries + (this.#members - 1) * 2 * (this.#reads + heartbeats);
+    if (this.#messages <= TRAFFIC_FACTOR * neededMessages) return;
     fail(
       'bounded traffic',
-      `${this.#messages} messages for ${this.#copies} entries in logs, ${this.#reads} reads and ` +
-        `${Math.round(durationMs)} ms of ${this.#members} members, where ${needed} are needed`,
+      `${this.#messages} messages for ${this.#appendedEntries} entries in logs, ${this.#reads} reads and ` +
+        `${Math.round(durationMs)} ms of ${this.#members} members, where ${neededMessages} are needed`,
     );
   }
 }

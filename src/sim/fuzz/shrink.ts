@@ -23,32 +23,32 @@ export function shrink(
 ): ShrinkResult {
   let best = failing;
   let runs = 0;
-  const all = failing.script.map((fault) => fault.number);
-  let kept: readonly number[] = all;
-  const allBut = (numbers: readonly number[]): readonly number[] => [
+  const faultNumbers = failing.script.map((fault) => fault.number);
+  let keptFaults: readonly number[] = faultNumbers;
+  const listOmitted = (numbers: readonly number[]): readonly number[] => [
     ...(options.omit ?? []),
-    ...all.filter((number) => !numbers.includes(number)),
+    ...faultNumbers.filter((number) => !numbers.includes(number)),
   ];
-  const tryWith = (numbers: readonly number[]): boolean => {
+  const tryWithFaults = (numbers: readonly number[]): boolean => {
     if (runs >= runsMax) return false;
     runs += 1;
-    const { failure } = run({ ...options, omit: new Set(allBut(numbers)) });
+    const { failure } = run({ ...options, omit: new Set(listOmitted(numbers)) });
     if (failure?.invariant !== failing.invariant) return false;
     best = failure;
-    kept = numbers;
+    keptFaults = numbers;
     return true;
   };
   let pieces = 2;
-  const canContinue = (): boolean => kept.length > 0 && runs < runsMax;
+  const canContinue = (): boolean => keptFaults.length > 0 && runs < runsMax;
   while (canContinue()) {
-    const size = Math.ceil(kept.length / pieces);
-    const before = kept;
+    const size = Math.ceil(keptFaults.length / pieces);
+    const before = keptFaults;
     let isShorter = false;
     for (let start = 0; start < before.length && !isShorter; start += size)
-      isShorter = tryWith([...before.slice(0, start), ...before.slice(start + size)]);
+      isShorter = tryWithFaults([...before.slice(0, start), ...before.slice(start + size)]);
     if (isShorter) pieces = Math.max(2, pieces - 1);
     else if (size === 1) break;
     else pieces = Math.min(before.length, pieces * 2);
   }
-  return { omit: allBut(kept).toSorted((a, b) => a - b), failure: best, runs };
+  return { omit: listOmitted(keptFaults).toSorted((a, b) => a - b), failure: best, runs };
 }

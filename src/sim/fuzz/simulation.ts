@@ -45,8 +45,8 @@ const VIOLATION_EVENTS: ReadonlyMap<string, InvariantName> = new Map([
   ['corruptionCheck', 'equal states'],
 ]);
 
-type Up = Extract<HostResult, { readonly kind: 'up' }>;
-type Down = Extract<HostResult, { readonly kind: 'down' }>;
+type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
+type DownResult = Extract<HostResult, { readonly kind: 'down' }>;
 
 /** Returns the function that runs a seed of this profile. */
 export function createNodeRunner(profile: NodeProfile): RunSeed {
@@ -64,7 +64,7 @@ class Simulation implements RunState, SchedulerObserver {
   readonly supervisor: Supervisor;
   readonly nemesis: Nemesis;
   readonly workload: Workload;
-  readonly #expiring: ExpiringKeys;
+  readonly #expiringKeys: ExpiringKeys;
   readonly traffic: TrafficMeter;
   readonly profile: NodeProfile;
   readonly options: RunOptions;
@@ -73,8 +73,8 @@ class Simulation implements RunState, SchedulerObserver {
   readonly #leadership: LeaderChecker;
   readonly #paths: PathCoverage = new PathCoverage();
   /** Nodes to which clients send requests. */
-  #served: readonly NodeId[];
-  #mayBegin = true;
+  #servingNodes: readonly NodeId[];
+  #mayBeginOperations = true;
   readonly unchecked: Set<NodeId> = new Set();
   /** Whether a disk has lost durable data. If so, a node that reports a loss violates no invariant. */
   #hasLostData = false;
@@ -84,7 +84,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.profile = profile;
     this.options = options;
     this.plan = plan;
-    this.#served = plan.nodes;
+    this.#servingNodes = plan.nodes;
     this.#invariants = new Invariants({ voters: plan.node.voters });
     this.#leadership = new LeaderChecker({ storageStallMs: plan.node.raft.storageStallMs });
     this.traffic = new TrafficMeter({ members: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
@@ -106,7 +106,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.supervisor = new Supervisor(scheduler, { seed, electionMs });
     const replaced = (id: NodeId): void => this.#invariants.wiped(id);
     this.nemesis = new Nemesis({ scheduler, supervisor: this.supervisor, plan, replaced });
-    const wire: Pick<WorkloadOptions, 'nowMs' | 'send'> = {
+    const clientOptions: Pick<WorkloadOptions, 'nowMs' | 'send'> = {
       nowMs: () => scheduler.nowMs,
       send: (to, request, done, submitOptions) => {
         const onResponse = (response: ClientResponse): void => {
@@ -116,8 +116,8 @@ class Simulation implements RunState, SchedulerObserver {
         scheduler.submit(to, request, onResponse, submitOptions);
       },
     };
-    this.workload = new Workload({ ...plan, seed, ...wire });
-    this.#expiring = new ExpiringKeys(new Random(`${seed}/expiring`), { ...plan, ...wire });
+    this.workload = new Workload({ ...plan, seed, ...clientOptions });
+    this.#expiringKeys = new ExpiringKeys(new Random(`${seed}/expiring`), { ...plan, ...clientOptions });
   }
 
   run(): RunResult {
@@ -133,7 +133,7 @@ class Simulation implements RunState, SchedulerObserver {
       paths: this.#paths,
     };
     return executeRun(counters, () => {
-      this.#begin();
+      this.#startNodes();
       this.#runFaultPhase();
       recover(this);
       if (profile === 'disk') {
@@ -162,17 +162,17 @@ class Simulation implements RunState, SchedulerObserver {
   }
 
   serve(nodes: readonly NodeId[]): void {
-    this.#served = nodes;
-    this.#mayBegin = false;
+    this.#servingNodes = nodes;
+    this.#mayBeginOperations = false;
   }
 
   driveClients(): void {
     const { workload, scheduler } = this;
-    const up = this.#served.filter((id) => scheduler.node(id).isUp && this.#isMember(id));
-    workload.tick(up, this.#mayBegin);
-    if (this.#mayBegin) this.#expiring.tick(up);
+    const up = this.#servingNodes.filter((id) => scheduler.node(id).isUp && this.#isMember(id));
+    workload.tick(up, this.#mayBeginOperations);
+    if (this.#mayBeginOperations) this.#expiringKeys.tick(up);
     else if (workload.isIdle) return;
-    const expiringMs = this.#mayBegin ? this.#expiring.deadlineMs : Infinity;
+    const expiringMs = this.#mayBeginOperations ? this.#expiringKeys.deadlineMs : Infinity;
     const waitMs = Math.min(workload.deadlineMs, expiringMs) - scheduler.nowMs;
     const atMs = scheduler.nowMs + (waitMs > 0 ? waitMs : IDLE_MS);
     if (atMs >= this.#wakeAtMs) return;
@@ -196,7 +196,7 @@ class Simulation implements RunState, SchedulerObserver {
     if (this.#isChecked(node)) this.#invariants.started(node, bootId);
   }
 
-  observed(node: NodeId, result: Up): void {
+  observed(node: NodeId, result: UpResult): void {
     this.traffic.recordTurn(node, result.messages, result.seen.appended.length);
     if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
@@ -204,7 +204,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.nemesis.observed(node, result.seen);
   }
 
-  #checkTurn(node: NodeId, result: Up): void {
+  #checkTurn(node: NodeId, result: UpResult): void {
     this.#invariants.observed(node, result);
     for (const { kind, text } of result.events) {
       const broken = VIOLATION_EVENTS.get(kind);
@@ -217,7 +217,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.#leadership.observed(scheduler.node(node), turn, others, scheduler.nowMs);
   }
 
-  wentDown(node: NodeId, result: Down, inTurn: boolean): void {
+  wentDown(node: NodeId, result: DownResult, inTurn: boolean): void {
     const { cause, reason } = result;
     const isDamaged = this.nemesis.disks.damaged.has(node);
     if (cause === 'corruption' && !isDamaged)
@@ -243,7 +243,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.#responses.lost(id);
   }
 
-  #begin(): void {
+  #startNodes(): void {
     const { plan, scheduler } = this;
     for (const [i, id] of plan.nodes.entries()) this.supervisor.startAfter(id, i);
     if (!plan.hasWarmUp) return;

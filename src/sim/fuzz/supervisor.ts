@@ -6,19 +6,19 @@ import type { NodeId } from '../../raft/entry.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 
 /** The shortest delay of a restart. */
-const QUICK_MS = 20;
+const RESTART_MS_MIN = 20;
 
 export class Supervisor {
   readonly #scheduler: Scheduler;
   readonly #electionMs: number;
   readonly #randoms: ReadonlyMap<NodeId, Random>;
   /** Nodes with a scheduled start. */
-  readonly #waiting: Set<NodeId> = new Set();
+  readonly #scheduledNodes: Set<NodeId> = new Set();
   /** Nodes that will never be started again. */
   readonly abandoned: Set<NodeId> = new Set();
   /** Starts that were scheduled before the last {@link hold} are cancelled. */
   #epoch = 0;
-  #isHeld = false;
+  #areRestartsPaused = false;
 
   /** @param options.electionMs the unit by which restart delays are scaled */
   constructor(
@@ -33,15 +33,15 @@ export class Supervisor {
   /** Schedules the restart of a node that went down. */
   wentDown(id: NodeId): void {
     const random = this.#randoms.get(id);
-    if (random === undefined || this.#isHeld || this.#waiting.has(id)) return;
+    if (random === undefined || this.#areRestartsPaused || this.#scheduledNodes.has(id)) return;
     const slowMs = this.#electionMs * (0.2 + 10 * random.ratio() * random.ratio());
-    this.startAfter(id, random.chance(0.4) ? QUICK_MS : slowMs);
+    this.startAfter(id, random.chance(0.4) ? RESTART_MS_MIN : slowMs);
   }
 
   /** Kills a running node shortly after its disk has failed. */
   diskFailed(id: NodeId): void {
     const random = this.#randoms.get(id);
-    if (random === undefined || this.#waiting.has(id)) return;
+    if (random === undefined || this.#scheduledNodes.has(id)) return;
     const bootId = this.#scheduler.node(id).bootId;
     this.#scheduler.after(10 + random.ratio() * 500, () => {
       const node = this.#scheduler.node(id);
@@ -51,23 +51,23 @@ export class Supervisor {
 
   startAfter(id: NodeId, delayMs: number): void {
     const epoch = this.#epoch;
-    this.#waiting.add(id);
+    this.#scheduledNodes.add(id);
     this.#scheduler.after(delayMs, () => {
       if (epoch !== this.#epoch) return;
-      this.#waiting.delete(id);
+      this.#scheduledNodes.delete(id);
       if (!this.#scheduler.node(id).isUp && !this.abandoned.has(id)) this.#scheduler.start(id);
     });
   }
 
   /** Ends a {@link hold}. */
   release(): void {
-    this.#isHeld = false;
+    this.#areRestartsPaused = false;
   }
 
   /** Restarts no nodes from now on, except by {@link startAfter}. */
   hold(): void {
     this.#epoch += 1;
-    this.#waiting.clear();
-    this.#isHeld = true;
+    this.#scheduledNodes.clear();
+    this.#areRestartsPaused = true;
   }
 }

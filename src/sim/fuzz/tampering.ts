@@ -27,7 +27,7 @@ export function tamper(run: RunState): void {
   const followers = plan.nodes.filter((id) => id !== scheduler.leader);
   const id = random.pick(followers);
   if (random.chance(0.5)) restoreOldCopy(run, id);
-  else cutLog(run, id, random);
+  else truncateLog(run, id, random);
 }
 
 /** Deposes the leader, and damages its log after it has replaced its last entries. Throws if an invariant is violated. */
@@ -50,7 +50,7 @@ export function corruptDeposedLeader(run: RunState): void {
   if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
     fail('liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
   scheduler.network.heal(plan.healthyLinks);
-  write(run);
+  performWrites(run);
   awaitConvergence(run, `n${id} was deposed`);
   scheduler.annotate(
     nemesis.disks.injectors.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot',
@@ -70,18 +70,18 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   scheduler.crash(id);
   scheduler.start(id);
   awaitConvergence(run, `n${id} has started again`);
-  write(run);
-  const acknowledged = getMatchIndex(run, id);
+  performWrites(run);
+  const matchIndex = getMatchIndex(run, id);
   scheduler.crash(id);
   scheduler.tamper(id, { kind: 'swap' });
   run.unchecked.add(id);
   scheduler.start(id);
-  write(run);
+  performWrites(run);
   // The old copy must still be rejected after another restart.
   scheduler.crash(id);
   scheduler.start(id);
-  write(run);
-  if (getMatchIndex(run, id) !== acknowledged)
+  performWrites(run);
+  if (getMatchIndex(run, id) !== matchIndex)
     fail('durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
   scheduler.crash(id);
   scheduler.tamper(id, { kind: 'swap' });
@@ -90,7 +90,7 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   awaitConvergence(run, `n${id} is on its own disk again`);
 }
 
-function cutLog(run: RunState, id: NodeId, random: Random): void {
+function truncateLog(run: RunState, id: NodeId, random: Random): void {
   const { scheduler, plan } = run;
   const leader = observeLeader(run);
   scheduler.crash(id);
@@ -101,14 +101,14 @@ function cutLog(run: RunState, id: NodeId, random: Random): void {
   if (observeLeader(run).raft.term !== leader.raft.term)
     fail('availability', `n${id} lost the end of its log, and that caused a new election`);
   const others = random.toShuffled(plan.nodes.filter((other) => other !== id));
-  const spare = Math.floor((plan.nodes.length - 1) / 2);
-  for (const other of others.slice(0, spare)) scheduler.crash(other);
-  write(run);
+  const toleratedFailures = Math.floor((plan.nodes.length - 1) / 2);
+  for (const other of others.slice(0, toleratedFailures)) scheduler.crash(other);
+  performWrites(run);
 }
 
 /** Runs until all nodes have applied the same log, and may vote. */
 function awaitConvergence({ scheduler, plan }: RunState, why: string): void {
-  const isEqual = (): boolean => {
+  const hasConverged = (): boolean => {
     const { leader } = scheduler;
     if (leader === 0) return false;
     const last = scheduler.node(leader).observation?.raft.last.index;
@@ -121,23 +121,23 @@ function awaitConvergence({ scheduler, plan }: RunState, why: string): void {
     );
   };
   const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
-  if (!scheduler.run(scheduler.nowMs + withinMs, isEqual))
+  if (!scheduler.run(scheduler.nowMs + withinMs, hasConverged))
     fail('liveness', `${why}, and after ${withinMs} ms the nodes have not converged`);
 }
 
 /** Sends writes to the leader one after another, until `WRITES` of them have succeeded. */
-function write({ scheduler, plan }: RunState): void {
+function performWrites({ scheduler, plan }: RunState): void {
   let done = 0;
-  const next = (): void => {
+  const sendNextWrite = (): void => {
     const [first] = scheduler.up;
     const to = scheduler.leader === 0 ? defined(first, 'a node that runs').id : scheduler.leader;
     const value = String(scheduler.events).padStart(10, '0');
     scheduler.submit(to, createWriteRequest(createPut('tampered', value)), (response) => {
       if (response !== 'lost' && response.kind === 'done') done += 1;
-      if (done < WRITES) scheduler.after(plan.electionMs / 4, next);
+      if (done < WRITES) scheduler.after(plan.electionMs / 4, sendNextWrite);
     });
   };
-  next();
+  sendNextWrite();
   const withinMs = ELECTIONS_MAX * 2 * plan.electionMs + 2 * plan.node.requestTimeoutMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => done === WRITES))
     fail('liveness', `only ${done} of ${WRITES} writes were answered in ${withinMs} ms`);

@@ -2,9 +2,18 @@
 import type { RunFailure, RunResult } from './report.ts';
 
 /** `vacuous` counts the seeds that proved nothing, and `doubled` counts the seeds that were run twice and compared. */
-const COUNTED = ['seeds', 'simulatedMs', 'events', 'ok', 'failed', 'unknown', 'vacuous', 'doubled'] as const;
+const COUNTER_NAMES = [
+  'seeds',
+  'simulatedMs',
+  'events',
+  'ok',
+  'failed',
+  'unknown',
+  'vacuous',
+  'doubled',
+] as const;
 
-export interface Totals extends Readonly<Record<(typeof COUNTED)[number], number>> {
+export interface Totals extends Readonly<Record<(typeof COUNTER_NAMES)[number], number>> {
   /** How often each kind of fault happened. */
   readonly faults: ReadonlyMap<string, number>;
   /** How many seeds reached each rare path. */
@@ -57,7 +66,7 @@ export function addTotals(a: Totals, b: Totals): Totals {
     paths: addCounts(a.paths, b.paths),
     failures: [...a.failures, ...b.failures].toSorted((x, y) => x.seed - y.seed).slice(0, FAILURES_MAX),
   };
-  for (const name of COUNTED) sum = { ...sum, [name]: a[name] + b[name] };
+  for (const name of COUNTER_NAMES) sum = { ...sum, [name]: a[name] + b[name] };
   return sum;
 }
 

@@ -47,10 +47,10 @@ const ALL_KEYS: Query = { kind: 'page', range: createPrefixRange('k'), revision:
 const READ_ALL: Request = { kind: 'query', query: ALL_KEYS };
 
 /** An operation without its response. The only transaction is a scan of all keys. */
-type Plan = Action | { readonly kind: 'openSession' };
+type PlannedAction = Action | { readonly kind: 'openSession' };
 
 interface Task {
-  readonly plan: Plan;
+  readonly plan: PlannedAction;
   readonly request: Request;
   readonly start: bigint;
   readonly isFinal: boolean;
@@ -68,8 +68,8 @@ export class WorkloadClient {
   /** Identifies the request in flight, so that late responses to earlier attempts are ignored. */
   #inFlight: symbol | undefined;
   /** The leader that the last error reported. */
-  #hint: NodeId = 0;
-  #lastSeen: Map<string, string | undefined> = new Map();
+  #leaderHint: NodeId = 0;
+  #lastSeenValues: Map<string, string | undefined> = new Map();
   /** The time at which {@link tick} next has something to do: a timeout, a retry or a new operation. */
   wakeMs: number = 0;
 
@@ -104,7 +104,7 @@ export class WorkloadClient {
     this.wakeMs = this.#workload.nowMs;
   }
 
-  #generateOperation(): Plan {
+  #generateOperation(): PlannedAction {
     if (this.#usesSession && this.#session === undefined) return { kind: 'openSession' };
     const random = this.#random;
     const { keys, options } = this.#workload;
@@ -114,18 +114,19 @@ export class WorkloadClient {
     if (roll < 36 && options.scans) return createScan(keys, new Map());
     if (roll < 46) return { kind: 'delete', key, existed: undefined };
     const value = this.#workload.newValue();
-    if (roll < 66) return { kind: 'cas', key, value, expected: this.#lastSeen.get(key), swapped: undefined };
+    if (roll < 66)
+      return { kind: 'cas', key, value, expected: this.#lastSeenValues.get(key), swapped: undefined };
     return { kind: 'set', key, value };
   }
 
-  #begin(plan: Plan, isFinal: boolean): Task {
+  #begin(plan: PlannedAction, isFinal: boolean): Task {
     const request = this.#buildRequest(plan);
     const start = this.#workload.stamp();
     this.#task = { plan, request, start, isFinal, attempts: 0, mayHaveHappened: false };
     return this.#task;
   }
 
-  #buildRequest(plan: Plan): Request {
+  #buildRequest(plan: PlannedAction): Request {
     switch (plan.kind) {
       case 'openSession':
         return OPEN_SESSION;
@@ -159,9 +160,9 @@ export class WorkloadClient {
 
   #attempt(task: Task, up: readonly NodeId[]): void {
     const { nowMs, options } = this.#workload;
-    const hinted = up.includes(this.#hint) ? this.#hint : undefined;
-    const node = hinted ?? up[this.#random.int(0, up.length - 1)];
-    this.#hint = 0;
+    const hintedNode = up.includes(this.#leaderHint) ? this.#leaderHint : undefined;
+    const node = hintedNode ?? up[this.#random.int(0, up.length - 1)];
+    this.#leaderHint = 0;
     if (node === undefined) {
       this.wakeMs = nowMs + BACKOFF_MS_MAX;
       return;
@@ -192,17 +193,17 @@ export class WorkloadClient {
       this.#session = undefined;
       return this.#giveUp(task);
     }
-    this.#hint = reply.leader?.id ?? 0;
+    this.#leaderHint = reply.leader?.id ?? 0;
     this.#retry(task);
   }
 
   /** Retries the operation if that is safe, and otherwise ends it. */
   #retry(task: Task): void {
-    const isHarmless =
+    const isRetrySafe =
       !isWrite(task.plan) ||
       !task.mayHaveHappened ||
       decodeWriteOperation(task.request)?.session !== undefined;
-    if (isHarmless && (task.isFinal || task.attempts < ATTEMPTS_MAX))
+    if (isRetrySafe && (task.isFinal || task.attempts < ATTEMPTS_MAX))
       this.wakeMs = this.#workload.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
     else this.#giveUp(task);
   }
@@ -227,18 +228,18 @@ export class WorkloadClient {
     if (plan.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
       // A compare-and-set whose comparison fails is a read of the current value.
       this.#endRead(task, plan.key, result.previous);
-      if (this.#lastSeen.get(plan.key) !== plan.expected) return;
+      if (this.#lastSeenValues.get(plan.key) !== plan.expected) return;
       fail(
         'state machine safety',
         `a compare-and-set of ${plan.key} was refused, although the key had the expected value`,
       );
     }
     if (plan.kind === 'delete' && result?.kind === 'deleteRange') {
-      this.#lastSeen.set(plan.key, undefined);
+      this.#lastSeenValues.set(plan.key, undefined);
       return this.#end(task, { ...plan, existed: result.deleted > 0 });
     }
     if ((plan.kind === 'set' || plan.kind === 'cas') && result?.kind === 'put') {
-      this.#lastSeen.set(plan.key, plan.value);
+      this.#lastSeenValues.set(plan.key, plan.value);
       return this.#end(task, plan.kind === 'cas' ? { ...plan, swapped: true } : plan);
     }
     task.mayHaveHappened = true;
@@ -248,7 +249,7 @@ export class WorkloadClient {
   /** Ends an operation that has read a key. */
   #endRead(task: Task, key: string, keyValue: KeyValue | undefined): void {
     const value = keyValue && decodeUtf8Lossy(keyValue.value);
-    this.#lastSeen.set(key, value);
+    this.#lastSeenValues.set(key, value);
     this.#end(task, { kind: 'get', key, value });
   }
 
@@ -277,7 +278,7 @@ export class WorkloadClient {
   }
 }
 
-export function isWrite({ kind }: Plan): boolean {
+export function isWrite({ kind }: PlannedAction): boolean {
   return kind === 'set' || kind === 'cas' || kind === 'delete';
 }
 

@@ -29,7 +29,7 @@ export interface LoggedEvent {
 const ENTRIES_MAX = 50_000;
 const VALUE_CHARS_MAX = 60;
 /** The label of a step that was caused by a timer instead of a response. */
-export const TIMER = 'a timer';
+export const TIMER_LABEL = 'a timer';
 
 export class EventLog {
   #entries: LoggedEvent[] = [];
@@ -37,27 +37,27 @@ export class EventLog {
   readonly #structureHash: RunHash = new RunHash();
   readonly #ids: IdNormalizer = new IdNormalizer();
   /** How many entries the hashes cover. */
-  #hashed = 0;
+  #hashedCount = 0;
 
   add(atMs: number, who: string, what: ProcessEvent): void {
     if (this.#entries.length >= ENTRIES_MAX) {
       this.#addToHashes();
       this.#entries = this.#entries.slice(ENTRIES_MAX / 2);
-      this.#hashed = this.#entries.length;
+      this.#hashedCount = this.#entries.length;
     }
     this.#entries.push({ atMs, who, what });
   }
 
   /** Hashes the new entries. This is done on demand, since it takes a tenth of the time of a run. */
   #addToHashes(): void {
-    for (const { atMs, who, what } of this.#entries.slice(this.#hashed)) {
+    for (const { atMs, who, what } of this.#entries.slice(this.#hashedCount)) {
       this.#hash.number(atMs);
       this.#hash.text(who);
       this.#hash.text(this.#ids.normalize(serializeEvent(what)));
       this.#structureHash.number(atMs);
       this.#structureHash.text(`${who} ${what.kind === 'text' ? '' : what.reply?.kind}`);
     }
-    this.#hashed = this.#entries.length;
+    this.#hashedCount = this.#entries.length;
   }
 
   /** The entries, oldest first. */
@@ -82,25 +82,25 @@ export class EventLog {
    * iterations of a loop therefore get the same labels.
    */
   listInjectionPoints(name: string): readonly string[] {
-    let before = '';
+    let previousLabel = '';
     return this.#entries.flatMap(({ who, what }) => {
       if (who !== name || what.kind !== 'step') return [];
       // Random ids are removed, so that a loop that generates a new id each time keeps the same label.
       const text =
-        what.request === undefined ? TIMER : new IdNormalizer().normalize(formatRequest(what.request));
-      const now = text.replaceAll(/\d+/g, '#');
-      const place = `${before} → ${now}`;
-      before = now;
-      return [place];
+        what.request === undefined ? TIMER_LABEL : new IdNormalizer().normalize(formatRequest(what.request));
+      const label = text.replaceAll(/\d+/g, '#');
+      const point = `${previousLabel} → ${label}`;
+      previousLabel = label;
+      return [point];
     });
   }
 
   /** Describes the first event that differs between this run and another. */
   describeDifference(other: EventLog): string {
     const [ids, otherIds] = [new IdNormalizer(), new IdNormalizer()];
-    const isOther = (entry: LoggedEvent, at: number): boolean =>
+    const isDifferent = (entry: LoggedEvent, at: number): boolean =>
       ids.normalize(summarizeEntry(entry)) !== otherIds.normalize(summarizeEntry(other.#entries[at]));
-    const i = this.#entries.findIndex(isOther);
+    const i = this.#entries.findIndex(isDifferent);
     const one = this.#entries[i] ?? other.#entries[this.#entries.length];
     return `${summarizeEntry(one)} against ${summarizeEntry(other.#entries[i])}`;
   }
@@ -122,7 +122,7 @@ function summarizeEntry(entry: LoggedEvent | undefined): string {
   if (entry === undefined) return 'the end';
   const { atMs, who, what } = entry;
   const text =
-    what.kind === 'text' ? what.text : what.request === undefined ? TIMER : formatRequest(what.request);
+    what.kind === 'text' ? what.text : what.request === undefined ? TIMER_LABEL : formatRequest(what.request);
   return `"${atMs.toFixed(3)} ${who} ${text}"`;
 }
 
@@ -191,14 +191,14 @@ function formatOperation(operation: Operation): string {
     return `${formatData(key)}=${formatData(value)}${condition}`;
   }
   if (operation.kind !== 'txn') return describeCommand(createWriteRequest(operation).command);
-  const [held] = operation.compares;
+  const [firstCompare] = operation.compares;
   const [first] = operation.success;
-  if (held?.kind !== 'createRevision' || first === undefined)
+  if (firstCompare?.kind !== 'createRevision' || first === undefined)
     return operation.success.map(formatStep).join(', ');
-  const lock = formatData(held.range.start);
-  if (first.kind === 'put' && first.key === held.range.start)
-    return held.operand === 0 ? `locks ${lock}` : '';
-  if (first.kind === 'deleteRange' && first.range.start === held.range.start) return `frees ${lock}`;
+  const lock = formatData(firstCompare.range.start);
+  if (first.kind === 'put' && first.key === firstCompare.range.start)
+    return firstCompare.operand === 0 ? `locks ${lock}` : '';
+  if (first.kind === 'deleteRange' && first.range.start === firstCompare.range.start) return `frees ${lock}`;
   return `${operation.success.map(formatStep).join(', ')} with ${lock}`;
 }
 
@@ -209,9 +209,9 @@ function formatStep(step: TxnStep): string {
 function formatReadResult(result: QueryResult): string {
   if (result.kind === 'row') return result.row === undefined ? 'nothing' : formatValue(result.row.value);
   if (result.kind !== 'range' && result.kind !== 'page') return result.kind;
-  const [row] = result.rows;
-  if (row === undefined) return 'nothing';
-  return result.rows.length === 1 ? formatValue(row.value) : `${result.rows.length} keys`;
+  const [keyValue] = result.rows;
+  if (keyValue === undefined) return 'nothing';
+  return result.rows.length === 1 ? formatValue(keyValue.value) : `${result.rows.length} keys`;
 }
 
 function formatValue(value: Uint8Array): string {

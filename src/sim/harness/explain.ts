@@ -7,7 +7,7 @@ import { getErrorMessage } from '../../lib/errors.ts';
 import { isUserFrame } from './real-resources.ts';
 import type { RunResult } from './run.ts';
 
-interface Repetition {
+interface RerunContext {
   /** Repeats the run with only the named faults. See `RunOptions` for `isLogged`. */
   readonly rerun: (only?: ReadonlySet<string>, isLogged?: boolean) => Promise<RunResult>;
   /** The lines that opened real resources (see `RealResources`). */
@@ -20,31 +20,31 @@ interface Repetition {
 export async function explainFailure(
   seed: number,
   failed: RunResult,
-  { rerun, places, isSimple }: Repetition,
+  { rerun, places, isSimple }: RerunContext,
 ): Promise<unknown> {
-  const second = await rerun(undefined, isSimple);
-  if (second.log.structureHash !== failed.log.structureHash)
-    return appendToError(failed.error, describeNondeterminism(seed, failed, second, places));
-  const shown = isSimple ? second : await rerun(await minimizeFaults(failed, rerun), true);
+  const secondRun = await rerun(undefined, isSimple);
+  if (secondRun.log.structureHash !== failed.log.structureHash)
+    return appendToError(failed.error, describeNondeterminism(seed, failed, secondRun, places));
+  const minimalRun = isSimple ? secondRun : await rerun(await minimizeFaults(failed, rerun), true);
   // The failure may depend on global state of the first runs.
-  if (!shown.isFailed)
-    return appendToError(failed.error, describeNondeterminism(seed, failed, shown, places));
-  const { error, atMs, story, faults, text } = shown;
+  if (!minimalRun.isFailed)
+    return appendToError(failed.error, describeNondeterminism(seed, failed, minimalRun, places));
+  const { error, atMs, story, faults, text } = minimalRun;
   const seconds = (atMs / 1000).toFixed(3);
-  const ofAll = faults.length === failed.faults.length ? '' : ` of its ${failed.faults.length}`;
+  const totalText = faults.length === failed.faults.length ? '' : ` of its ${failed.faults.length}`;
   const cause =
     faults.length === 0
       ? 'without faults'
-      : `with ${faults.length}${ofAll} fault${faults.length === 1 && ofAll === '' ? '' : 's'}`;
-  const real = places.size === 0 ? '' : `It uses something real:\n${formatList(places)}\n\n`;
+      : `with ${faults.length}${totalText} fault${faults.length === 1 && totalText === '' ? '' : 's'}`;
+  const resourcesText = places.size === 0 ? '' : `It uses something real:\n${formatList(places)}\n\n`;
   return appendToError(
     error,
     `Seed ${seed} fails after ${seconds} s of virtual time, ${cause}:
 
 ${story.lines.join('\n')}
 
-${real}Repeat only this seed: OXIDE_SEED=${seed}
-Watch the store:       npx oxide-kv replay ${save(`seed-${seed}-${failed.log.hash.slice(0, 4)}.okv`, await text())}
+${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
+Watch the store:       npx oxide-kv replay ${saveReplayFile(`seed-${seed}-${failed.log.hash.slice(0, 4)}.okv`, await text())}
 `,
   );
 }
@@ -53,17 +53,18 @@ Watch the store:       npx oxide-kv replay ${save(`seed-${seed}-${failed.log.has
  * Removes faults for as long as the run fails with the same error: first all, then halves, and at last single ones (Zeller and
  * Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). It has no time limit, so every machine gives the same report.
  */
-async function minimizeFaults(failed: RunResult, rerun: Repetition['rerun']): Promise<ReadonlySet<string>> {
-  let needed = failed.faults;
-  for (let size = needed.length; size > 0; size = Math.min(Math.floor(size / 2), needed.length)) {
+async function minimizeFaults(failed: RunResult, rerun: RerunContext['rerun']): Promise<ReadonlySet<string>> {
+  let neededFaults = failed.faults;
+  for (let size = neededFaults.length; size > 0; size = Math.min(Math.floor(size / 2), neededFaults.length)) {
     // The last faults are removed first, because most of them began after the damage was done.
-    for (let end = needed.length; end > 0; end -= size) {
-      const fewer = [...needed.slice(0, Math.max(0, end - size)), ...needed.slice(end)];
-      const tried = await rerun(new Set(fewer));
-      if (tried.isFailed && findErrorOrigin(tried.error) === findErrorOrigin(failed.error)) needed = fewer;
+    for (let end = neededFaults.length; end > 0; end -= size) {
+      const fewerFaults = [...neededFaults.slice(0, Math.max(0, end - size)), ...neededFaults.slice(end)];
+      const result = await rerun(new Set(fewerFaults));
+      if (result.isFailed && findErrorOrigin(result.error) === findErrorOrigin(failed.error))
+        neededFaults = fewerFaults;
     }
   }
-  return new Set(needed);
+  return new Set(neededFaults);
 }
 
 /** Identifies an error by the line that threw it, because its message may contain other numbers in another run. */
@@ -97,7 +98,7 @@ export function formatList(places: ReadonlySet<string>): string {
 }
 
 /** Writes a file to a folder that is not under version control, and returns its path. */
-function save(name: string, text: string): string {
+function saveReplayFile(name: string, text: string): string {
   const folder = existsSync('node_modules') ? join('node_modules', '.cache') : tmpdir();
   const path = join(folder, 'oxide-kv', name);
   mkdirSync(join(folder, 'oxide-kv'), { recursive: true });

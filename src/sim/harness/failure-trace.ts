@@ -31,26 +31,26 @@ export class FailureTrace {
   get lines(): readonly string[] {
     const recent = new Map<string, readonly string[]>();
     const lines: string[] = [];
-    let again = 0;
+    let repeatCount = 0;
     for (const { atMs, who, text } of sortByStoreOrder(this.#events)) {
       // Events that repeat after a fault are shown again, because they may explain the failure.
       if (who === 'fault') recent.clear();
       const last = recent.get(who) ?? [];
       recent.set(who, [...last.slice(1 - LOOP_LINES_MAX), text]);
       if (last.includes(text)) {
-        again += 1;
+        repeatCount += 1;
         continue;
       }
-      if (again > 0) lines.push(`${' '.repeat(14)}…  ${again} more like these`);
-      again = 0;
-      const said = text
+      if (repeatCount > 0) lines.push(`${' '.repeat(14)}…  ${repeatCount} more like these`);
+      repeatCount = 0;
+      const indentedText = text
         .split('\n')
         .map(sanitize)
         .join(`\n${' '.repeat(TEXT_COLUMN)}`);
-      lines.push(`  ${(atMs / 1000).toFixed(3).padStart(8)} s  ${who.padEnd(8)} ${said}`);
+      lines.push(`  ${(atMs / 1000).toFixed(3).padStart(8)} s  ${who.padEnd(8)} ${indentedText}`);
     }
-    const hidden = lines.length - LINES_SHOWN;
-    return hidden <= 0 ? lines : [`  … ${hidden} lines before`, ...lines.slice(-LINES_SHOWN)];
+    const hiddenCount = lines.length - LINES_SHOWN;
+    return hiddenCount <= 0 ? lines : [`  … ${hiddenCount} lines before`, ...lines.slice(-LINES_SHOWN)];
   }
 }
 
@@ -95,8 +95,9 @@ export function getStoreOrder(request: Request, reply: Reply): number | undefine
   const { result } = reply;
   if (!('revision' in result)) return undefined;
   // Transactions and scans read at the revision at which they began.
-  const asked = request.kind === 'query' && 'revision' in request.query ? request.query.revision : 0;
-  if (asked > 0) return asked + 0.5;
+  const requestedRevision =
+    request.kind === 'query' && 'revision' in request.query ? request.query.revision : 0;
+  if (requestedRevision > 0) return requestedRevision + 0.5;
   return reply.kind === 'done' && hasWritten(reply.result) ? result.revision : result.revision + 0.5;
 }
 

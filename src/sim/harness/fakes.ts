@@ -41,23 +41,25 @@ const ID_BYTES_MIN = 4;
 const ID_RANGE_MIN = 2 ** 32;
 
 /** Fills an ArrayBuffer or a view of one with random bytes. `offset` and `size` count elements, not bytes. */
-function fill(env: ProcessEnvironment, into: unknown, offset: unknown = 0, size?: unknown): unknown {
-  const isView = ArrayBuffer.isView(into);
-  if (!isView && !(into instanceof ArrayBuffer))
+function fillRandom(env: ProcessEnvironment, buffer: unknown, offset: unknown = 0, size?: unknown): unknown {
+  const isView = ArrayBuffer.isView(buffer);
+  if (!isView && !(buffer instanceof ArrayBuffer))
     throw new TypeError('Random bytes need a typed array or an ArrayBuffer to fill');
-  const elementBytes = Number(getValueAtPath(into, 'BYTES_PER_ELEMENT') ?? 1);
-  const length = into.byteLength / elementBytes - Number(offset);
-  const all = isView ? new Uint8Array(into.buffer, into.byteOffset, into.byteLength) : new Uint8Array(into);
+  const elementBytes = Number(getValueAtPath(buffer, 'BYTES_PER_ELEMENT') ?? 1);
+  const length = buffer.byteLength / elementBytes - Number(offset);
+  const all = isView
+    ? new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.byteLength)
+    : new Uint8Array(buffer);
   const from = Number(offset) * elementBytes;
   const count = typeof size === 'number' ? size : length;
   const bytes = all.subarray(from, from + count * elementBytes);
   if (count >= ID_LENGTH_MIN && bytes.length >= ID_BYTES_MIN) env.ids.fill(bytes);
   else for (let i = 0; i < bytes.length; i++) bytes[i] = env.random.int(0, 255);
-  return into;
+  return buffer;
 }
 
 /** Passes a result to the callback in the last argument, if there is one. */
-function toCallback(env: ProcessEnvironment, args: readonly unknown[], result: unknown): unknown {
+function returnOrCallBack(env: ProcessEnvironment, args: readonly unknown[], result: unknown): unknown {
   const last = args.at(-1);
   if (typeof last !== 'function') return result;
   env.timer(0, () => void Reflect.apply(last, undefined, [null, result]), false);
@@ -75,27 +77,28 @@ function randomUuid(env: ProcessEnvironment): string {
 function randomInt(env: ProcessEnvironment, args: readonly unknown[]): unknown {
   const [one = 0, two = Number.NaN] = args.map(Number);
   const [min, end] = Number.isNaN(two) ? [0, one] : [one, two];
-  if (end - min <= ID_RANGE_MIN) return toCallback(env, args, env.random.int(min, end - 1));
+  if (end - min <= ID_RANGE_MIN) return returnOrCallBack(env, args, env.random.int(min, end - 1));
   const id = Buffer.alloc(6);
   env.ids.fill(id);
-  return toCallback(env, args, min + (id.readUIntBE(0, id.length) % (end - min)));
+  return returnOrCallBack(env, args, min + (id.readUIntBE(0, id.length) % (end - min)));
 }
 
-const randomBytes: Fake = (env, args) => toCallback(env, args, fill(env, Buffer.alloc(Number(args[0]))));
+const randomBytes: Fake = (env, args) =>
+  returnOrCallBack(env, args, fillRandom(env, Buffer.alloc(Number(args[0]))));
 
 /** Fakes for the random number functions of `node:crypto` and of the global `crypto`. */
 export const RANDOM_FAKES: Fakes = {
   randomUUID: randomUuid,
-  getRandomValues: (env, [into]) => fill(env, into),
+  getRandomValues: (env, [buffer]) => fillRandom(env, buffer),
   randomBytes,
   pseudoRandomBytes: randomBytes,
-  randomFill: (env, args) => toCallback(env, args, fill(env, ...parseFillArguments(args))),
-  randomFillSync: (env, args) => fill(env, ...parseFillArguments(args)),
+  randomFill: (env, args) => returnOrCallBack(env, args, fillRandom(env, ...parseFillArguments(args))),
+  randomFillSync: (env, args) => fillRandom(env, ...parseFillArguments(args)),
   randomInt,
 };
 
-function parseFillArguments([into, ...place]: readonly unknown[]): [unknown, ...unknown[]] {
-  return [into, ...place.filter((each) => typeof each === 'number')];
+function parseFillArguments([buffer, ...range]: readonly unknown[]): [unknown, ...unknown[]] {
+  return [buffer, ...range.filter((each) => typeof each === 'number')];
 }
 
 export function hrtime(env: ProcessEnvironment, [since]: readonly unknown[]): readonly [number, number] {
@@ -110,26 +113,30 @@ export function uptime(env: ProcessEnvironment): number {
 }
 
 /** Calls a method that not every version of Node.js has. */
-function call(on: unknown, method: string, ...args: readonly unknown[]): unknown {
-  const found: unknown = on instanceof Object ? Reflect.get(on, method) : undefined;
-  return typeof found === 'function' ? Reflect.apply(found, on, args) : undefined;
+function callIfPresent(target: unknown, method: string, ...args: readonly unknown[]): unknown {
+  const found: unknown = target instanceof Object ? Reflect.get(target, method) : undefined;
+  return typeof found === 'function' ? Reflect.apply(found, target, args) : undefined;
 }
 
-function instant(env: ProcessEnvironment): unknown {
-  return call(getValueAtPath(globalThis, 'Temporal', 'Instant'), 'fromEpochMilliseconds', env.wallMs());
+function createInstant(env: ProcessEnvironment): unknown {
+  return callIfPresent(
+    getValueAtPath(globalThis, 'Temporal', 'Instant'),
+    'fromEpochMilliseconds',
+    env.wallMs(),
+  );
 }
 
-const inZone: Fake = (env, [zone = new Intl.DateTimeFormat().resolvedOptions().timeZone]) =>
-  call(instant(env), 'toZonedDateTimeISO', zone);
+const createZonedDateTime: Fake = (env, [zone = new Intl.DateTimeFormat().resolvedOptions().timeZone]) =>
+  callIfPresent(createInstant(env), 'toZonedDateTimeISO', zone);
 const createTemporalFake =
   (method: string): Fake =>
-  (...of) =>
-    call(inZone(...of), method);
+  (...fakeArguments) =>
+    callIfPresent(createZonedDateTime(...fakeArguments), method);
 
 /** Fakes for `Temporal.Now`, which only newer versions of Node.js have. */
 export const TEMPORAL_NOW: Fakes = {
-  instant,
-  zonedDateTimeISO: inZone,
+  instant: createInstant,
+  zonedDateTimeISO: createZonedDateTime,
   plainDateTimeISO: createTemporalFake('toPlainDateTime'),
   plainDateISO: createTemporalFake('toPlainDate'),
   plainTimeISO: createTemporalFake('toPlainTime'),

@@ -8,7 +8,7 @@ import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { type Holder, LockTracker } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
-import { type EventLog, TIMER } from './event-log.ts';
+import { type EventLog, TIMER_LABEL } from './event-log.ts';
 import type { SimulatedStore } from './simulated-store.ts';
 import type { Target } from './target.ts';
 
@@ -55,7 +55,7 @@ const STEPS_MAX = 150;
 const NODE_GAP_MS = 4000;
 const NODE_MS_MAX = 4000;
 /** The minimum time between two node faults, which lets the node catch up. */
-const NODE_REST_MS = 1000;
+const NODE_RECOVERY_MS = 1000;
 
 /** The next fault of a process, which is valid until the process restarts. */
 interface PlannedFault {
@@ -66,7 +66,7 @@ interface PlannedFault {
   readonly random: Random;
 }
 
-interface Reporting {
+interface FaultDependencies {
   readonly log: (text: string) => void;
   readonly locks: LockTracker;
 }
@@ -76,23 +76,23 @@ export class Faults {
   readonly injected: string[] = [];
   readonly #plan: FaultPlan;
   readonly #store: SimulatedStore;
-  readonly #reporting: Reporting;
+  readonly #dependencies: FaultDependencies;
   /**
    * The kinds of faults in this run. A small subset finds bugs that other faults would hide (Groce et al., "Swarm testing",
    * 2012).
    */
   readonly #kinds: readonly Fault[];
   readonly #planned: Map<SupervisedProcess, PlannedFault> = new Map();
-  readonly #ends: Set<() => void> = new Set();
+  readonly #endCallbacks: Set<() => void> = new Set();
   #isOver = false;
   /** The total duration of the injected faults. The test may wait this much longer before it counts as hanging. */
   totalMs = 0;
 
-  constructor(plan: FaultPlan, store: SimulatedStore, reporting: Reporting) {
+  constructor(plan: FaultPlan, store: SimulatedStore, dependencies: FaultDependencies) {
     this.#plan = plan;
     this.#store = store;
-    this.#reporting = reporting;
-    const random = this.#random('kinds');
+    this.#dependencies = dependencies;
+    const random = this.#createRandom('kinds');
     const kinds = ALL_FAULTS.filter(() => random.chance(0.6));
     this.#kinds = kinds.length > 0 ? kinds : ALL_FAULTS;
     if (hasNodeFaults(plan)) this.#injectNodeFaults(random);
@@ -116,7 +116,7 @@ export class Faults {
     this.#planNext(supervised, nth + 1);
     const fault = random.pick(this.#kinds);
     const ttlMs =
-      fault === 'isolate' ? 0 : (this.#reporting.locks.listTtls(name, this.#store.time.nowMs())[0] ?? 0);
+      fault === 'isolate' ? 0 : (this.#dependencies.locks.listTtls(name, this.#store.time.nowMs())[0] ?? 0);
     const msMax = Math.max(FAULTS[fault].msMax, ttlMs + SINGLE_MS_MIN);
     const ms = MS_MIN * (msMax / MS_MIN) ** random.ratio();
     if (fault !== 'crash' || supervised.restarts)
@@ -125,22 +125,22 @@ export class Faults {
 
   /** Whether some fault is still active. */
   get isActive(): boolean {
-    return this.#ends.size > 0;
+    return this.#endCallbacks.size > 0;
   }
 
   /** Ends all faults, and injects no more. */
   end(): void {
     this.#isOver = true;
-    for (const end of this.#ends) end();
+    for (const end of this.#endCallbacks) end();
   }
 
-  #random(what: string): Random {
+  #createRandom(what: string): Random {
     return new Random(`${this.#plan.kind === 'seed' ? this.#plan.seed : 0}/faults/${what}`);
   }
 
   #planNext(supervised: SupervisedProcess, nth: number): PlannedFault {
     const { name, bootId, process } = supervised;
-    const random = this.#random(`${name}${bootId}.${nth}`);
+    const random = this.#createRandom(`${name}${bootId}.${nth}`);
     const atStep = process.steps + Math.floor(STEPS_MAX ** random.ratio());
     const planned = { bootId, nth, atStep, random };
     this.#planned.set(supervised, planned);
@@ -150,17 +150,17 @@ export class Faults {
   /** Injects faults into one node after the other. */
   #injectNodeFaults(random: Random): void {
     const gapMs = NODE_GAP_MS * random.pick([0.25, 1, 1, 4]);
-    const next = (nth: number, restMs: number): void =>
+    const scheduleNextFault = (nth: number, restMs: number): void =>
       this.#store.alarm(restMs - Math.log(1 - random.ratio()) * gapMs, () => {
         if (this.#isOver) return;
-        const own = this.#random(`node.${nth}`);
+        const faultRandom = this.#createRandom(`node.${nth}`);
         const nodes = this.#store.clusters.flatMap((cluster) => cluster.nodes);
-        const leader = own.chance(0.5) ? nodes.find(({ isLeader }) => isLeader) : undefined;
-        const ms = 100 + own.ratio() * NODE_MS_MAX;
-        this.#inject(leader ?? own.pick(nodes), own.pick(this.#kinds), ms, `node.${nth}`);
-        next(nth + 1, ms + NODE_REST_MS);
+        const leader = faultRandom.chance(0.5) ? nodes.find(({ isLeader }) => isLeader) : undefined;
+        const ms = 100 + faultRandom.ratio() * NODE_MS_MAX;
+        this.#inject(leader ?? faultRandom.pick(nodes), faultRandom.pick(this.#kinds), ms, `node.${nth}`);
+        scheduleNextFault(nth + 1, ms + NODE_RECOVERY_MS);
       });
-    next(1, 0);
+    scheduleNextFault(1, 0);
   }
 
   #inject(target: Target, fault: Fault, ms: number, name: string): void {
@@ -168,13 +168,13 @@ export class Faults {
     this.injected.push(name);
     const { text, end } = FAULTS[fault];
     this.totalMs += ms;
-    this.#reporting.log(`${target.name} ${text} for ${Math.round(ms)} ms`);
+    this.#dependencies.log(`${target.name} ${text} for ${Math.round(ms)} ms`);
     target[fault]();
-    const once = (): void => {
-      if (this.#ends.delete(once)) target[end]();
+    const endFault = (): void => {
+      if (this.#endCallbacks.delete(endFault)) target[end]();
     };
-    this.#ends.add(once);
-    this.#store.alarm(Math.round(ms), once);
+    this.#endCallbacks.add(endFault);
+    this.#store.alarm(Math.round(ms), endFault);
   }
 }
 
@@ -194,10 +194,12 @@ export function listSingleFaults(
   return (['freeze', 'crash', 'isolate'] as const).flatMap((fault) =>
     processes.flatMap(({ name, restarts }) => {
       if (fault === 'crash' && !restarts) return [];
-      const places = log.listInjectionPoints(name);
+      const injectionPoints = log.listInjectionPoints(name);
       // A step that was caused by a timer has no response to lose.
-      const chosen = [...new Set(places)].filter((place) => fault !== 'isolate' || !place.endsWith(TIMER));
-      const steps = chosen.map((place) => places.indexOf(place) + 1);
+      const selected = [...new Set(injectionPoints)].filter(
+        (point) => fault !== 'isolate' || !point.endsWith(TIMER_LABEL),
+      );
+      const steps = selected.map((point) => injectionPoints.indexOf(point) + 1);
       return computeDurations(log, name, steps).map((all, i) => {
         const [ms = 0, ...shorterMs] =
           fault === 'isolate' ? [Math.min(FAULTS.isolate.msMax, all[0] ?? 0)] : all;
@@ -215,13 +217,15 @@ function computeDurations(
 ): readonly (readonly number[])[] {
   const holder: Holder = { name };
   const locks = new LockTracker();
-  const chosen = new Set(steps);
+  const selected = new Set(steps);
   let step = 0;
   return log.entries.flatMap(({ who, what, atMs }) => {
     if (who !== name || what.kind !== 'step') return [];
     const { request, reply } = what;
     if (request !== undefined && reply !== undefined) locks.recordResponse({ holder, atMs }, request, reply);
     step += 1;
-    return chosen.has(step) ? [[...locks.listTtls(name, atMs), 0].map((ttlMs) => ttlMs + SINGLE_MS_MIN)] : [];
+    return selected.has(step)
+      ? [[...locks.listTtls(name, atMs), 0].map((ttlMs) => ttlMs + SINGLE_MS_MIN)]
+      : [];
   });
 }

@@ -26,28 +26,28 @@ import { PROMISES, SCHEDULER, TIMERS, abortAfter, findTimer } from './timers.ts'
 /** The environment of the running code, or undefined if that code is not simulated. */
 export const CALLER: AsyncLocalStorage<ProcessEnvironment> = new AsyncLocalStorage<ProcessEnvironment>();
 
-const UNCAUGHT: ReadonlySet<unknown> = new Set(['unhandledRejection', 'uncaughtException']);
-const LISTENING = ['on', 'once', 'addListener', 'prependListener', 'prependOnceListener'];
+const UNCAUGHT_EVENTS: ReadonlySet<unknown> = new Set(['unhandledRejection', 'uncaughtException']);
+const LISTENER_METHODS = ['on', 'once', 'addListener', 'prependListener', 'prependOnceListener'];
 
-interface Replaced {
+interface Replacement {
   readonly owner: object;
   readonly name: string;
   readonly was: PropertyDescriptor | undefined;
 }
 
-/** The replacements that are installed, oldest first. `users` counts the simulations that need them. */
-const replaced: Replaced[] = [];
+/** The replacements that are installed, oldest first. `userCount` counts the simulations that need them. */
+const replacements: Replacement[] = [];
 const installedFakes: WeakSet<object> = new WeakSet();
-let users = 0;
+let userCount = 0;
 
-function put(owner: object, name: string, by: PropertyDescriptor): void {
-  const was = Object.getOwnPropertyDescriptor(owner, name);
-  replaced.push({ owner, name, was });
-  const { enumerable = true } = was ?? {};
-  Object.defineProperty(owner, name, { enumerable, configurable: true, ...by });
+function put(owner: object, name: string, descriptor: PropertyDescriptor): void {
+  const original = Object.getOwnPropertyDescriptor(owner, name);
+  replacements.push({ owner, name, was: original });
+  const { enumerable = true } = original ?? {};
+  Object.defineProperty(owner, name, { enumerable, configurable: true, ...descriptor });
 }
 
-function putValue(owner: object, name: string, value: object): void {
+function replaceValue(owner: object, name: string, value: object): void {
   put(owner, name, { value, writable: true });
 }
 
@@ -65,23 +65,23 @@ function replace(owner: object, name: string, simulated: Fake): void {
   // The properties of the function are copied, because `promisify` needs them.
   Object.defineProperties(fake, Object.getOwnPropertyDescriptors(real));
   installedFakes.add(fake);
-  putValue(owner, name, fake);
+  replaceValue(owner, name, fake);
 }
 
-function replaceAll(owner: unknown, by: Fakes): void {
+function replaceAll(owner: unknown, fakes: Fakes): void {
   // Not every realm has all of these objects.
   if (typeof owner !== 'object' && typeof owner !== 'function') return;
-  for (const [name, simulated] of Object.entries(by)) replace(owner ?? {}, name, simulated);
+  for (const [name, simulated] of Object.entries(fakes)) replace(owner ?? {}, name, simulated);
 }
 
-function replaceClearing(owner: object): void {
+function replaceClearFunctions(owner: object): void {
   for (const name of ['clearTimeout', 'clearInterval', 'clearImmediate']) {
     const real: unknown = Reflect.get(owner, name);
     if (typeof real !== 'function' || installedFakes.has(real)) continue;
     const clear = (given: unknown): void =>
       void (findTimer(given, CALLER.getStore())?.close() ?? Reflect.apply(real, undefined, [given]));
     installedFakes.add(clear);
-    putValue(owner, name, clear);
+    replaceValue(owner, name, clear);
   }
 }
 
@@ -101,8 +101,8 @@ function replaceDate(realm: object): void {
     apply: (target) => String(Reflect.construct(target, resolveDateArguments([]))),
   });
   installedFakes.add(date);
-  putValue(realm, 'Date', date);
-  putValue(Reflect.get(real, 'prototype'), 'constructor', date);
+  replaceValue(realm, 'Date', date);
+  replaceValue(Reflect.get(real, 'prototype'), 'constructor', date);
 }
 
 /** Replaces a property for simulated readers. */
@@ -111,13 +111,13 @@ function replaceProperty(
   name: string,
   simulated: (env: ProcessEnvironment, real: () => unknown) => unknown,
 ): void {
-  const was = Object.getOwnPropertyDescriptor(owner, name);
-  if (was === undefined) return;
-  const get: unknown = Reflect.get(was, 'get');
+  const original = Object.getOwnPropertyDescriptor(owner, name);
+  if (original === undefined) return;
+  const get: unknown = Reflect.get(original, 'get');
   if (typeof get === 'function' && installedFakes.has(get)) return;
   const fake = function (this: unknown): unknown {
     const env = CALLER.getStore();
-    const real = (): unknown => (typeof get === 'function' ? Reflect.apply(get, this, []) : was.value);
+    const real = (): unknown => (typeof get === 'function' ? Reflect.apply(get, this, []) : original.value);
     return env === undefined ? real() : simulated(env, real);
   };
   installedFakes.add(fake);
@@ -156,7 +156,7 @@ function replaceEverything(realm: object): void {
   const kept = findVitestTimers();
   for (const owner of [globalThis, realm, timers, ...(isObject(kept) ? [kept] : [])]) {
     replaceAll(owner, TIMERS);
-    replaceClearing(owner);
+    replaceClearFunctions(owner);
   }
   for (const owner of [globalThis, realm]) {
     const of = (name: string): unknown => Reflect.get(owner, name);
@@ -191,12 +191,12 @@ function replaceEverything(realm: object): void {
     exit: (env, [code]) => env.exit(Number(code ?? process.exitCode ?? 0)),
     abort: (env) => env.exit(134),
     // Listeners are ignored, because they would outlive the simulation, and a simulated process gets no signals.
-    ...Object.fromEntries(LISTENING.map((name) => [name, () => process])),
+    ...Object.fromEntries(LISTENER_METHODS.map((name) => [name, () => process])),
   });
   replaceAll(process.hrtime, { bigint: (env) => BigInt(Math.round(env.nowMs() * 1e6)) });
   replace(process, 'emit', (env, args, real) => {
     const [event, error, promise] = args;
-    if (!UNCAUGHT.has(event)) return real(...args);
+    if (!UNCAUGHT_EVENTS.has(event)) return real(...args);
     // Promise libraries only warn about an unhandled rejection, whereas a native promise ends the process.
     if (event === 'unhandledRejection' && !types.isPromise(promise))
       env.print(`Unhandled: ${getErrorMessage(error)}`);
@@ -213,12 +213,12 @@ function replaceEverything(realm: object): void {
  * @param realm the global object of the user's code: some test runners create one for each file
  */
 export function simulateGlobals(realm: object): () => void {
-  users += 1;
+  userCount += 1;
   replaceEverything(realm);
   return () => {
-    users -= 1;
-    if (users > 0) return;
-    for (const { owner, name, was } of replaced.splice(0).toReversed()) {
+    userCount -= 1;
+    if (userCount > 0) return;
+    for (const { owner, name, was } of replacements.splice(0).toReversed()) {
       if (was === undefined) Reflect.deleteProperty(owner, name);
       else Object.defineProperty(owner, name, was);
     }

@@ -7,7 +7,7 @@ export type IdMask = Uint8Array;
 /** The mask for runs that may repeat the ids of other runs. */
 const NO_MASK: IdMask = new Uint8Array(16);
 /** The run counter starts at a random value, because earlier programs may have left files that are named after their ids. */
-let run = Math.floor(Math.random() * 4096 ** 4);
+let runNumber = Math.floor(Math.random() * 4096 ** 4);
 
 /**
  * Creates the mask for a new run. The run's number is split into 12-bit digits, least significant first, and each digit goes into
@@ -15,9 +15,9 @@ let run = Math.floor(Math.random() * 4096 ** 4);
  * the seed, decides how ids sort.
  */
 export function createIdMask(): IdMask {
-  run = (run + 1) % 4096 ** 4;
+  runNumber = (runNumber + 1) % 4096 ** 4;
   const mask = new DataView(new ArrayBuffer(16));
-  for (let i = 0; i < 4; i++) mask.setUint32(4 * i, Math.floor(run / 4096 ** i) % 4096);
+  for (let i = 0; i < 4; i++) mask.setUint32(4 * i, Math.floor(runNumber / 4096 ** i) % 4096);
   return new Uint8Array(mask.buffer);
 }
 
@@ -45,9 +45,9 @@ export class Ids {
  */
 const WORD = /([\w+/-]{10,99}={1,2}|(?<=[/\\](?:tmp|[Tt]emp|T)[/\\]+)[\w.-]+)|[\w-]{8,}/g;
 /** Typical ids of nanoid and base64url. */
-const MIXED = /^(?=.*[a-z])(?=.*[A-Z]).{20}/;
+const MIXED_CASE_ID = /^(?=.*[a-z])(?=.*[A-Z]).{20}/;
 /** Matches hexadecimal ids, UUIDs and their prefixes. A time in milliseconds does not match, because it has 13 digits. */
-const HEX = /(?<![\da-f])(?:[\da-f]{2}){4,}(?![\da-f])(?:-(?:[\da-f]{2}){2,})*/gi;
+const HEX_ID = /(?<![\da-f])(?:[\da-f]{2}){4,}(?![\da-f])(?:-(?:[\da-f]{2}){2,})*/gi;
 
 /** Replaces each random id by a number, in order of appearance. Texts that differ only in their ids become equal. */
 export class IdNormalizer {
@@ -55,13 +55,13 @@ export class IdNormalizer {
 
   normalize(text: string): string {
     return text.replaceAll(WORD, (word: string, random?: string) =>
-      random !== undefined || MIXED.test(word)
-        ? this.#number(word)
-        : word.replaceAll(HEX, (id) => this.#number(id)),
+      random !== undefined || MIXED_CASE_ID.test(word)
+        ? this.#toPlaceholder(word)
+        : word.replaceAll(HEX_ID, (id) => this.#toPlaceholder(id)),
     );
   }
 
-  #number(id: string): string {
+  #toPlaceholder(id: string): string {
     const number = this.#numbers.get(id) ?? this.#numbers.size + 1;
     this.#numbers.set(id, number);
     return `#${number}`;

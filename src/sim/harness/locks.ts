@@ -37,59 +37,60 @@ interface Caller {
 const LOCK_MS_MAX = 3_600_000;
 
 export class LockTracker {
-  readonly #held: Map<string, Lock> = new Map();
+  readonly #heldLocks: Map<string, Lock> = new Map();
 
   /** Must be called with each response of the store, even if the process never receives it. */
   recordResponse(caller: Caller, request: Request, reply: Reply): void {
     if (reply.kind !== 'done') return;
     const operation = decodeWriteOperation(request)?.operation;
-    if (operation !== undefined) this.#follow(operation, reply.result, caller);
+    if (operation !== undefined) this.#trackStep(operation, reply.result, caller);
   }
 
   /** Lists the TTLs of the locks that a process holds, longest first. */
   listTtls(name: string, atMs: number): readonly number[] {
-    const own = [...this.#held.values()].filter(
+    const ownLocks = [...this.#heldLocks.values()].filter(
       ({ holder, ttlMs, untilMs }) => holder.name === name && ttlMs <= LOCK_MS_MAX && untilMs > atMs,
     );
-    return [...new Set(own.map(({ ttlMs }) => ttlMs))].toSorted((a, b) => b - a);
+    return [...new Set(ownLocks.map(({ ttlMs }) => ttlMs))].toSorted((a, b) => b - a);
   }
 
-  #follow(
+  #trackStep(
     step: Operation | TxnStep,
     result: OperationResult | TxnStepResult,
     caller: Caller,
-    absent: ReadonlySet<string> = new Set(),
+    absentKeys: ReadonlySet<string> = new Set(),
   ): void {
     if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
-      const isNew = absent.has(step.key) || (step.onlyIf !== undefined && step.onlyIf.value === undefined);
-      if (isNew) this.#take(step, caller);
-      else this.#rewrite(step, caller);
+      const isNew =
+        absentKeys.has(step.key) || (step.onlyIf !== undefined && step.onlyIf.value === undefined);
+      if (isNew) this.#recordAcquisition(step, caller);
+      else this.#recordRewrite(step, caller);
     }
     if (step.kind === 'deleteRange' && result.kind === 'deleteRange') {
       const key = getSingleKey(step.range);
-      const gone = key === undefined ? [...this.#held.keys()] : [key];
-      for (const each of gone) if (contains(step.range, each)) this.#held.delete(each);
+      const candidateKeys = key === undefined ? [...this.#heldLocks.keys()] : [key];
+      for (const each of candidateKeys) if (contains(step.range, each)) this.#heldLocks.delete(each);
     }
     if (step.kind !== 'txn' || result.kind !== 'txn') return;
     const keys = new Set(result.succeeded ? step.compares.flatMap(findAbsentKey) : []);
     for (const [i, each] of (result.succeeded ? step.success : step.failure).entries()) {
       const response = result.responses[i];
-      if (response !== undefined) this.#follow(each, response, caller, keys);
+      if (response !== undefined) this.#trackStep(each, response, caller, keys);
     }
   }
 
-  #take({ key, lease }: Put, { holder, atMs }: Caller): void {
+  #recordAcquisition({ key, lease }: Put, { holder, atMs }: Caller): void {
     const ttlMs = decodeKeyLeaseTtl(lease) ?? Infinity;
-    this.#held.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
+    this.#heldLocks.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
   }
 
   /** Handles a write to an existing lock. Its holder may renew it, or set its time to live after creating it. */
-  #rewrite({ key, lease, ignoreLease }: Put, { holder, atMs }: Caller): void {
-    const lock = this.#held.get(key);
+  #recordRewrite({ key, lease, ignoreLease }: Put, { holder, atMs }: Caller): void {
+    const lock = this.#heldLocks.get(key);
     if (lock === undefined || ignoreLease) return;
     const ttlMs = decodeKeyLeaseTtl(lease) ?? Infinity;
-    if (lock.holder === holder) this.#held.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
-    else this.#held.delete(key);
+    if (lock.holder === holder) this.#heldLocks.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
+    else this.#heldLocks.delete(key);
   }
 }
 

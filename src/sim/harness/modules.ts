@@ -9,7 +9,7 @@ function countLoaderResources(): number {
 }
 
 /** Detects module loading by counting the loader's resources. An instance must be created while no module is loading. */
-export class Modules {
+export class ModuleLoadDetector {
   readonly #openBefore: number = countLoaderResources();
 
   get areLoading(): boolean {

@@ -12,7 +12,7 @@ import type { SimulatedStore } from './simulated-store.ts';
 
 /** Every run begins at this time on wall clocks. */
 const EPOCH_MS = Date.UTC(2026, 0, 1);
-const CLOCK_OFF_MS_MAX = 5000;
+const CLOCK_OFFSET_MS_MAX = 5000;
 /** Code that reads a clock this many times in a row is busy-waiting. From then on, each reading advances its clocks a little. */
 const READINGS_MAX = 2000;
 const READING_MS = 0.01;
@@ -50,7 +50,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   readonly store: SimulatedStore;
   readonly #observer: Observer;
   /** The time by which the wall clock is ahead. */
-  #wallOffMs = 0;
+  #wallOffsetMs = 0;
   #isDead = false;
   isConnected = true;
   /** Whether the process may be loading modules: it has started, but has neither used its client nor set a timer yet. */
@@ -114,18 +114,18 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   }
 
   nowMs(): number {
-    this.#aheadMs += this.#pollingMs();
+    this.#aheadMs += this.#countClockRead();
     return this.store.time.nowMs() + this.#aheadMs;
   }
 
   wallMs(): number {
-    return Math.floor(EPOCH_MS + this.nowMs() + this.#wallOffMs);
+    return Math.floor(EPOCH_MS + this.nowMs() + this.#wallOffsetMs);
   }
 
   timer(ms: number, run: () => void, repeats: boolean): () => void {
     this.isLoading = false;
     this.timerCount += 1;
-    const stop = this.#timer(ms === 0 ? this.#pollingMs() : ms, run, repeats, true);
+    const stop = this.#startTimer(ms === 0 ? this.#countClockRead() : ms, run, repeats, true);
     return () => {
       if (stop()) this.timerCount -= 1;
     };
@@ -133,11 +133,11 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
 
   /** This method and `every` implement the `Clock` of the process's clients. Their timers do not count as steps. */
   soon(run: () => void): void {
-    this.#timer(0, run, false, false);
+    this.#startTimer(0, run, false, false);
   }
 
   every(ms: number, run: () => void): () => void {
-    return this.#timer(ms, run, true, false);
+    return this.#startTimer(ms, run, true, false);
   }
 
   print(text: string): void {
@@ -177,9 +177,9 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     if (!this.#isFrozen) return;
     this.#isFrozen = false;
     // Node.js runs timers first. Each call is an event of its own, so that promises run in between.
-    const late = this.#deferred.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
+    const callbacks = this.#deferred.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
     this.#deferred = [];
-    for (const { run, isTimer } of late)
+    for (const { run, isTimer } of callbacks)
       this.store.alarm(0, () => this.#resume(run, { isStep: false, isTimer }));
   }
 
@@ -196,28 +196,28 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
 
   /** Makes the wall clock jump. */
   skew(): void {
-    this.#wallOffMs = this.random.int(-CLOCK_OFF_MS_MAX, CLOCK_OFF_MS_MAX);
+    this.#wallOffsetMs = this.random.int(-CLOCK_OFFSET_MS_MAX, CLOCK_OFFSET_MS_MAX);
   }
 
   adjust(): void {
-    this.#wallOffMs = 0;
+    this.#wallOffsetMs = 0;
   }
 
-  #pollingMs(): number {
+  #countClockRead(): number {
     this.#readCount += 1;
     return this.#readCount > READINGS_MAX ? READING_MS : 0;
   }
 
   /** @returns a function that stops the timer, and returns whether it was active */
-  #timer(ms: number, run: () => void, repeats: boolean, isStep: boolean): () => boolean {
-    let isOn = true;
+  #startTimer(ms: number, run: () => void, repeats: boolean, isStep: boolean): () => boolean {
+    let isActive = true;
     const stop = (): boolean => {
-      const wasOn = isOn;
-      isOn = false;
-      return wasOn;
+      const wasActive = isActive;
+      isActive = false;
+      return wasActive;
     };
     const fire = (): void => {
-      if (!isOn) return;
+      if (!isActive) return;
       if (repeats) arm();
       else if (stop() && isStep) this.timerCount -= 1;
       if (isStep) {
@@ -229,7 +229,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     const arm = (): void =>
       this.store.alarm(ms, () => {
         if (ms >= 1) this.#readCount = 0;
-        if (isOn) this.#resume(fire, { isStep, isTimer: true });
+        if (isActive) this.#resume(fire, { isStep, isTimer: true });
       });
     arm();
     return stop;
@@ -249,10 +249,11 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
       if (!isTimer && !this.isConnected) return;
     }
     if (this.#isFrozen) this.#deferred.push({ run, isTimer });
-    else if (!this.isDead) this.store.time.runClientCode(() => CALLER.run(this, () => this.#attempt(run)));
+    else if (!this.isDead)
+      this.store.time.runClientCode(() => CALLER.run(this, () => this.#runAndReportErrors(run)));
   }
 
-  #attempt(run: () => void): void {
+  #runAndReportErrors(run: () => void): void {
     try {
       run();
     } catch (error) {

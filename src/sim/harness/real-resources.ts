@@ -4,18 +4,18 @@ import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
 import { getValueAtPath } from '../../lib/validate.ts';
 import { CALLER } from './globals.ts';
-import { Modules } from './modules.ts';
+import { ModuleLoadDetector } from './modules.ts';
 
 /** Resources that stay within the process. */
-const INNER = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;
+const INTERNAL_TYPES = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;
 /**
  * Work that ends by itself, with the same result each time. Native addons such as bcrypt give their work a name that ends in
  * `Worker`.
  */
-const WORK = /REQ|JOB|^FILEHANDLE|^Immediate|Worker$/;
+const FINITE_WORK_TYPES = /REQ|JOB|^FILEHANDLE|^Immediate|Worker$/;
 /** Resources that may compute for a long time before they respond. */
-const SLOW = /^(?:FSREQ|PROCESS|WORKER)|Worker$/;
-const NAMES: readonly (readonly [type: RegExp, what: string])[] = [
+const SLOW_TYPES = /^(?:FSREQ|PROCESS|WORKER)|Worker$/;
+const RESOURCE_NAMES: readonly (readonly [type: RegExp, what: string])[] = [
   [/^(?:FS|FILE|DIR|STAT)/, 'a file'],
   [/^(?:TCP|TLS|UDP|PIPE|HTTP|GETADDR|GETNAME|QUERY)/, 'a socket'],
   [/^PROCESS/, 'a child process'],
@@ -25,7 +25,7 @@ const NAMES: readonly (readonly [type: RegExp, what: string])[] = [
 const PLACES_MAX = 5;
 /** The number of stack frames that are searched for a line of user code. */
 const FRAMES_MAX = 30;
-/** How long, in real time, virtual time waits for a resource that may never respond, and for one that is {@link SLOW}. */
+/** How long, in real time, virtual time waits for a resource that may never respond, and for one that is {@link SLOW_TYPES}. */
 const WAIT_MS_MAX = 1000;
 const SLOW_WAIT_MS_MAX = 60_000;
 
@@ -36,7 +36,7 @@ interface Resource {
 }
 
 /** The state of simulated code. */
-interface Code {
+interface CodeState {
   /** Whether the code is waiting for neither a timer nor a response. */
   readonly isIdle: boolean;
   /** Whether a process has started and has not done anything yet. It may be loading a module, which cannot be detected. */
@@ -47,7 +47,7 @@ interface Code {
 
 /** Tracks the real resources that simulated code opens, until `close()` is called. Tracking makes simulated code slow. */
 export class RealResources {
-  readonly modules: Modules = new Modules();
+  readonly modules: ModuleLoadDetector = new ModuleLoadDetector();
   /** Describes the first few resources, and the lines that opened them. */
   readonly places: Set<string> = new Set();
   /** Whether simulated code has used any real resource. */
@@ -55,7 +55,7 @@ export class RealResources {
   /** Whether a wait for a process to load has timed out before. */
   #hasLoadTimedOut = false;
   /** The work in progress and the open resources, by async id. */
-  readonly #open: Map<number, Resource> = new Map();
+  readonly #openResources: Map<number, Resource> = new Map();
   /** The line of user code that opened each resource, by async id. */
   readonly #lines: Map<number, string> = new Map();
   readonly #hook: ReturnType<typeof createHook> = createHook({
@@ -64,14 +64,14 @@ export class RealResources {
       // Libraries create these for their own tasks, such as the requests that they handle.
       if (resource instanceof AsyncResource) return;
       // Node.js uses such timers itself.
-      if (type === 'Timeout' && !holdsProcess(resource)) return;
+      if (type === 'Timeout' && !keepsProcessAlive(resource)) return;
       // Work that Node.js starts later on behalf of a call has no user code on its stack, so it inherits the line of that call.
       const line = findCallingLine() ?? this.#lines.get(executionAsyncId());
       if (line !== undefined) this.#lines.set(id, line);
-      if (INNER.test(type)) return;
+      if (INTERNAL_TYPES.test(type)) return;
       this.hasSeen = true;
-      this.#open.set(id, { type, handle: new WeakRef(resource) });
-      const [, what] = NAMES.find(([of]) => of.test(type)) ?? [];
+      this.#openResources.set(id, { type, handle: new WeakRef(resource) });
+      const [, what] = RESOURCE_NAMES.find(([pattern]) => pattern.test(type)) ?? [];
       // Unnamed work, such as a hash, always has the same result.
       if (what === undefined || this.places.size >= PLACES_MAX) return;
       if (line !== undefined) this.places.add(`${what} ${line}`);
@@ -79,7 +79,7 @@ export class RealResources {
     },
     after: (id) => {
       // A compression calls back once for each chunk.
-      if (this.#open.get(id)?.type !== 'ZLIB') this.#forget(id);
+      if (this.#openResources.get(id)?.type !== 'ZLIB') this.#forget(id);
     },
     destroy: (id) => this.#forget(id),
   });
@@ -92,31 +92,31 @@ export class RealResources {
    * Returns whether virtual time has to wait. It always waits for work, and for open resources only if the code is otherwise
    * idle.
    */
-  isAwaited(code: Code): boolean {
-    return this.#getPatienceMs(code) > 0;
+  isAwaited(code: CodeState): boolean {
+    return this.#getWaitLimitMs(code) > 0;
   }
 
   /** Waits in real time until nothing is awaited. It gives up only on resources that may never respond. */
-  async waitForWork(code: Code): Promise<void> {
-    let [patienceMs, sinceMs] = [0, 0];
+  async waitForWork(code: CodeState): Promise<void> {
+    let [waitLimitMs, sinceMs] = [0, 0];
     while (!code.isStopped) {
-      const presentMs = this.#getPatienceMs(code);
-      if (presentMs === 0) return;
+      const currentLimitMs = this.#getWaitLimitMs(code);
+      if (currentLimitMs === 0) return;
       // The time spent on slow work does not count against the resource that comes next.
-      if (presentMs !== patienceMs) [patienceMs, sinceMs] = [presentMs, performance.now()];
+      if (currentLimitMs !== waitLimitMs) [waitLimitMs, sinceMs] = [currentLimitMs, performance.now()];
       this.hasSeen = true;
-      if (performance.now() - sinceMs > patienceMs && !this.modules.areLoading) {
+      if (performance.now() - sinceMs > waitLimitMs && !this.modules.areLoading) {
         this.#hasLoadTimedOut = code.isLoading;
-        for (const [id, { type }] of this.#open) if (type !== 'ZLIB') this.#open.delete(id);
+        for (const [id, { type }] of this.#openResources) if (type !== 'ZLIB') this.#openResources.delete(id);
         return;
       }
       await new Promise((resolve) => void setTimeout(resolve, 1));
     }
   }
 
-  #getPatienceMs(code: Code): number {
+  #getWaitLimitMs(code: CodeState): number {
     let ms = !this.#hasLoadTimedOut && code.isLoading ? WAIT_MS_MAX : 0;
-    for (const resource of this.#open.values()) ms = Math.max(ms, getPatienceMs(resource, code));
+    for (const resource of this.#openResources.values()) ms = Math.max(ms, getWaitLimitMs(resource, code));
     return ms;
   }
 
@@ -134,11 +134,11 @@ export class RealResources {
     createHook({ init: () => undefined })
       .enable()
       .disable();
-    this.#open.clear();
+    this.#openResources.clear();
   }
 
   #forget(id: number): void {
-    this.#open.delete(id);
+    this.#openResources.delete(id);
     this.#lines.delete(id);
   }
 }
@@ -146,14 +146,14 @@ export class RealResources {
 /**
  * Returns how long virtual time may wait for a resource, in real time, or 0 if it does not wait in the current state of the code.
  */
-function getPatienceMs({ type, handle }: Resource, code: Code): number {
+function getWaitLimitMs({ type, handle }: Resource, code: CodeState): number {
   const resource = handle.deref();
   if (resource === undefined) return 0;
   if (type === 'ZLIB') return isCompressing(resource) ? Infinity : 0;
   // A job of node:crypto that has a callback is certain to call it. Synchronous jobs have none.
   if (typeof Reflect.get(resource, 'ondone') === 'function') return Infinity;
-  if (!WORK.test(type) && !(code.isIdle && holdsProcess(resource))) return 0;
-  return SLOW.test(type) ? SLOW_WAIT_MS_MAX : WAIT_MS_MAX;
+  if (!FINITE_WORK_TYPES.test(type) && !(code.isIdle && keepsProcessAlive(resource))) return 0;
+  return SLOW_TYPES.test(type) ? SLOW_WAIT_MS_MAX : WAIT_MS_MAX;
 }
 
 /**
@@ -169,7 +169,7 @@ function isCompressing(handle: object): boolean {
 }
 
 /** Returns whether a resource keeps the process alive, which it does not after `unref()`. */
-function holdsProcess(resource: object): boolean {
+function keepsProcessAlive(resource: object): boolean {
   const hasRef: unknown = Reflect.get(resource, 'hasRef');
   return typeof hasRef !== 'function' || Reflect.apply(hasRef, resource, []) !== false;
 }

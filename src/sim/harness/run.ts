@@ -67,8 +67,8 @@ export const NODES_WITHOUT_FAULTS = 1;
 const RUN_MS_MAX = 86_400_000;
 
 /** Runs the body once. */
-export async function play(choice: RunOptions, body: Body): Promise<RunResult> {
-  const run = new Run(choice);
+export async function runOnce(runOptions: RunOptions, body: Body): Promise<RunResult> {
+  const run = new Run(runOptions);
   try {
     return await run.play(body);
   } finally {
@@ -81,19 +81,19 @@ class Run {
   readonly #store: SimulatedStore;
   readonly #faults: Faults;
   readonly #log: EventLog;
-  readonly #story: FailureTrace;
+  readonly #failureTrace: FailureTrace;
   readonly #locks: LockTracker = new LockTracker();
   /** The process that runs the test body. */
   readonly #test: SimProcess;
-  readonly #supervised: SupervisedProcess[] = [];
+  readonly #supervisedProcesses: SupervisedProcess[] = [];
   #outcome: Pick<RunResult, 'isFailed' | 'error'> | undefined;
 
-  constructor(choice: RunOptions) {
-    this.#options = choice;
-    this.#log = choice.log;
-    this.#story = choice.story ?? new FailureTrace();
-    this.#store = new SimulatedStore(choice.seed, choice.nodes);
-    this.#faults = new Faults(choice.faults, this.#store, {
+  constructor(runOptions: RunOptions) {
+    this.#options = runOptions;
+    this.#log = runOptions.log;
+    this.#failureTrace = runOptions.story ?? new FailureTrace();
+    this.#store = new SimulatedStore(runOptions.seed, runOptions.nodes);
+    this.#faults = new Faults(runOptions.faults, this.#store, {
       log: (text) => this.#record('fault', { kind: 'text', text }),
       locks: this.#locks,
     });
@@ -113,8 +113,8 @@ class Run {
       this.#outcome ??= { isFailed: false, error: undefined };
     });
     const { resources, signal } = this.#options;
-    let ending = this.#outcome;
-    while (ending === undefined) {
+    let outcome = this.#outcome;
+    while (outcome === undefined) {
       const endMs = this.#endMs;
       const shouldStop = (): boolean =>
         this.#outcome !== undefined ||
@@ -125,17 +125,17 @@ class Run {
       await resources?.waitForWork(this);
       signal?.throwIfAborted();
       if (!isInTime && endMs === this.#endMs) this.#fail(new Error(this.#timeoutText));
-      ending = this.#outcome;
+      outcome = this.#outcome;
     }
     return {
-      ...ending,
+      ...outcome,
       atMs: time.nowMs(),
       log: this.#log,
-      story: this.#story,
+      story: this.#failureTrace,
       faults: this.#faults.injected,
       isCutShort: this.#faults.isActive,
       hasShownNodes: store.clusters.some(({ hasShownNodes }) => hasShownNodes),
-      processes: this.#supervised,
+      processes: this.#supervisedProcesses,
       abandoned: this.#findAbandoned(),
       text: () => store.text,
     };
@@ -150,8 +150,8 @@ class Run {
     const hasTestWaited =
       test.hasWaited ||
       test.lastStepMs < this.#store.time.nowMs() ||
-      this.#supervised.some(({ isDone }) => isDone);
-    return this.#supervised
+      this.#supervisedProcesses.some(({ isDone }) => isDone);
+    return this.#supervisedProcesses
       .filter(({ isDone, bootId, process }) => !isDone && bootId === 1 && !process.isStopped)
       .filter(({ process }) => !hasTestWaited || (process.steps === 0 && !process.hasWaited))
       .map(({ name }) => name);
@@ -164,7 +164,7 @@ class Run {
   }
 
   get #processes(): readonly SimProcess[] {
-    return [this.#test, ...this.#supervised.map(({ process }) => process)];
+    return [this.#test, ...this.#supervisedProcesses.map(({ process }) => process)];
   }
 
   /** The virtual time at which the test body counts as hanging. */
@@ -188,8 +188,8 @@ class Run {
   }
 
   get isIdle(): boolean {
-    const isAsked = this.#store.clusters.some(({ clients }) => clients.hasPending);
-    if (this.#outcome !== undefined || isAsked) return false;
+    const hasPendingRequests = this.#store.clusters.some(({ clients }) => clients.hasPending);
+    if (this.#outcome !== undefined || hasPendingRequests) return false;
     return this.#processes.every(({ isDead, timerCount }) => isDead || timerCount === 0);
   }
 
@@ -197,10 +197,10 @@ class Run {
     this.#outcome ??= { isFailed: true, error };
   }
 
-  #newProcess(name: string, bootId: number, own: Pick<Observer, 'beforeStep' | 'onExit'>): SimProcess {
+  #newProcess(name: string, bootId: number, callbacks: Pick<Observer, 'beforeStep' | 'onExit'>): SimProcess {
     const { mask } = this.#options;
     const process: SimProcess = new SimProcess(name, { bootId, mask }, this.#store, {
-      ...own,
+      ...callbacks,
       onResponse: (request, reply) => {
         this.#locks.recordResponse({ holder: process, atMs: this.#store.time.nowMs() }, request, reply);
         // The revisions of different clusters cannot be compared.
@@ -224,7 +224,7 @@ class Run {
 
   /** Adds an event to the report. A request is added when the store responds, even if its process is paused or dead. */
   #report(who: string, what: ProcessEvent, order?: number): void {
-    this.#story.add({ atMs: this.#store.time.nowMs(), who, what, order });
+    this.#failureTrace.add({ atMs: this.#store.time.nowMs(), who, what, order });
     const text = this.#options.isLogged === true ? formatEvent(what) : '';
     if (text !== '') this.#store.perform({ kind: 'command', text: `${who}: ${text}` });
   }
@@ -261,7 +261,7 @@ class Run {
     run: (context: ProcessContext) => unknown,
     { restarts = false }: SpawnOptions = {},
   ): SimulatedProcess {
-    if (name === 'test' || this.#supervised.some((supervised) => supervised.name === name))
+    if (name === 'test' || this.#supervisedProcesses.some((supervised) => supervised.name === name))
       throw new OxideError('bad_request', `There is a process "${name}" already`);
     const supervised: SupervisedProcess = new SupervisedProcess({
       name,
@@ -277,24 +277,24 @@ class Run {
         }),
       run: (process) => run({ name, client: createSimulatedClient(process) }),
     });
-    this.#supervised.push(supervised);
+    this.#supervisedProcesses.push(supervised);
     this.#test.isLoading = false;
     return { name, done: supervised.done, ...this.#logControls(name, supervised) };
   }
 
   /** Wraps fault controls so that each use is logged. */
   #logControls(name: string, controls: FaultControls): FaultControls {
-    const logged = (fault: keyof FaultControls) => (): void => {
+    const createLoggedControl = (fault: keyof FaultControls) => (): void => {
       this.#record('test', { kind: 'text', text: `${fault} ${name}` });
       controls[fault]();
     };
     return {
-      crash: logged('crash'),
-      restart: logged('restart'),
-      freeze: logged('freeze'),
-      thaw: logged('thaw'),
-      isolate: logged('isolate'),
-      rejoin: logged('rejoin'),
+      crash: createLoggedControl('crash'),
+      restart: createLoggedControl('restart'),
+      freeze: createLoggedControl('freeze'),
+      thaw: createLoggedControl('thaw'),
+      isolate: createLoggedControl('isolate'),
+      rejoin: createLoggedControl('rejoin'),
     };
   }
 }

@@ -16,12 +16,12 @@ import { type FaultPlan, type LongFault, hasNodeFaults, listSingleFaults } from 
 import { CALLER, simulateGlobals } from './globals.ts';
 import { createIdMask } from './ids.ts';
 import { RealResources } from './real-resources.ts';
-import { type Body, NODES, NODES_WITHOUT_FAULTS, type RunResult, play } from './run.ts';
+import { type Body, NODES, NODES_WITHOUT_FAULTS, type RunResult, runOnce } from './run.ts';
 import { EventLog } from './event-log.ts';
 import { FailureTrace } from './failure-trace.ts';
 import { describeAbandoned, createIncompleteError } from './coverage.ts';
 
-const RULES: OptionValidators<SimulateOptions> = {
+const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
   seeds: expectNatural(1),
   timeoutMs: expectNumber(1, 86_400_000),
   nodes: expectNatural(1, 9),
@@ -61,20 +61,20 @@ const REPEATS_MAX = 2;
  */
 export async function simulate(options: SimulateOptions, body: Body): Promise<SimulationReport> {
   checkFunction('simulate({}, …)', body);
-  const { seeds, timeoutMs = TIMEOUT_MS, ...others } = checkOptions('simulate()', options, RULES);
+  const { seeds, timeoutMs = TIMEOUT_MS, ...others } = checkOptions('simulate()', options, OPTION_VALIDATORS);
   if (CALLER.getStore() !== undefined)
     throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
   // Jest gives each file a global object of its own, which only functions of that file can reach.
   const realm: unknown = await body.constructor('return globalThis')();
-  const leave = simulateGlobals(isObject(realm) ? realm : globalThis);
+  const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis);
   const search = new Search(others, body);
   try {
-    const chosen =
+    const seedRange =
       parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
-    return await (chosen === undefined ? search.runInTime(timeoutMs) : search.run(chosen));
+    return await (seedRange === undefined ? search.runInTime(timeoutMs) : search.run(seedRange));
   } finally {
     search.close();
-    leave();
+    restoreGlobals();
   }
 }
 
@@ -91,13 +91,13 @@ type SearchOptions = Omit<SimulateOptions, 'seeds' | 'timeoutMs'>;
 class Search {
   readonly #options: SearchOptions;
   readonly #body: Body;
-  readonly #stop: AbortController = new AbortController();
-  readonly #forward = (): void => this.#stop.abort(this.#options.signal?.reason);
+  readonly #abortController: AbortController = new AbortController();
+  readonly #forwardAbort = (): void => this.#abortController.abort(this.#options.signal?.reason);
   #timer: NodeJS.Timeout | undefined;
   /** The real time at which the search must stop, or undefined if the number of runs is fixed. */
   #deadlineMs: number | undefined;
   /** A run without faults that passed. */
-  #faultless: RunResult | undefined;
+  #faultlessRun: RunResult | undefined;
   /**
    * The planned faults from seed 2 on: first none, then each single fault. The list is empty until a run without faults has
    * passed.
@@ -107,19 +107,19 @@ class Search {
   #nodes = NODES_WITHOUT_FAULTS;
   #runs = 0;
   /** The number of single faults tried so far. */
-  #tried = 0;
+  #triedFaultCount = 0;
   #virtualMs = 0;
   readonly #hash: RunHash = new RunHash();
   /** The events of the current run. */
-  #story = new FailureTrace();
+  #failureTrace = new FailureTrace();
   /** Real resources are tracked only while runs use some, since tracking makes runs slow. */
   #resources: RealResources | undefined = new RealResources();
 
   constructor(options: SearchOptions, body: Body) {
     this.#options = options;
     this.#body = body;
-    if (options.signal?.aborted === true) this.#forward();
-    options.signal?.addEventListener('abort', this.#forward);
+    if (options.signal?.aborted === true) this.#forwardAbort();
+    options.signal?.addEventListener('abort', this.#forwardAbort);
   }
 
   /**
@@ -135,17 +135,17 @@ class Search {
       await this.#run((seed) => this.#isPlanned(seed) || (seed <= RUNS && isTimeLeft()));
     } catch (error) {
       if (error !== OUT_OF_TIME) throw error;
-      if (this.#faultless !== undefined && this.#runs === 0) this.#count(this.#faultless);
-      const tried = this.#tried;
-      const places = this.#faultless && this.#plans.length - 1;
+      if (this.#faultlessRun !== undefined && this.#runs === 0) this.#countRun(this.#faultlessRun);
+      const tried = this.#triedFaultCount;
+      const pointCount = this.#faultlessRun && this.#plans.length - 1;
       const isLoading = this.#resources?.modules.areLoading === true;
-      if (places === undefined || tried < places)
+      if (pointCount === undefined || tried < pointCount)
         throw createIncompleteError({
           spentMs: DEADLINE_FRACTION * timeoutMs,
           tried,
-          places,
+          places: pointCount,
           isLoading,
-          lines: this.#story.lines,
+          lines: this.#failureTrace.lines,
         });
     }
     return this.#report;
@@ -154,7 +154,7 @@ class Search {
   #startTimer(): void {
     if (this.#deadlineMs === undefined) return;
     const leftMs = Math.max(0, this.#deadlineMs - performance.now());
-    this.#timer = setTimeout(() => this.#stop.abort(OUT_OF_TIME), leftMs);
+    this.#timer = setTimeout(() => this.#abortController.abort(OUT_OF_TIME), leftMs);
   }
 
   /** Runs these seeds, however long that takes. */
@@ -166,14 +166,14 @@ class Search {
   /** @param first the seed to continue with after seeds 1 and 2, which always run to find the fault injection points */
   async #run(isWanted: (seed: number) => boolean, first = 3): Promise<void> {
     for (let seed = 1; isWanted(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, first)) {
-      const result = await (seed === 1 ? this.#begin() : this.#try(seed));
-      this.#count(result);
+      const result = await (seed === 1 ? this.#runBaseline() : this.#trySeed(seed));
+      this.#countRun(result);
       if (seed === 2) this.#planFaults(result);
-      if (this.#getSingleFault(seed) !== undefined) this.#tried += 1;
+      if (this.#getSingleFault(seed) !== undefined) this.#triedFaultCount += 1;
     }
   }
 
-  #count({ atMs, log }: RunResult): void {
+  #countRun({ atMs, log }: RunResult): void {
     this.#runs += 1;
     this.#virtualMs += atMs;
     this.#hash.text(log.hash);
@@ -185,37 +185,37 @@ class Search {
 
   close(): void {
     clearTimeout(this.#timer);
-    this.#options.signal?.removeEventListener('abort', this.#forward);
+    this.#options.signal?.removeEventListener('abort', this.#forwardAbort);
     this.#resources?.close();
   }
 
   /** Runs the first seed at least twice, to find where processes wait and to check that runs are deterministic. */
-  async #begin(): Promise<RunResult> {
+  async #runBaseline(): Promise<RunResult> {
     // The very first run may be loading modules, so its failure does not count.
-    let before = await this.#play(1);
-    this.#planFaults(before);
+    let previousRun = await this.#runSeed(1);
+    this.#planFaults(previousRun);
     for (let left = REPEATS_MAX; ; left--) {
       this.#resetResourceTracking();
-      const baseline = await this.#try(1);
+      const baseline = await this.#trySeed(1);
       const places = new Set(this.#resources?.places);
       this.#planFaults(baseline);
-      if (baseline.log.structureHash === before.log.structureHash) {
-        if (baseline.log.hash !== before.log.hash)
-          process.emitWarning(describeChangingValues(before, baseline));
+      if (baseline.log.structureHash === previousRun.log.structureHash) {
+        if (baseline.log.hash !== previousRun.log.hash)
+          process.emitWarning(describeChangingValues(previousRun, baseline));
         this.#resetResourceTracking();
         if (places.size > 0) process.emitWarning(`A simulation uses something real:\n${formatList(places)}`);
         if (baseline.abandoned.length > 0) process.emitWarning(describeAbandoned(baseline.abandoned));
         return baseline;
       }
-      if (left === 0) throw new Error(describeNondeterminism(1, before, baseline, places));
-      before = baseline;
+      if (left === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, places));
+      previousRun = baseline;
     }
   }
 
   /** Plans faults for each point where a process waits. */
   #planFaults(result: RunResult): void {
     if (result.isFailed) return;
-    this.#faultless = result;
+    this.#faultlessRun = result;
     const { log, processes, hasShownNodes } = result;
     if (hasShownNodes) this.#nodes = NODES;
     this.#plans = [undefined, ...(this.#options.faults === false ? [] : listSingleFaults(log, processes))];
@@ -228,17 +228,17 @@ class Search {
     this.#resources = undefined;
   }
 
-  async #try(seed: number): Promise<RunResult> {
-    const result = await this.#play(seed);
-    if (!result.isFailed) return this.#tryShortenFault(seed, result) ? this.#try(seed) : result;
+  async #trySeed(seed: number): Promise<RunResult> {
+    const result = await this.#runSeed(seed);
+    if (!result.isFailed) return this.#tryShortenFault(seed, result) ? this.#trySeed(seed) : result;
     // A failure is explained even beyond the time limit.
     clearTimeout(this.#timer);
     if (await this.#hasMissedResources(seed)) {
       this.#startTimer();
-      return this.#try(seed);
+      return this.#trySeed(seed);
     }
     throw await explainFailure(seed, result, {
-      rerun: (only, isLogged) => this.#play(seed, only, isLogged),
+      rerun: (only, isLogged) => this.#runSeed(seed, only, isLogged),
       places: this.#resources?.places ?? new Set(),
       // A run with a single fault is known to pass without that fault.
       isSimple: this.#getSingleFault(seed) !== undefined,
@@ -251,7 +251,7 @@ class Search {
   async #hasMissedResources(seed: number): Promise<boolean> {
     if (this.#resources !== undefined) return false;
     this.#resources = new RealResources();
-    await this.#play(seed);
+    await this.#runSeed(seed);
     this.#resetResourceTracking();
     return this.#resources !== undefined;
   }
@@ -276,16 +276,16 @@ class Search {
     return seed === 1 || seed - 2 < this.#plans.length;
   }
 
-  #play(seed: number, only?: ReadonlySet<string>, isLogged = false): Promise<RunResult> {
+  #runSeed(seed: number, only?: ReadonlySet<string>, isLogged = false): Promise<RunResult> {
     const { hangTimeoutMs = HANG_TIMEOUT_MS } = this.#options;
-    const { signal } = this.#stop;
+    const { signal } = this.#abortController;
     signal.throwIfAborted();
     const faults = this.#getFaultPlan(seed, only);
     // A single fault needs the seed of the run in which its injection point was found.
     const runSeed = faults.kind === 'seed' ? seed : 1;
     const { nodes = seed === 1 || hasNodeFaults(faults) ? NODES : this.#nodes } = this.#options;
-    this.#story = new FailureTrace();
-    return play(
+    this.#failureTrace = new FailureTrace();
+    return runOnce(
       {
         seed: runSeed,
         mask: createIdMask(),
@@ -293,7 +293,7 @@ class Search {
         faults,
         hangTimeoutMs,
         log: new EventLog(),
-        story: this.#story,
+        story: this.#failureTrace,
         signal,
         resources: this.#resources,
         isLogged,

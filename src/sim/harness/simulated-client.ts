@@ -64,23 +64,23 @@ function createClusterClient(
   process: SimProcess,
   options: ConnectOptions,
 ): RemoteCluster {
-  const link = new PortTransport();
+  const transport = new PortTransport();
   const { timeoutMs = TIMEOUT_MS_DEFAULT, atMostOnce = false } = options;
-  const client = new RemoteCluster(link, {
+  const client = new RemoteCluster(transport, {
     timeoutMs,
     atMostOnce,
     clock: process,
-    onClose: () => clients.disconnect(link),
+    onClose: () => clients.disconnect(transport),
   });
-  clients.connect(link, process);
+  clients.connect(transport, process);
   return Object.assign(client, {
     // Returns the status in the format that it has over the network.
     async status(): Promise<StatusDocument> {
       process.store.hasShownNodes = true;
-      const answer = await client.fetchStatus();
-      if (answer.kind === 'document') return answer.document;
+      const response = await client.fetchStatus();
+      if (response.kind === 'document') return response.document;
       // The round trip through JSON turns infinite numbers into null, as the network would.
-      const document: unknown = JSON.parse(JSON.stringify(toStatusDocument(answer.status)));
+      const document: unknown = JSON.parse(JSON.stringify(toStatusDocument(response.status)));
       return isObject(document) ? document : {};
     },
   });

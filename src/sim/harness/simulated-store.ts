@@ -29,7 +29,7 @@ export class SimulatedStore {
   hasShownNodes = false;
   readonly seed: number;
   readonly #run: VirtualRun;
-  readonly #starting: Set<number> = new Set();
+  readonly #startingNodes: Set<number> = new Set();
   /** All clusters of the run. The first one drives the clock. */
   readonly clusters: SimulatedStore[];
   /** The time of this cluster's next event. The first cluster does not use it. */
@@ -57,9 +57,9 @@ export class SimulatedStore {
       },
       host,
       observer: {
-        started: (id) => void this.#starting.add(id),
+        started: (id) => void this.#startingNodes.add(id),
         observed: (id) => {
-          if (this.#starting.delete(id)) this.clients.handleNodeUp(id);
+          if (this.#startingNodes.delete(id)) this.clients.handleNodeUp(id);
           this.clients.setLeader(run.scheduler.leader);
           this.clients.afterTurn(id);
         },
@@ -71,7 +71,7 @@ export class SimulatedStore {
         replied: () => undefined,
         lost: () => undefined,
       },
-      onResponse: (id, answer) => this.clients.deliverResponse(id, answer),
+      onResponse: (id, response) => this.clients.deliverResponse(id, response),
       logAction: () => undefined,
       beforeAction: () => undefined,
     });

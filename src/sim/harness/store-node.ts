@@ -30,20 +30,20 @@ export class StoreNode implements SimulatedNode, Target {
   }
 
   crash(): void {
-    this.#do('crash');
+    this.#injectIfUp('crash');
   }
 
   restart(): void {
-    this.#do('crash');
+    this.#injectIfUp('crash');
     this.#store.perform({ kind: 'start', node: this.id, bootMs: BOOT_MS });
   }
 
   freeze(): void {
-    this.#do('freeze');
+    this.#injectIfUp('freeze');
   }
 
   thaw(): void {
-    this.#do('thaw');
+    this.#injectIfUp('thaw');
   }
 
   isolate(): void {
@@ -63,7 +63,7 @@ export class StoreNode implements SimulatedNode, Target {
   }
 
   /** Injects a fault, unless the node is down. */
-  #do(kind: 'crash' | 'freeze' | 'thaw'): void {
+  #injectIfUp(kind: 'crash' | 'freeze' | 'thaw'): void {
     if (this.#store.isUp(this.id)) this.#store.perform({ kind, node: this.id });
   }
 }

@@ -11,35 +11,38 @@ function getTimeline(env: ProcessEnvironment): readonly TimelineEntry[] {
   return timelines.get(env) ?? [];
 }
 
-function add(env: ProcessEnvironment, entry: unknown): unknown {
+function addEntry(env: ProcessEnvironment, entry: unknown): unknown {
   if (entry instanceof PerformanceEntry) timelines.set(env, [...getTimeline(env), entry]);
   return entry;
 }
 
 const mark: Fake = (env, [name, options]) => {
   const startTime = Number(getValueAtPath(options, 'startTime') ?? env.nowMs());
-  return add(
+  return addEntry(
     env,
     Reflect.construct(PerformanceMark, [name, { detail: getValueAtPath(options, 'detail'), startTime }]),
   );
 };
 
 /** Resolves the name of a mark to its time. A number is returned unchanged. */
-function resolveMarkTime(env: ProcessEnvironment, given: unknown): unknown {
-  if (typeof given !== 'string') return given;
-  const mine = getTimeline(env).findLast(({ name, entryType }) => entryType === 'mark' && name === given);
-  if (mine !== undefined) return mine.startTime;
+function resolveMarkTime(env: ProcessEnvironment, nameOrTime: unknown): unknown {
+  if (typeof nameOrTime !== 'string') return nameOrTime;
+  const ownMark = getTimeline(env).findLast(
+    ({ name, entryType }) => entryType === 'mark' && name === nameOrTime,
+  );
+  if (ownMark !== undefined) return ownMark.startTime;
   // A mark that a module set before the simulation counts as time 0. The real function throws for any other unknown name.
   const real: unknown = Reflect.get(Reflect.getPrototypeOf(performance) ?? {}, 'getEntriesByName');
-  const older: unknown = typeof real === 'function' && Reflect.apply(real, performance, [given, 'mark']);
-  return Array.isArray(older) && older.length > 0 ? 0 : given;
+  const realMarks: unknown =
+    typeof real === 'function' && Reflect.apply(real, performance, [nameOrTime, 'mark']);
+  return Array.isArray(realMarks) && realMarks.length > 0 ? 0 : nameOrTime;
 }
 
 const measure: Fake = (env, [name, from, to], real) => {
   const { start, end, duration, detail } = isObject(from) ? from : { start: from, end: to };
   const hasEnd = end !== undefined || (start !== undefined && duration !== undefined);
   const times = { start: resolveMarkTime(env, start), end: hasEnd ? resolveMarkTime(env, end) : env.nowMs() };
-  return add(env, real(name, { ...times, duration, detail }));
+  return addEntry(env, real(name, { ...times, duration, detail }));
 };
 
 function findEntries(env: ProcessEnvironment, name: unknown, type: unknown): readonly TimelineEntry[] {
@@ -51,10 +54,10 @@ function findEntries(env: ProcessEnvironment, name: unknown, type: unknown): rea
 const clear =
   (type: string): Fake =>
   (env, [name]) => {
-    const gone = new Set(findEntries(env, name, type));
+    const removedEntries = new Set(findEntries(env, name, type));
     timelines.set(
       env,
-      getTimeline(env).filter((entry) => !gone.has(entry)),
+      getTimeline(env).filter((entry) => !removedEntries.has(entry)),
     );
   };
 

@@ -6,10 +6,10 @@ import type { ProcessEnvironment, Fakes } from './fakes.ts';
 /** As in Node.js, a timer with a longer delay fires at once. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 /** The ids of simulated timers start above those of real timers. */
-const NUMBERS_FROM = 2 ** 31;
+const TIMER_ID_BASE = 2 ** 31;
 
 /** For each process, the timers that have been converted to a numeric id. */
-const numbered: WeakMap<ProcessEnvironment, Timer[]> = new WeakMap();
+const timersWithIds: WeakMap<ProcessEnvironment, Timer[]> = new WeakMap();
 
 /** The result of `setTimeout` and similar functions. */
 export class Timer {
@@ -63,9 +63,9 @@ export class Timer {
 
   /** Returns a numeric id, which `clearTimeout` accepts too. */
   [Symbol.toPrimitive](): number {
-    const timers = numbered.get(this.#env) ?? [];
-    numbered.set(this.#env, timers);
-    this.#number ??= NUMBERS_FROM + timers.push(this);
+    const timers = timersWithIds.get(this.#env) ?? [];
+    timersWithIds.set(this.#env, timers);
+    this.#number ??= TIMER_ID_BASE + timers.push(this);
     return this.#number;
   }
 }
@@ -75,7 +75,7 @@ export function findTimer(given: unknown, env: ProcessEnvironment | undefined): 
   // A timer belongs to its process, whichever code stops it.
   if (given instanceof Timer) return given;
   if (env === undefined || (typeof given !== 'number' && typeof given !== 'string')) return undefined;
-  return numbered.get(env)?.[Number(given) - NUMBERS_FROM - 1];
+  return timersWithIds.get(env)?.[Number(given) - TIMER_ID_BASE - 1];
 }
 
 function normalizeDelay(ms: unknown): number {

@@ -6,7 +6,7 @@
  * each object is (Herlihy and Wing, theorem 1). Joined keys count as one object.
  */
 import { type Operation, listSteps } from './history.ts';
-import { decide } from './search.ts';
+import { checkOperations } from './search.ts';
 import { type InitialState, isRelevant } from './moves.ts';
 import { type Explanation, explain } from './explanation.ts';
 
@@ -41,15 +41,20 @@ const FIRST_STEPS = 20_000;
 export function checkHistory(history: readonly Operation[], options: CheckOptions = {}): CheckResult {
   const { initialState = 'empty', stepsMax = STEPS_MAX } = options;
   const isOver = options.isOver ?? (() => false);
-  let left = groupByKeys(history);
+  let undecidedGroups = groupByKeys(history);
   let steps = 0;
   let checkedCount = 0;
-  for (let share = FIRST_STEPS; left.length > 0 && steps < stepsMax && !isOver(); share *= 10) {
-    const hard: Group[] = [];
-    for (const group of left) {
-      const limit = Math.min(share, stepsMax - steps);
+  for (
+    let stepsPerGroup = FIRST_STEPS;
+    undecidedGroups.length > 0 && steps < stepsMax && !isOver();
+    stepsPerGroup *= 10
+  ) {
+    const hardGroups: Group[] = [];
+    for (const group of undecidedGroups) {
+      const limit = Math.min(stepsPerGroup, stepsMax - steps);
       const limits = { stepsMax: limit, isOver };
-      const result = limit > 0 && !isOver() ? decide(group.operations, limits, initialState) : undefined;
+      const result =
+        limit > 0 && !isOver() ? checkOperations(group.operations, limits, initialState) : undefined;
       steps += result?.steps ?? 0;
       if (result?.kind === 'violation') {
         const { keys, operations } = group;
@@ -60,12 +65,12 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
         };
       }
       if (result?.kind === 'linearizable') options.onProgress?.((checkedCount += group.operations.length));
-      else hard.push(group);
+      else hardGroups.push(group);
     }
-    left = hard;
+    undecidedGroups = hardGroups;
   }
-  if (left.length === 0) return { kind: 'linearizable' };
-  return { kind: 'undecided', keys: left.flatMap(({ keys }) => keys), after: steps };
+  if (undecidedGroups.length === 0) return { kind: 'linearizable' };
+  return { kind: 'undecided', keys: undecidedGroups.flatMap(({ keys }) => keys), after: steps };
 }
 
 interface Group {
@@ -75,21 +80,22 @@ interface Group {
 
 /** Groups the keys that transactions join, with their operations. Groups and keys are in the order of their first appearance. */
 function groupByKeys(history: readonly Operation[]): readonly Group[] {
-  const kept = history.filter(isRelevant);
+  const relevantOperations = history.filter(isRelevant);
   /** Joined keys share one list. */
   const lists = new Map<string, string[]>();
-  for (const { action } of kept) {
-    let joined: string[] = [];
+  for (const { action } of relevantOperations) {
+    let joinedKeys: string[] = [];
     for (const { key } of listSteps(action)) {
-      const own = lists.get(key) ?? [key];
-      lists.set(key, own);
-      if (own === joined) continue;
-      const [small, large] = own.length < joined.length ? [own, joined] : [joined, own];
+      const keyList = lists.get(key) ?? [key];
+      lists.set(key, keyList);
+      if (keyList === joinedKeys) continue;
+      const [small, large] =
+        keyList.length < joinedKeys.length ? [keyList, joinedKeys] : [joinedKeys, keyList];
       for (const each of small) {
         lists.set(each, large);
         large.push(each);
       }
-      joined = large;
+      joinedKeys = large;
     }
   }
   const groups = new Map<string[] | undefined, { keys: string[]; operations: Operation[] }>();
@@ -98,7 +104,7 @@ function groupByKeys(history: readonly Operation[]): readonly Group[] {
     if (group === undefined) groups.set(list, { keys: [key], operations: [] });
     else group.keys.push(key);
   }
-  for (const operation of kept) {
+  for (const operation of relevantOperations) {
     const [step] = listSteps(operation.action);
     if (step !== undefined) groups.get(lists.get(step.key))?.operations.push(operation);
   }

@@ -85,12 +85,12 @@ interface KeyHistory {
 /** The history of all clients that report to it. */
 export class ClientHistory implements History {
   readonly #clock: Pick<Clock, 'nowMs'>;
-  #stamps = new HistoryClock();
+  #historyClock = new HistoryClock();
   /** The history of each key, least recently used first. */
   readonly #keys = new Map<string, KeyHistory>();
-  readonly #unsure = new Set<string>();
+  readonly #uncheckableKeys = new Set<string>();
   /** Whether every write was recorded. Otherwise a contradiction may just be a write that is missing. */
-  #seesAll = true;
+  #hasAllWrites = true;
   readonly #responses = new RewindableCounter();
   #contradiction: Explanation | undefined;
 
@@ -104,7 +104,7 @@ export class ClientHistory implements History {
     return {
       answerCount: this.#responses.count,
       contradiction: this.#contradiction,
-      unsure: [...this.#unsure],
+      unsure: [...this.#uncheckableKeys],
     };
   }
 
@@ -112,15 +112,15 @@ export class ClientHistory implements History {
    * Rewinds the history to `atMs`. Later requests never happened, and those that were pending at that time may still take effect.
    */
   rewind(atMs: number): void {
-    this.#stamps = new HistoryClock();
-    const now = this.#stamps.stamp(atMs + MOMENT_MS);
+    this.#historyClock = new HistoryClock();
+    const now = this.#historyClock.stamp(atMs + MOMENT_MS);
     this.#contradiction = undefined;
-    this.#unsure.clear();
+    this.#uncheckableKeys.clear();
     this.#responses.rewind(atMs);
     for (const history of this.#keys.values()) {
-      const begun = [...history.ended, ...history.pending].filter(({ start }) => start <= now);
+      const startedOperations = [...history.ended, ...history.pending].filter(({ start }) => start <= now);
       history.pending.clear();
-      history.ended = begun.flatMap((operation) =>
+      history.ended = startedOperations.flatMap((operation) =>
         operation.end !== undefined && operation.end <= now ? [operation] : withoutResponse(operation),
       );
       history.isChecked = false;
@@ -129,7 +129,7 @@ export class ClientHistory implements History {
 
   /** Must be called when a write could not be recorded. */
   missedWrite(): void {
-    this.#seesAll = false;
+    this.#hasAllWrites = false;
   }
 
   /** Records a request that is about to be sent. */
@@ -137,16 +137,16 @@ export class ClientHistory implements History {
     const action = shortenStep(step);
     const { key } = action;
     const history = this.#touchHistory(key);
-    const start = this.#stamps.stamp(this.#clock.nowMs());
+    const start = this.#historyClock.stamp(this.#clock.nowMs());
     const process = PROCESSES[source];
-    const open: Operation = { process, action, start, end: undefined, outcome: 'unknown' };
-    history.pending.add(open);
+    const pendingOperation: Operation = { process, action, start, end: undefined, outcome: 'unknown' };
+    history.pending.add(pendingOperation);
     history.isChecked = false;
     return {
       end: (outcome, completed) => {
-        history.pending.delete(open);
+        history.pending.delete(pendingOperation);
         if (outcome !== 'unknown') this.#responses.add(this.#clock.nowMs());
-        const end = outcome === 'ok' ? this.#stamps.stamp(this.#clock.nowMs()) : undefined;
+        const end = outcome === 'ok' ? this.#historyClock.stamp(this.#clock.nowMs()) : undefined;
         // A request without effect, or a read without a response, does not constrain the order.
         if (outcome === 'fail' || (outcome === 'unknown' && completed.kind === 'get')) return;
         history.ended.push({ process, action: shortenStep(completed), start, end, outcome });
@@ -192,19 +192,19 @@ export class ClientHistory implements History {
       history.pending.size > 0 ||
       history.ended.some(({ outcome }) => outcome === 'unknown')
     )
-      this.#seesAll = false;
+      this.#hasAllWrites = false;
   }
 
   #check(key: string, history: KeyHistory): void {
     if (history.isChecked) return;
     history.isChecked = true;
-    if (this.#contradiction !== undefined || this.#unsure.has(key)) return;
+    if (this.#contradiction !== undefined || this.#uncheckableKeys.has(key)) return;
     const operations = [...history.ended, ...history.pending];
     const verdict = checkHistory(operations, { initialState: 'unknown', stepsMax: STEPS_MAX });
     if (verdict.kind === 'linearizable') return;
-    if (verdict.kind === 'violation' && this.#seesAll && !history.hasGaps)
+    if (verdict.kind === 'violation' && this.#hasAllWrites && !history.hasGaps)
       this.#contradiction = verdict.explanation;
-    else if (this.#unsure.size < KEYS_MAX) this.#unsure.add(key);
+    else if (this.#uncheckableKeys.size < KEYS_MAX) this.#uncheckableKeys.add(key);
   }
 
   /** Drops all operations before the last response that alone determines the value of the key. */
@@ -232,22 +232,22 @@ function createHistory(): KeyHistory {
  * operations are excluded.
  */
 function findLastDetermining({ ended, pending }: KeyHistory): Operation | undefined {
-  const certain = ended.filter(({ outcome }) => outcome === 'ok');
+  const succeeded = ended.filter(({ outcome }) => outcome === 'ok');
   let nextStart = [...pending].reduce<bigint | undefined>(
-    (first, { start }) => earlier(first, start),
+    (first, { start }) => pickEarlier(first, start),
     undefined,
   );
-  for (const [i, operation] of [...certain.entries()].toReversed()) {
+  for (const [i, operation] of [...succeeded.entries()].toReversed()) {
     const isAlone =
       (nextStart === undefined || getEnd(operation) < nextStart) &&
-      (i === 0 || getEnd(at(certain, i - 1)) < operation.start);
-    if (isAlone && i < certain.length - KEPT_MIN && isValueDetermining(operation.action)) return operation;
-    nextStart = earlier(nextStart, operation.start);
+      (i === 0 || getEnd(at(succeeded, i - 1)) < operation.start);
+    if (isAlone && i < succeeded.length - KEPT_MIN && isValueDetermining(operation.action)) return operation;
+    nextStart = pickEarlier(nextStart, operation.start);
   }
   return undefined;
 }
 
-function earlier(a: bigint | undefined, b: bigint): bigint {
+function pickEarlier(a: bigint | undefined, b: bigint): bigint {
   return a === undefined || b < a ? b : a;
 }
 

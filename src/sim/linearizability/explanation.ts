@@ -47,8 +47,8 @@ function createLine({ original, weaker }: Suspect): ExplanationLine {
   const hasResponse = original.outcome === 'ok';
   const steps = listSteps(weaker.action);
   const texts = steps.map((step) => formatStep(step, hasResponse));
-  const left = listSteps(original.action).length - steps.length;
-  if (left > 0) texts.push(`${left} more`);
+  const omittedCount = listSteps(original.action).length - steps.length;
+  if (omittedCount > 0) texts.push(`${omittedCount} more`);
   const text = `${original.action.kind === 'txn' ? 'at one moment: ' : ''}${texts.join(', ')}`;
   return { operation: original, text: hasResponse ? text : `${text}: ${formatOutcome(original)}` };
 }
@@ -65,8 +65,8 @@ function formatStep(step: Step, hasResponse: boolean): string {
     case 'set':
       return `set ${key} to ${quote(step.value)}`;
     case 'delete': {
-      const answer = step.existed === true ? ', which was there' : ', which was not there';
-      return `delete ${key}${hasResponse && step.existed !== undefined ? answer : ''}`;
+      const responseText = step.existed === true ? ', which was there' : ', which was not there';
+      return `delete ${key}${hasResponse && step.existed !== undefined ? responseText : ''}`;
     }
     case 'cas': {
       const text = `cas ${key} from ${quote(step.expected)} to ${quote(step.value)}`;
@@ -97,17 +97,23 @@ function findUnexplainedValue(
     if (original.outcome !== 'ok') continue;
     for (const [index, step] of listSteps(weaker.action).entries()) {
       const value = getRequiredValue(step);
-      const own = listSteps(weaker.action).slice(0, index);
-      if (value === undefined || own.some((earlier) => earlier.key === step.key)) continue;
+      const earlierSteps = listSteps(weaker.action).slice(0, index);
+      if (value === undefined || earlierSteps.some((earlier) => earlier.key === step.key)) continue;
       const writers = history.filter((other) => other !== original && canWrite(other, step.key, value));
       const origins = writers.filter(hasEffect);
       if (origins.some(({ start }) => start <= (original.end ?? start))) continue;
       const [origin] = origins.length > 0 ? origins.toSorted(byStart) : writers;
       const witness = origin === undefined ? [] : [{ original: origin, weaker: origin }];
-      const shown = [suspect, ...witness].toSorted((a, b) => byStart(a.original, b.original));
-      const [by, of] = [shown.indexOf(suspect) + 1, shown.length - shown.indexOf(suspect)];
-      const found = `#${by} found ${quote(value)} in ${quote(step.key)}`;
-      return { lines: shown.map(createLine), reason: `${found}, ${describeOrigin(origin, of)}` };
+      const shownSuspects = [suspect, ...witness].toSorted((a, b) => byStart(a.original, b.original));
+      const [readerNumber, writerNumber] = [
+        shownSuspects.indexOf(suspect) + 1,
+        shownSuspects.length - shownSuspects.indexOf(suspect),
+      ];
+      const found = `#${readerNumber} found ${quote(value)} in ${quote(step.key)}`;
+      return {
+        lines: shownSuspects.map(createLine),
+        reason: `${found}, ${describeOrigin(origin, writerNumber)}`,
+      };
     }
   }
   return undefined;
@@ -149,42 +155,46 @@ function describeDeadEnd({ list: suspects, initialState }: Suspects): string {
   const moves = compile(operations, initialState);
   const end = findDeadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });
   if (end === undefined) return `No order of these ${suspects.length} operations fits their responses`;
-  const number = (index: number): string => {
+  const formatNumber = (index: number): string => {
     const operation = moves.moves[index]?.operation;
     return `#${suspects.findIndex(({ weaker }) => weaker === operation) + 1}`;
   };
-  const list = (indexes: readonly number[]): string => indexes.map(number).join(', ');
-  const held = decodeHeldValues(moves, end.held);
+  const list = (indexes: readonly number[]): string => indexes.map(formatNumber).join(', ');
+  const currentValues = decodeHeldValues(moves, end.held);
   const order = end.order.length === 0 ? 'First' : `The longest is ${list(end.order)}. Next`;
   const [only, ...others] = end.pending;
   const obstacles = end.pending.map((index) => {
-    const who = others.length === 0 ? 'it' : number(index);
-    return `${who} ${describeObstacle(moves, index, held)}`;
+    const who = others.length === 0 ? 'it' : formatNumber(index);
+    return `${who} ${describeObstacle(moves, index, currentValues)}`;
   });
-  const due = only !== undefined && others.length === 0 ? number(only) : `one of ${list(end.pending)}`;
+  const nextText =
+    only !== undefined && others.length === 0 ? formatNumber(only) : `one of ${list(end.pending)}`;
   const before = initialState === 'unknown' ? '. It makes no difference what was there before' : '';
-  return `No order fits. ${order} must be ${due}, but ${obstacles.join('; ')}${before}`;
+  return `No order fits. ${order} must be ${nextText}, but ${obstacles.join('; ')}${before}`;
 }
 
-function decodeHeldValues({ keys, values }: Moves, held: readonly number[]): Map<string, string | undefined> {
-  return new Map(held.map((pair, key) => [keys[key] ?? '', values[pair]]));
+function decodeHeldValues(
+  { keys, values }: Moves,
+  currentValues: readonly number[],
+): Map<string, string | undefined> {
+  return new Map(currentValues.map((pair, key) => [keys[key] ?? '', values[pair]]));
 }
 
 /** Describes the response of a move that contradicts the current values of the keys. */
 function describeObstacle(
   { moves }: Moves,
   index: number,
-  held: ReadonlyMap<string, string | undefined>,
+  currentValues: ReadonlyMap<string, string | undefined>,
 ): string {
-  const now = new Map(held);
+  const valuesByKey = new Map(currentValues);
   const action = moves[index]?.operation.action;
   for (const step of action === undefined ? [] : listSteps(action)) {
-    const value = now.get(step.key);
+    const value = valuesByKey.get(step.key);
     const response = describeMismatch(step, value);
     if (response !== undefined) return `${response} and ${quote(step.key)} holds ${quote(value)}`;
-    if (step.kind === 'set') now.set(step.key, step.value);
-    if (step.kind === 'delete') now.set(step.key, undefined);
-    if (step.kind === 'cas' && value === step.expected) now.set(step.key, step.value);
+    if (step.kind === 'set') valuesByKey.set(step.key, step.value);
+    if (step.kind === 'delete') valuesByKey.set(step.key, undefined);
+    if (step.kind === 'cas' && value === step.expected) valuesByKey.set(step.key, step.value);
   }
   return 'does not fit';
 }

@@ -223,15 +223,15 @@ export class HistoryReader {
 }
 
 const parseOutcome = expectEnum('ok', 'fail', 'unknown');
-const actionKind = expectEnum('get', 'set', 'delete', 'cas', 'txn');
-const stepKind = expectEnum('get', 'set', 'delete', 'cas');
-const anyText = expectText();
-const integer: Validator<number> = (value, name) =>
+const parseActionKind = expectEnum('get', 'set', 'delete', 'cas', 'txn');
+const parseStepKind = expectEnum('get', 'set', 'delete', 'cas');
+const parseText = expectText();
+const parseInteger: Validator<number> = (value, name) =>
   typeof value === 'number' && Number.isSafeInteger(value)
     ? value
     : throwValidationError(value, name, 'a whole number');
-const textOrNull: Validator<string | undefined> = (value, name) =>
-  value === null ? undefined : anyText(value, name);
+const parseTextOrNull: Validator<string | undefined> = (value, name) =>
+  value === null ? undefined : parseText(value, name);
 
 function parseTime(value: unknown, name: string): bigint {
   const isTime = typeof value === 'string' ? /^-?[0-9]{1,19}$/.test(value) : Number.isSafeInteger(value);
@@ -244,13 +244,13 @@ function parseTime(value: unknown, name: string): bigint {
 function parseOperation(json: unknown): Operation {
   const fields = expectObject(json, 'it');
   const outcome = parseOutcome(fields['outcome'], 'outcome');
-  const process = integer(fields['process'], 'process');
+  const process = parseInteger(fields['process'], 'process');
   const hasResponse = outcome === 'ok';
   const start = parseTime(fields['start'], 'start');
   const end =
     hasResponse || (fields['end'] ?? undefined) !== undefined ? parseTime(fields['end'], 'end') : undefined;
   if (end !== undefined && end < start) throw new CorruptionError(`end is ${end}, before start ${start}`);
-  const kind = actionKind(fields['op'], 'op');
+  const kind = parseActionKind(fields['op'], 'op');
   const steps = expectList((step) => parseStep(expectObject(step, 'a step'), hasResponse));
   const action: Action =
     kind === 'txn' ? { kind, steps: steps(fields['ops'], 'ops') } : parseStep(fields, hasResponse);
@@ -258,21 +258,21 @@ function parseOperation(json: unknown): Operation {
 }
 
 function parseStep(fields: Readonly<Record<string, unknown>>, hasResponse: boolean): Step {
-  const kind = stepKind(fields['op'], 'op');
-  const key = anyText(fields['key'], 'key');
+  const kind = parseStepKind(fields['op'], 'op');
+  const key = parseText(fields['key'], 'key');
   switch (kind) {
     case 'get':
-      return { kind, key, value: hasResponse ? textOrNull(fields['value'], 'value') : undefined };
+      return { kind, key, value: hasResponse ? parseTextOrNull(fields['value'], 'value') : undefined };
     case 'set':
-      return { kind, key, value: anyText(fields['value'], 'value') };
+      return { kind, key, value: parseText(fields['value'], 'value') };
     case 'delete': {
       const existed = hasResponse ? (fields['existed'] ?? undefined) : undefined;
       return { kind, key, existed: existed === undefined ? undefined : expectBoolean(existed, 'existed') };
     }
     case 'cas': {
       const swapped = hasResponse ? expectBoolean(fields['swapped'], 'swapped') : undefined;
-      const expected = textOrNull(fields['expected'], 'expected');
-      return { kind, key, expected, value: anyText(fields['value'], 'value'), swapped };
+      const expected = parseTextOrNull(fields['expected'], 'expected');
+      return { kind, key, expected, value: parseText(fields['value'], 'value'), swapped };
     }
     default:
       return unreachable(kind);

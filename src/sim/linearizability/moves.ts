@@ -67,9 +67,9 @@ export function isRelevant({ action, outcome }: Operation): boolean {
 export function compile(operations: readonly Operation[], initialState: InitialState = 'empty'): Moves {
   const pairs = new Pairs();
   const kept = operations.filter(isRelevant);
-  const since = createTimeMapper(kept);
+  const mapTime = createTimeMapper(kept);
   const signatures = new Map<string, number>();
-  const drafts = kept.map((operation): Draft => {
+  const drafts = kept.map((operation): DraftMove => {
     const isCertain = operation.outcome === 'ok';
     const instructions = listSteps(operation.action).flatMap((step) => compileStep(step, isCertain, pairs));
     return {
@@ -77,8 +77,8 @@ export function compile(operations: readonly Operation[], initialState: InitialS
       instructions,
       isCertain,
       isReadOnly: isCertain && !instructions.some(isWriting),
-      start: since(operation.start),
-      end: isCertain ? since(getEnd(operation)) : Infinity,
+      start: mapTime(operation.start),
+      end: isCertain ? mapTime(getEnd(operation)) : Infinity,
       signature: isCertain ? -1 : internSignature(instructions, signatures),
     };
   });
@@ -90,10 +90,10 @@ export function compile(operations: readonly Operation[], initialState: InitialS
 }
 
 /** A move whose start and end are times at first, and later positions. */
-type Draft = Move & { start: number; end: number };
+type DraftMove = Move & { start: number; end: number };
 
 /** Replaces times with positions, and returns the number of positions. The moves must be in the order of their starts. */
-function replaceTimes(moves: readonly Draft[]): number {
+function replaceTimes(moves: readonly DraftMove[]): number {
   const byEnd = moves.filter(({ isCertain }) => isCertain).toSorted((a, b) => a.end - b.end);
   let position = 0;
   let ended = 0;
@@ -196,21 +196,21 @@ function compileStep(step: Step, isCertain: boolean, pairs: Pairs): readonly Ins
 }
 
 /** Counts how the remaining moves depend on the values of keys. */
-export class Demand {
+export class ValueDemand {
   /** For each pair, the number of moves that are possible only while the key has this value. */
-  readonly #needs: Int32Array;
+  readonly #requireCounts: Int32Array;
   /** For each pair, the number of moves whose effect may depend on this value. */
-  readonly #looks: Int32Array;
+  readonly #dependentCounts: Int32Array;
   /** For each key, the number of moves that are impossible while the key has a certain value. */
-  readonly #avoids: Int32Array;
+  readonly #forbidCounts: Int32Array;
   /** For each pair, the number of moves that may write it. */
-  readonly #gives: Int32Array;
+  readonly #writeCounts: Int32Array;
 
   constructor(counts: { readonly pairs: number; readonly keys: number }) {
-    this.#needs = new Int32Array(counts.pairs);
-    this.#looks = new Int32Array(counts.pairs);
-    this.#avoids = new Int32Array(counts.keys);
-    this.#gives = new Int32Array(counts.pairs);
+    this.#requireCounts = new Int32Array(counts.pairs);
+    this.#dependentCounts = new Int32Array(counts.pairs);
+    this.#forbidCounts = new Int32Array(counts.keys);
+    this.#writeCounts = new Int32Array(counts.pairs);
   }
 
   /** Adds (`by` 1) or removes (`by` -1) instructions. */
@@ -218,20 +218,20 @@ export class Demand {
     for (const instruction of instructions) {
       switch (instruction.kind) {
         case 'require':
-          // This counts even if the operation has written the value itself. The value is then also in `#gives`, which at worst
+          // This counts even if the operation has written the value itself. The value is then also in `#writeCounts`, which at worst
           // keeps a useless move.
-          add(this.#needs, instruction.pair, by);
-          add(this.#looks, instruction.pair, by);
+          add(this.#requireCounts, instruction.pair, by);
+          add(this.#dependentCounts, instruction.pair, by);
           break;
         case 'forbid':
-          add(this.#avoids, instruction.key, by);
+          add(this.#forbidCounts, instruction.key, by);
           break;
         case 'swap':
-          add(this.#looks, instruction.expected, by);
-          add(this.#gives, instruction.pair, by);
+          add(this.#dependentCounts, instruction.expected, by);
+          add(this.#writeCounts, instruction.pair, by);
           break;
         case 'write':
-          add(this.#gives, instruction.pair, by);
+          add(this.#writeCounts, instruction.pair, by);
           break;
         default:
           unreachable(instruction);
@@ -250,13 +250,14 @@ export class Demand {
     return instructions.some(
       (instruction) =>
         isWriting(instruction) &&
-        (count(this.#looks, instruction.pair) > 0 || count(this.#avoids, instruction.key) > 0),
+        (count(this.#dependentCounts, instruction.pair) > 0 ||
+          count(this.#forbidCounts, instruction.key) > 0),
     );
   }
 
   /** Whether a remaining move needs this pair, which its key does not have, and no remaining move can write it. */
   isUnsatisfiable(pair: number): boolean {
-    return count(this.#needs, pair) > 0 && count(this.#gives, pair) === 0;
+    return count(this.#requireCounts, pair) > 0 && count(this.#writeCounts, pair) === 0;
   }
 }
 
@@ -275,7 +276,7 @@ function count(table: Int32Array, index: number): number {
 const REMOVAL_ROUNDS_MAX = 8;
 
 /** Removes uncertain moves that make no other one possible, so that the search never tries them. */
-function removeUselessMoves(drafts: readonly Draft[]): readonly Draft[] {
+function removeUselessMoves(drafts: readonly DraftMove[]): readonly DraftMove[] {
   if (drafts.every(({ isCertain }) => isCertain)) return drafts;
   let kept = drafts;
   const demand = computeDemand(kept);
@@ -291,7 +292,9 @@ function removeUselessMoves(drafts: readonly Draft[]): readonly Draft[] {
   return kept;
 }
 
-export function computeDemand(moves: readonly { readonly instructions: readonly Instruction[] }[]): Demand {
+export function computeDemand(
+  moves: readonly { readonly instructions: readonly Instruction[] }[],
+): ValueDemand {
   let pairs = 0;
   let keys = 0;
   for (const { instructions } of moves) {
@@ -304,7 +307,7 @@ export function computeDemand(moves: readonly { readonly instructions: readonly 
       keys = Math.max(keys, instruction.key + 1);
     }
   }
-  const demand = new Demand({ pairs, keys });
+  const demand = new ValueDemand({ pairs, keys });
   for (const { instructions } of moves) demand.count(instructions, 1);
   return demand;
 }

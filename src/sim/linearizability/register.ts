@@ -20,29 +20,29 @@ export type RegisterResult =
 export function checkRegister({ keys, moves, first }: Moves): RegisterResult {
   if (keys.length !== 1 || at(first, 0) === UNKNOWN) return { kind: 'inapplicable' };
   // The initial value counts as written before everything else.
-  const initial: Cluster = { write: undefined, firstEnd: -1, lastStart: -2, members: [] };
-  const clusters = new Map<number, Cluster>([[at(first, 0), initial]]);
+  const initial: ValueGroup = { write: undefined, firstEnd: -1, lastStart: -2, members: [] };
+  const groups = new Map<number, ValueGroup>([[at(first, 0), initial]]);
   for (const [index, move] of moves.entries()) {
     const [instruction, ...others] = move.instructions;
     if (instruction === undefined || others.length > 0) return { kind: 'inapplicable' };
     if (instruction.kind === 'require') continue;
-    if (instruction.kind !== 'write' || clusters.has(instruction.pair)) return { kind: 'inapplicable' };
-    clusters.set(instruction.pair, createCluster(index, move));
+    if (instruction.kind !== 'write' || groups.has(instruction.pair)) return { kind: 'inapplicable' };
+    groups.set(instruction.pair, createGroup(index, move));
   }
   for (const [index, move] of moves.entries()) {
     const [instruction] = move.instructions;
     if (instruction?.kind !== 'require') continue;
-    const cluster = clusters.get(instruction.pair);
-    if (cluster === undefined) return { kind: 'violation', culprits: [index] };
-    if (cluster.write !== undefined && move.end < at(moves, cluster.write).start)
-      return { kind: 'violation', culprits: [cluster.write, index] };
-    join(cluster, index, move, moves);
+    const group = groups.get(instruction.pair);
+    if (group === undefined) return { kind: 'violation', culprits: [index] };
+    if (group.write !== undefined && move.end < at(moves, group.write).start)
+      return { kind: 'violation', culprits: [group.write, index] };
+    addRead(group, index, move, moves);
   }
-  const culprits = findConflict([...clusters.values()]);
+  const culprits = findConflict([...groups.values()]);
   return culprits === undefined ? { kind: 'linearizable' } : { kind: 'violation', culprits };
 }
 
-interface Cluster {
+interface ValueGroup {
   readonly write: number | undefined;
   firstEnd: number;
   lastStart: number;
@@ -50,46 +50,46 @@ interface Cluster {
   members: readonly number[];
 }
 
-function createCluster(index: number, { start, end }: Move): Cluster {
+function createGroup(index: number, { start, end }: Move): ValueGroup {
   return { write: index, firstEnd: end, lastStart: start, members: [index] };
 }
 
-function join(cluster: Cluster, index: number, { start, end }: Move, moves: readonly Move[]): void {
-  if (end >= cluster.firstEnd && start <= cluster.lastStart) return;
-  cluster.firstEnd = Math.min(cluster.firstEnd, end);
-  cluster.lastStart = Math.max(cluster.lastStart, start);
-  const { firstEnd, lastStart, write } = cluster;
-  cluster.members = [...cluster.members, index].filter((member) => {
+function addRead(group: ValueGroup, index: number, { start, end }: Move, moves: readonly Move[]): void {
+  if (end >= group.firstEnd && start <= group.lastStart) return;
+  group.firstEnd = Math.min(group.firstEnd, end);
+  group.lastStart = Math.max(group.lastStart, start);
+  const { firstEnd, lastStart, write } = group;
+  group.members = [...group.members, index].filter((member) => {
     const move = at(moves, member);
     return member === write || move.end === firstEnd || move.start === lastStart;
   });
 }
 
 /** Finds two groups that exclude each other, and returns their members. */
-function findConflict(clusters: readonly Cluster[]): readonly number[] | undefined {
-  const certain = clusters.filter(({ firstEnd, lastStart }) => firstEnd < lastStart);
-  certain.sort((a, b) => a.firstEnd - b.firstEnd);
-  for (const [i, cluster] of certain.entries()) {
-    const next = certain[i + 1];
-    if (next !== undefined && next.firstEnd < cluster.lastStart) return [...cluster.members, ...next.members];
+function findConflict(groups: readonly ValueGroup[]): readonly number[] | undefined {
+  const fixedGroups = groups.filter(({ firstEnd, lastStart }) => firstEnd < lastStart);
+  fixedGroups.sort((a, b) => a.firstEnd - b.firstEnd);
+  for (const [i, group] of fixedGroups.entries()) {
+    const next = fixedGroups[i + 1];
+    if (next !== undefined && next.firstEnd < group.lastStart) return [...group.members, ...next.members];
   }
-  for (const cluster of clusters) {
-    if (cluster.firstEnd < cluster.lastStart) continue;
-    const holder = findLastBefore(certain, cluster.lastStart);
-    if (holder !== undefined && cluster.firstEnd < holder.lastStart)
-      return [...cluster.members, ...holder.members];
+  for (const group of groups) {
+    if (group.firstEnd < group.lastStart) continue;
+    const enclosingGroup = findLastBefore(fixedGroups, group.lastStart);
+    if (enclosingGroup !== undefined && group.firstEnd < enclosingGroup.lastStart)
+      return [...group.members, ...enclosingGroup.members];
   }
   return undefined;
 }
 
 /** Finds the last of these disjoint intervals that begins before this position. */
-function findLastBefore(certain: readonly Cluster[], position: number): Cluster | undefined {
+function findLastBefore(fixedGroups: readonly ValueGroup[], position: number): ValueGroup | undefined {
   let low = 0;
-  let high = certain.length;
+  let high = fixedGroups.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (at(certain, middle).firstEnd < position) low = middle + 1;
+    if (at(fixedGroups, middle).firstEnd < position) low = middle + 1;
     else high = middle;
   }
-  return certain[low - 1];
+  return fixedGroups[low - 1];
 }

@@ -6,7 +6,7 @@ import type { Move } from './moves.ts';
  * The remaining starts and ends, as linked lists over the positions of the sequence, so that a move is removed and restored with a few
  * assignments (Knuth's dancing links). Uncertain moves are in a list of their own.
  */
-export class Remaining {
+export class RemainingMoves {
   readonly #moves: readonly Move[];
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
@@ -112,21 +112,21 @@ const ENTRY_WORDS = 24;
 
 /** A cache of the configurations from which no order continues. They are looked up by hash and compared in full. */
 export class FailedConfigurations {
-  readonly #held: Int32Array;
+  readonly #currentPairs: Int32Array;
   readonly #isUsed: Uint8Array;
   readonly #entries = new Map<number, Int32Array[]>();
   #words = 0;
-  #heldHash = 0;
+  #pairsHash = 0;
 
   /** @param held the current pairs of the keys, shared with the search */
   constructor(held: Int32Array, moveCount: number) {
-    this.#held = held;
+    this.#currentPairs = held;
     this.#isUsed = new Uint8Array(moveCount);
   }
 
   /** Notes that a key has changed from one pair to another. */
   change(old: number, pair: number): void {
-    this.#heldHash ^= scatter(old) ^ scatter(pair);
+    this.#pairsHash ^= mixBits(old) ^ mixBits(pair);
   }
 
   /** Notes that an uncertain move was placed, or removed again. */
@@ -143,7 +143,7 @@ export class FailedConfigurations {
   /** Stores the current configuration as failed. `used` lists the uncertain moves that were placed in it. */
   add(firstEnd: number, pending: readonly number[], used: readonly number[]): void {
     if (this.#words > WORDS_MAX) return;
-    const entry = Int32Array.from([firstEnd, pending.length, ...pending, ...this.#held, ...used]);
+    const entry = Int32Array.from([firstEnd, pending.length, ...pending, ...this.#currentPairs, ...used]);
     this.#words += entry.length + ENTRY_WORDS;
     const hash = this.#hash(firstEnd, pending);
     const entries = this.#entries.get(hash);
@@ -152,8 +152,8 @@ export class FailedConfigurations {
   }
 
   #hash(firstEnd: number, pending: readonly number[]): number {
-    let hash = this.#heldHash ^ scatter(firstEnd);
-    for (const index of pending) hash = scatter(hash ^ index);
+    let hash = this.#pairsHash ^ mixBits(firstEnd);
+    for (const index of pending) hash = mixBits(hash ^ index);
     return hash;
   }
 
@@ -161,14 +161,14 @@ export class FailedConfigurations {
     if (entry[0] !== firstEnd || entry[1] !== pending.length) return false;
     let next = 2;
     for (const index of pending) if (entry[next++] !== index) return false;
-    for (const pair of this.#held) if (entry[next++] !== pair) return false;
+    for (const pair of this.#currentPairs) if (entry[next++] !== pair) return false;
     for (; next < entry.length; next++) if (this.#isUsed[at(entry, next)] === 0) return false;
     return true;
   }
 }
 
 /** Spreads an integer over 32 bits (finalizer of MurmurHash3, public domain). */
-function scatter(value: number): number {
+function mixBits(value: number): number {
   let h = (value + 0x9e3779b9) | 0;
   h = Math.imul(h ^ (h >>> 16), 0x85ebca6b);
   h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35);

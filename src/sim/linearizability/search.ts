@@ -16,14 +16,14 @@ import {
   type InitialState,
   compile,
   type Instruction,
-  type Demand,
+  type ValueDemand,
   computeDemand,
   type Move,
   type Moves,
   UNKNOWN,
 } from './moves.ts';
 import { checkRegister } from './register.ts';
-import { FailedConfigurations, Remaining } from './search-state.ts';
+import { FailedConfigurations, RemainingMoves } from './search-state.ts';
 
 export interface SearchLimits {
   /** The maximum number of moves to try. */
@@ -51,14 +51,16 @@ export interface SearchResult {
 /**
  * Checks operations as one object, even if they have several keys. Uses the fast check where it applies, and a search otherwise.
  */
-export function decide(
+export function checkOperations(
   operations: readonly Operation[],
   limits: SearchLimits,
   initialState: InitialState = 'empty',
 ): SearchResult {
   const moves = compile(operations, initialState);
-  const quick = checkRegister(moves);
-  return quick.kind === 'inapplicable' ? search(moves, limits) : { kind: quick.kind, steps: 1 };
+  const registerResult = checkRegister(moves);
+  return registerResult.kind === 'inapplicable'
+    ? search(moves, limits)
+    : { kind: registerResult.kind, steps: 1 };
 }
 
 export function search(moves: Moves, limits: SearchLimits): SearchResult {
@@ -81,16 +83,16 @@ class Search {
   readonly #limits: SearchLimits;
   /** Whether the search follows every order to its end and keeps the longest, as an explanation needs. */
   readonly #isExhaustive: boolean;
-  readonly #demand: Demand;
-  readonly #remaining: Remaining;
-  readonly #failed: FailedConfigurations;
+  readonly #demand: ValueDemand;
+  readonly #remaining: RemainingMoves;
+  readonly #failedConfigurations: FailedConfigurations;
   /** The current pair of each key. */
-  readonly #held: Int32Array;
+  readonly #currentPairs: Int32Array;
   /** Keys and their previous pairs, to undo writes. */
-  readonly #undo: number[] = [];
+  readonly #undoLog: number[] = [];
   /** Moves placed so far, in their order. */
   readonly #order: number[] = [];
-  readonly #used: number[] = [];
+  readonly #placedUncertainMoves: number[] = [];
   #steps = 0;
   #nextCheck = 0;
   furthest: DeadEnd = { order: [], pending: [], held: [] };
@@ -100,9 +102,9 @@ class Search {
     this.#limits = limits;
     this.#isExhaustive = isExhaustive;
     this.#demand = computeDemand(moves);
-    this.#remaining = new Remaining(moves, positions);
-    this.#held = Int32Array.from(first);
-    this.#failed = new FailedConfigurations(this.#held, moves.length);
+    this.#remaining = new RemainingMoves(moves, positions);
+    this.#currentPairs = Int32Array.from(first);
+    this.#failedConfigurations = new FailedConfigurations(this.#currentPairs, moves.length);
   }
 
   run(): SearchResult {
@@ -119,11 +121,16 @@ class Search {
         continue;
       }
       if (this.#isExhaustive) this.#keepFurthest(configuration);
-      if (!configuration.isKnown) this.#failed.add(configuration.firstEnd, configuration.pending, this.#used);
+      if (!configuration.isKnown)
+        this.#failedConfigurations.add(
+          configuration.firstEnd,
+          configuration.pending,
+          this.#placedUncertainMoves,
+        );
       this.#leave(configuration);
       configuration = configurations.pop();
       if (configuration === undefined) return { kind: 'violation', steps: this.#steps };
-      this.#takeBack(configuration.undoFrom);
+      this.#undoMove(configuration.undoFrom);
     }
   }
 
@@ -162,7 +169,7 @@ class Search {
       signatures.add(signature);
       candidates.push(index);
     }
-    const isKnown = this.#failed.has(position, pending);
+    const isKnown = this.#failedConfigurations.has(position, pending);
     return { firstEnd: position, pending, candidates, tried: 0, orderFrom, undoFrom: 0, isKnown };
   }
 
@@ -175,8 +182,8 @@ class Search {
       configuration.tried += 1;
       this.#steps += 1;
       if (this.#isOver()) return 'over';
-      configuration.undoFrom = this.#undo.length;
-      if (this.#make(index)) return index;
+      configuration.undoFrom = this.#undoLog.length;
+      if (this.#tryMove(index)) return index;
     }
     return undefined;
   }
@@ -189,9 +196,9 @@ class Search {
   }
 
   /** Makes a move. Returns false, and changes nothing, if it is impossible or cannot lead to an order. */
-  #make(index: number): boolean {
+  #tryMove(index: number): boolean {
     const move = at(this.#moves, index);
-    const undoFrom = this.#undo.length;
+    const undoFrom = this.#undoLog.length;
     if (!this.#perform(move.instructions) || (!move.isCertain && !this.#isChanged(undoFrom))) {
       this.#revert(undoFrom);
       return false;
@@ -208,11 +215,11 @@ class Search {
    * unknown initial value of a key.
    */
   #isCandidate({ isReadOnly, instructions }: Move): boolean {
-    return !isReadOnly || instructions.some(({ key }) => this.#held[key] === UNKNOWN);
+    return !isReadOnly || instructions.some(({ key }) => this.#currentPairs[key] === UNKNOWN);
   }
 
   #canHold(key: number, pair: number): boolean {
-    return this.#held[key] === pair || this.#held[key] === UNKNOWN;
+    return this.#currentPairs[key] === pair || this.#currentPairs[key] === UNKNOWN;
   }
 
   #perform(instructions: readonly Instruction[]): boolean {
@@ -227,10 +234,10 @@ class Search {
           break;
         case 'require':
           if (!this.#canHold(instruction.key, instruction.pair)) return false;
-          if (this.#held[instruction.key] === UNKNOWN) this.#write(instruction.key, instruction.pair);
+          if (this.#currentPairs[instruction.key] === UNKNOWN) this.#write(instruction.key, instruction.pair);
           break;
         case 'forbid':
-          if (this.#held[instruction.key] === instruction.pair) return false;
+          if (this.#currentPairs[instruction.key] === instruction.pair) return false;
           break;
         default:
           unreachable(instruction);
@@ -241,40 +248,40 @@ class Search {
 
   #isPossible(instructions: readonly Instruction[]): boolean {
     for (const { kind, key, pair } of instructions) {
-      if ((this.#held[key] === pair) !== (kind === 'require')) return false;
+      if ((this.#currentPairs[key] === pair) !== (kind === 'require')) return false;
     }
     return true;
   }
 
   #write(key: number, pair: number): void {
-    const old = at(this.#held, key);
-    this.#undo.push(key, old);
-    this.#failed.change(old, pair);
-    this.#held[key] = pair;
+    const old = at(this.#currentPairs, key);
+    this.#undoLog.push(key, old);
+    this.#failedConfigurations.change(old, pair);
+    this.#currentPairs[key] = pair;
   }
 
   #revert(undoFrom: number): void {
-    while (this.#undo.length > undoFrom) {
-      const old = this.#undo.pop() ?? 0;
-      const key = this.#undo.pop() ?? 0;
-      this.#failed.change(at(this.#held, key), old);
-      this.#held[key] = old;
+    while (this.#undoLog.length > undoFrom) {
+      const old = this.#undoLog.pop() ?? 0;
+      const key = this.#undoLog.pop() ?? 0;
+      this.#failedConfigurations.change(at(this.#currentPairs, key), old);
+      this.#currentPairs[key] = old;
     }
   }
 
   #isChanged(undoFrom: number): boolean {
-    for (let i = undoFrom; i < this.#undo.length; i += 2) {
-      const key = at(this.#undo, i);
-      const isFirst = !this.#undo.slice(undoFrom, i).some((other, n) => n % 2 === 0 && other === key);
-      if (isFirst && this.#held[key] !== this.#undo[i + 1]) return true;
+    for (let i = undoFrom; i < this.#undoLog.length; i += 2) {
+      const key = at(this.#undoLog, i);
+      const isFirst = !this.#undoLog.slice(undoFrom, i).some((other, n) => n % 2 === 0 && other === key);
+      if (isFirst && this.#currentPairs[key] !== this.#undoLog[i + 1]) return true;
     }
     return false;
   }
 
   #hasLostNeededValue(undoFrom: number): boolean {
-    for (let i = undoFrom; i < this.#undo.length; i += 2) {
-      const old = at(this.#undo, i + 1);
-      if (this.#held[at(this.#undo, i)] !== old && this.#demand.isUnsatisfiable(old)) return true;
+    for (let i = undoFrom; i < this.#undoLog.length; i += 2) {
+      const old = at(this.#undoLog, i + 1);
+      if (this.#currentPairs[at(this.#undoLog, i)] !== old && this.#demand.isUnsatisfiable(old)) return true;
     }
     return false;
   }
@@ -284,16 +291,16 @@ class Search {
     this.#remaining.lift(index);
     this.#demand.count(move.instructions, -1);
     if (move.isCertain) return;
-    this.#used.push(index);
-    this.#failed.use(index, true);
+    this.#placedUncertainMoves.push(index);
+    this.#failedConfigurations.use(index, true);
   }
 
   #unplace(): void {
     const index = this.#order.pop() ?? 0;
     const { instructions, isCertain } = at(this.#moves, index);
     if (!isCertain) {
-      this.#used.pop();
-      this.#failed.use(index, false);
+      this.#placedUncertainMoves.pop();
+      this.#failedConfigurations.use(index, false);
     }
     this.#demand.count(instructions, 1);
     this.#remaining.unlift(index);
@@ -305,14 +312,14 @@ class Search {
   }
 
   /** Undoes the last move with its writes. */
-  #takeBack(undoFrom: number): void {
+  #undoMove(undoFrom: number): void {
     this.#unplace();
     this.#revert(undoFrom);
   }
 
   #keepFurthest({ pending }: Configuration): void {
     if (this.furthest.pending.length > 0 && this.#order.length <= this.furthest.order.length) return;
-    this.furthest = { order: [...this.#order], pending, held: [...this.#held] };
+    this.furthest = { order: [...this.#order], pending, held: [...this.#currentPairs] };
   }
 }
 

@@ -6,7 +6,7 @@
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
-import { decide } from './search.ts';
+import { checkOperations } from './search.ts';
 import { type InitialState, compile, isRelevant, type Moves } from './moves.ts';
 import { checkRegister } from './register.ts';
 
@@ -62,8 +62,8 @@ class Shrinker {
 
   run(): void {
     if (!this.#takeCulprits()) {
-      this.#cutEnd();
-      if (this.suspects.every(canStartUnknown)) this.#cutBeginning();
+      this.#trimEnd();
+      if (this.suspects.every(canStartUnknown)) this.#trimBeginning();
     }
     // Reads are removed first. Without them, many writes of unknown outcome make no other move possible, and can be removed, too.
     for (const isWriter of [false, true]) {
@@ -81,14 +81,14 @@ class Shrinker {
   /** For one key with plain reads and writes, the fast check returns the operations that exclude each other. */
   #takeCulprits(): boolean {
     const moves = compileSuspects(this.suspects, this.initialState);
-    const quick = checkRegister(moves);
-    if (quick.kind !== 'violation') return false;
-    const culprits = new Set(quick.culprits.map((index) => at(moves.moves, index).operation));
-    return this.#accept(this.suspects.filter(({ weaker }) => culprits.has(weaker)));
+    const registerResult = checkRegister(moves);
+    if (registerResult.kind !== 'violation') return false;
+    const culprits = new Set(registerResult.culprits.map((index) => at(moves.moves, index).operation));
+    return this.#acceptIfViolation(this.suspects.filter(({ weaker }) => culprits.has(weaker)));
   }
 
   /** Finds the shortest prefix of the history that is not linearizable, and drops the operations after it. */
-  #cutEnd(): void {
+  #trimEnd(): void {
     const ends = this.suspects.flatMap(({ weaker }) => (weaker.outcome === 'ok' ? [getEnd(weaker)] : []));
     ends.sort(compareTimes);
     let low = 0;
@@ -99,7 +99,7 @@ class Shrinker {
       else low = middle + 1;
     }
     const end = ends[high];
-    if (end !== undefined) this.#accept(takePrefix(this.suspects, end));
+    if (end !== undefined) this.#acceptIfViolation(takePrefix(this.suspects, end));
   }
 
   /**
@@ -107,7 +107,7 @@ class Shrinker {
    * before it. The dropped operations precede all that start in the suffix, so they only determine the initial values. Operations
    * that were pending when the suffix began may have taken effect before it, so they become optional.
    */
-  #cutBeginning(): void {
+  #trimBeginning(): void {
     const starts = this.suspects.map(({ weaker }) => weaker.start).toSorted(compareTimes);
     // Short suffixes are fast to check, so the length is doubled until the suffix is not linearizable, and then bisected.
     let length = 1;
@@ -122,7 +122,7 @@ class Shrinker {
     if (!this.#isViolationSince(starts, high)) return;
     const cut = takeSuffix(this.suspects, at(starts, starts.length - high));
     this.initialState = 'unknown';
-    this.#accept(cut);
+    this.#acceptIfViolation(cut);
   }
 
   /** Whether the suffix that begins with the last `length` operations is not linearizable. */
@@ -143,12 +143,13 @@ class Shrinker {
       for (let to = all.length; to > 0; to -= size) {
         const chosen = new Set(all.slice(Math.max(0, to - size), to));
         const weakened = this.suspects.map((suspect) => weaken(suspect, chosen));
-        if (weakened.some((suspect, index) => suspect !== this.suspects[index])) this.#accept(weakened);
+        if (weakened.some((suspect, index) => suspect !== this.suspects[index]))
+          this.#acceptIfViolation(weakened);
       }
     }
   }
 
-  #accept(suspects: readonly Suspect[]): boolean {
+  #acceptIfViolation(suspects: readonly Suspect[]): boolean {
     if (!this.#isViolation(suspects)) return false;
     const { moves } = compileSuspects(suspects, this.initialState);
     const needed = new Set(moves.map(({ operation }) => operation));
@@ -159,7 +160,7 @@ class Shrinker {
   #isViolation(suspects: readonly Suspect[], initialState: InitialState = this.initialState): boolean {
     if (this.#work > WORK_MAX) return false;
     const operations = suspects.map(({ weaker }) => weaker);
-    const result = decide(operations, { stepsMax: this.#stepsMax }, initialState);
+    const result = checkOperations(operations, { stepsMax: this.#stepsMax }, initialState);
     this.#work += suspects.length + result.steps;
     return result.kind === 'violation';
   }
@@ -235,10 +236,10 @@ function listReadSteps({ action, outcome }: Operation): readonly Step[] {
   );
 }
 
-function withoutSteps(suspect: Suspect, forgottenSteps: ReadonlySet<Step>): Suspect {
+function withoutSteps(suspect: Suspect, droppedSteps: ReadonlySet<Step>): Suspect {
   const { original, weaker } = suspect;
   if (weaker.outcome !== 'ok' || weaker.action.kind !== 'txn') return suspect;
-  if (!weaker.action.steps.some((step) => forgottenSteps.has(step))) return suspect;
-  const steps = listSteps(weaker.action).filter((step) => !forgottenSteps.has(step));
+  if (!weaker.action.steps.some((step) => droppedSteps.has(step))) return suspect;
+  const steps = listSteps(weaker.action).filter((step) => !droppedSteps.has(step));
   return { original, weaker: { ...weaker, action: { kind: 'txn', steps } } };
 }

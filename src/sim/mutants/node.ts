@@ -42,7 +42,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     fileSystem: (fs) => withoutFileSync(fs, () => true),
   }),
   defineMutant('log-without-sync', 'A node treats its log as durable without a sync.', {
-    fileSystem: (fs) => withoutFileSync(fs, (path) => parseSegmentNumber(fileName(path)) !== undefined),
+    fileSystem: (fs) => withoutFileSync(fs, (path) => parseSegmentNumber(getFileName(path)) !== undefined),
   }),
   // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed, and the log is cut.
   defineMutant('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
@@ -91,8 +91,8 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   ),
 ];
 
-function defineMutant(name: string, what: string, wrong: Partial<SafetyHooks>): SafetyHookMutant {
-  return { name, what, safetyHooks: { ...SAFETY_HOOKS, ...wrong } };
+function defineMutant(name: string, what: string, overrides: Partial<SafetyHooks>): SafetyHookMutant {
+  return { name, what, safetyHooks: { ...SAFETY_HOOKS, ...overrides } };
 }
 
 function withoutSession(request: LeaderRequest): LeaderRequest {
@@ -105,18 +105,18 @@ function withTruncationAtDamage(fs: FileSystem): FileSystem {
   return {
     ...createPassthrough(fs),
     open: (path, mode) => {
-      const number = parseSegmentNumber(fileName(path));
-      if (number !== undefined && mode === 'read') cutAtDamage(fs, path, number);
+      const number = parseSegmentNumber(getFileName(path));
+      if (number !== undefined && mode === 'read') truncateAtDamage(fs, path, number);
       return fs.open(path, mode);
     },
   };
 }
 
-function fileName(path: string): string {
+function getFileName(path: string): string {
   return path.slice(path.lastIndexOf('/') + 1);
 }
 
-function cutAtDamage(fs: FileSystem, path: string, number: number): void {
+function truncateAtDamage(fs: FileSystem, path: string, number: number): void {
   const file = fs.open(path, 'readWrite');
   try {
     const { end } = scanSegment(file.read(0, file.size()), number);

@@ -277,6 +277,6 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   }),
 ];
 
-function defineMutant(name: string, what: string, wrong: Partial<Rules>): RuleMutant {
-  return { name, what, rules: { ...RULES, ...wrong } };
+function defineMutant(name: string, what: string, overrides: Partial<Rules>): RuleMutant {
+  return { name, what, rules: { ...RULES, ...overrides } };
 }

@@ -13,7 +13,7 @@ const CORPUS = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'
 const TIMEOUT_MS = 60_000;
 
 /** These seeds take a second or more each, so only corpus.long.test.ts runs them. */
-const SLOW: ReadonlySet<string> = new Set([
+const SLOW_SEEDS: ReadonlySet<string> = new Set([
   'full 5',
   'disk 31',
   'disk 77',
@@ -50,7 +50,7 @@ describe('the corpus', () => {
 
   const named = [...seen.values()].map((entry) => [`${entry.profile} ${entry.seed}`, entry] as const);
 
-  test.each(named.filter(([name]) => !SLOW.has(name)))(
+  test.each(named.filter(([name]) => !SLOW_SEEDS.has(name)))(
     'shows no violation: %s',
     (_, entry) => {
       expect(replayEntry(entry)).toBeUndefined();

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { planCore } from '../../../src/sim/fuzz/core/plan.ts';
 import { replayEntry } from '../../support/corpus.ts';
 
-const FRESH = Math.floor(Math.random() * 2 ** 32);
+const FIRST_SEED = Math.floor(Math.random() * 2 ** 32);
 
 /** Whether the members change all the time in this run of the core. */
 function isTurnover(seed: number): boolean {
@@ -19,17 +19,21 @@ test.each([
   ['lease', 2],
   ['damage', 2],
 ] as const)(
-  `finds no violation: profile %s, %i seeds from ${FRESH} on`,
+  `finds no violation: profile %s, %i seeds from ${FIRST_SEED} on`,
   { timeout: 120_000 },
   (profile, count) => {
-    for (let seed = FRESH; seed < FRESH + count; seed++)
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + count; seed++)
       expect(replayEntry({ profile, seed, showed: '' }), `seed ${seed}`).toBeUndefined();
   },
 );
 
-test(`finds no violation where members change all the time: from ${FRESH} on`, { timeout: 240_000 }, () => {
-  const seeds = Array.from({ length: 300 }, (_, i) => FRESH + i).filter(isTurnover);
-  expect(seeds.length).toBeGreaterThan(10);
-  for (const seed of seeds)
-    expect(replayEntry({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();
-});
+test(
+  `finds no violation where members change all the time: from ${FIRST_SEED} on`,
+  { timeout: 240_000 },
+  () => {
+    const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(isTurnover);
+    expect(seeds.length).toBeGreaterThan(10);
+    for (const seed of seeds)
+      expect(replayEntry({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();
+  },
+);

@@ -7,7 +7,7 @@ import { ScheduledNode } from '../../../src/sim/engine/scheduled-node.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 import { expectViolation } from './fake-cluster.ts';
 
-const NOTHING = { diskMs: 0, appended: 0 };
+const IDLE_TURN = { diskMs: 0, appended: 0 };
 
 /** Creates a node that leads a term, and holds a lease until its own clock shows `leaseUntilMs`. */
 function leader(
@@ -40,11 +40,11 @@ describe('a lease of an earlier term', () => {
   test('must have expired when a later leader is elected', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     const winner = leader(2, 5);
-    checker.observed(winner, NOTHING, [leader(1, 4, 1000), winner], 1000);
+    checker.observed(winner, IDLE_TURN, [leader(1, 4, 1000), winner], 1000);
     expectViolation('linearizable read', () =>
       new LeaderChecker({ storageStallMs: 100 }).observed(
         winner,
-        NOTHING,
+        IDLE_TURN,
         [leader(1, 4, 1001), winner],
         1000,
       ),
@@ -56,15 +56,15 @@ describe('a lease of an earlier term', () => {
     const old = leader(1, 4, 1000);
     old.clock.setRate(0.5, 0);
     expectViolation('linearizable read', () =>
-      new LeaderChecker({ storageStallMs: 100 }).observed(winner, NOTHING, [old], 1999),
+      new LeaderChecker({ storageStallMs: 100 }).observed(winner, IDLE_TURN, [old], 1999),
     );
-    new LeaderChecker({ storageStallMs: 100 }).observed(winner, NOTHING, [old], 2000);
+    new LeaderChecker({ storageStallMs: 100 }).observed(winner, IDLE_TURN, [old], 2000);
   });
 
   test('is compared once for each election, and not with later terms', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
-    checker.observed(leader(2, 5), NOTHING, [leader(1, 6, 9000)], 0);
-    checker.observed(leader(2, 5), NOTHING, [leader(1, 4, 9000)], 0);
+    checker.observed(leader(2, 5), IDLE_TURN, [leader(1, 6, 9000)], 0);
+    checker.observed(leader(2, 5), IDLE_TURN, [leader(1, 4, 9000)], 0);
   });
 });
 

@@ -6,7 +6,7 @@ import { shrink } from '../../../src/sim/fuzz/shrink.ts';
 const STEPS = 40;
 
 /** Creates a system that violates `invariant` when all of these faults are injected. */
-function system(
+function createFailingSystem(
   needed: readonly number[],
   other: readonly number[] = [],
 ): (options: RunOptions) => RunResult {
@@ -39,12 +39,12 @@ function system(
   };
 }
 
-function shrunkScript(
+function shrinkScript(
   needed: readonly number[],
   other?: readonly number[],
   runsMax = 1000,
 ): readonly number[] {
-  const run = system(needed, other);
+  const run = createFailingSystem(needed, other);
   const { failure } = run({ seed: 1 });
   if (failure === undefined) throw new Error('the whole script fails');
   const shrunk = shrink(run, { seed: 1 }, failure, runsMax);
@@ -55,20 +55,20 @@ function shrunkScript(
 
 describe('shrink()', () => {
   it('finds a single cause, and several that are far apart', () => {
-    expect(shrunkScript([17])).toEqual([17]);
-    expect(shrunkScript([0, 20, 39])).toEqual([0, 20, 39]);
+    expect(shrinkScript([17])).toEqual([17]);
+    expect(shrinkScript([0, 20, 39])).toEqual([0, 20, 39]);
   });
 
   it('returns an empty script when no fault is needed', () => {
-    expect(shrunkScript([])).toEqual([]);
+    expect(shrinkScript([])).toEqual([]);
   });
 
   it('does not switch to a different violation', () => {
-    expect(shrunkScript([3, 30], [5])).toEqual([3, 30]);
+    expect(shrinkScript([3, 30], [5])).toEqual([3, 30]);
   });
 
   it('returns the best result so far when it reaches the limit on runs', () => {
-    const run = system([3, 30]);
+    const run = createFailingSystem([3, 30]);
     const { failure } = run({ seed: 1 });
     if (failure === undefined) throw new Error('the whole script fails');
     const shrunk = shrink(run, { seed: 1 }, failure, 3);

@@ -26,7 +26,7 @@ import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 interface PendingRequest {
   readonly node: number;
   readonly request: Request;
-  readonly done: (answer: ClientResponse) => void;
+  readonly done: (respond: ClientResponse) => void;
 }
 
 /** A single-threaded store with sessions, which behaves as a correct cluster should. */
@@ -62,9 +62,9 @@ class Store {
     const name = session === undefined ? undefined : `${session.id}/${session.seq}`;
     const known = name === undefined ? undefined : this.#answers.get(name);
     if (known !== undefined) return known;
-    const answer = this.#apply(operation);
-    if (name !== undefined) this.#answers.set(name, answer);
-    return answer;
+    const respond = this.#apply(operation);
+    if (name !== undefined) this.#answers.set(name, respond);
+    return respond;
   }
 
   #apply(operation: KvOperation): Reply {
@@ -110,13 +110,17 @@ class Harness {
     this.workload.tick([1, 2, 3], mayBegin);
   }
 
-  /** Advances the time, and passes every request to `answer`. If that returns undefined, the request gets no response. */
-  run(ms: number, answer: (ask: PendingRequest) => Reply | 'lost' | undefined, mayBegin = true): void {
+  /** Advances the time, and passes every request to `respond`. If that returns undefined, the request gets no response. */
+  run(
+    ms: number,
+    respond: (pendingRequest: PendingRequest) => Reply | 'lost' | undefined,
+    mayBegin = true,
+  ): void {
     for (let t = 0; t < ms; t += 5) {
       this.nowMs += 5;
-      for (const ask of this.asks.splice(0)) {
-        const reply = answer(ask);
-        if (reply !== undefined) ask.done(reply);
+      for (const pendingRequest of this.asks.splice(0)) {
+        const reply = respond(pendingRequest);
+        if (reply !== undefined) pendingRequest.done(reply);
       }
       this.act(mayBegin);
     }
@@ -149,7 +153,7 @@ function getKind(request: Request): string {
 function createUnreliableHandler(
   store: Store,
   random: Random,
-): (ask: PendingRequest) => Reply | 'lost' | undefined {
+): (pendingRequest: PendingRequest) => Reply | 'lost' | undefined {
   return ({ request }) => {
     const refusal = { kind: 'error', message: '' } as const;
     switch (random.int(0, 11)) {
@@ -181,11 +185,11 @@ function createUnreliableHandler(
 }
 
 /** Returns a function that runs the clients against a store that misbehaves after a while. */
-function createFaultyRun(wrong: (harness: Harness, ask: PendingRequest) => Reply): () => void {
+function createFaultyRun(wrong: (harness: Harness, pendingRequest: PendingRequest) => Reply): () => void {
   return () => {
     const harness = new Harness();
     harness.run(1000, ({ request }) => harness.store.answer(request));
-    harness.run(5000, (ask) => wrong(harness, ask));
+    harness.run(5000, (pendingRequest) => wrong(harness, pendingRequest));
     harness.settle();
     harness.workload.beginFinalReads();
     harness.act(false);
@@ -198,9 +202,9 @@ describe('Workload', () => {
   test('runs one operation per client at a time, with all keys and all kinds of operations', () => {
     const harness = new Harness();
     let waiting = 0;
-    harness.run(5000, (ask) => {
+    harness.run(5000, (pendingRequest) => {
       waiting = Math.max(waiting, harness.asks.length + 1);
-      return harness.store.answer(ask.request);
+      return harness.store.answer(pendingRequest.request);
     });
     expect(waiting).toBeLessThanOrEqual(4);
     const kinds = new Set(harness.all.map(({ request }) => getKind(request)));
@@ -246,10 +250,10 @@ describe('Workload', () => {
     const harness = new Harness();
     harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
     const attempts = new Map<string, PendingRequest[]>();
-    for (const ask of harness.all) {
-      const value = getWrittenValue(ask.request);
+    for (const pendingRequest of harness.all) {
+      const value = getWrittenValue(pendingRequest.request);
       if (value === undefined) continue;
-      attempts.set(value, [...(attempts.get(value) ?? []), ask]);
+      attempts.set(value, [...(attempts.get(value) ?? []), pendingRequest]);
     }
     const repeated = [...attempts.values()].filter((asks) => asks.length > 1);
     expect(repeated.length).toBeGreaterThan(20);
@@ -359,10 +363,10 @@ describe('a faulty store is detected', () => {
     expectViolation(
       'linearizable read',
       createFaultyRun((harness, { request }) => {
-        const answer = harness.store.answer(request);
+        const respond = harness.store.answer(request);
         return getWrittenValue(request) !== undefined
           ? { kind: 'error', code: 'unavailable', message: '' }
-          : answer;
+          : respond;
       }),
     );
   });

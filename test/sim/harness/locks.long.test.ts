@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { type SingleFault, listSingleFaults } from '../../../src/sim/harness/faults.ts';
 import { simulateGlobals } from '../../../src/sim/harness/globals.ts';
-import { type Body, type RunResult, play } from '../../../src/sim/harness/run.ts';
+import { type Body, type RunResult, runOnce } from '../../../src/sim/harness/run.ts';
 import { EventLog } from '../../../src/sim/harness/event-log.ts';
 import type { ProcessContext } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
@@ -27,7 +27,7 @@ async function run(body: Body, single?: SingleFault): Promise<RunResult> {
   const leave = simulateGlobals(globalThis);
   try {
     const faults = single === undefined ? { kind: 'none' as const } : { kind: 'single' as const, single };
-    return await play({ seed: 1, nodes: 3, faults, hangTimeoutMs: 600_000, log: new EventLog() }, body);
+    return await runOnce({ seed: 1, nodes: 3, faults, hangTimeoutMs: 600_000, log: new EventLog() }, body);
   } finally {
     leave();
   }

@@ -9,7 +9,13 @@ import { compile } from '../../../src/sim/linearizability/moves.ts';
 import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { MIXED, type HistoryParams, SMALL, generateCorrectHistory, script } from './history-script.ts';
+import {
+  MIXED_HISTORY,
+  type HistoryParams,
+  SMALL_HISTORY,
+  generateCorrectHistory,
+  script,
+} from './history-script.ts';
 
 describe('checkHistory() accepts', () => {
   test.each([
@@ -161,12 +167,12 @@ describe('the explanation', () => {
 });
 
 /** Checks linearizability by brute force, trying every order of every subset of the operations with unknown outcomes. */
-function hasOrder(left: readonly Operation[], held: ReadonlyMap<string, string>): boolean {
+function hasOrder(left: readonly Operation[], values: ReadonlyMap<string, string>): boolean {
   const due = left.filter(({ outcome }) => outcome === 'ok');
   if (due.length === 0) return true;
   return left.some((next) => {
     if (next.outcome === 'fail' || due.some(({ end }) => end !== undefined && end < next.start)) return false;
-    const after = new Map(held);
+    const after = new Map(values);
     for (const step of listSteps(next.action)) {
       if (!perform(step, after, next.outcome === 'ok')) return false;
     }
@@ -178,19 +184,19 @@ function hasOrder(left: readonly Operation[], held: ReadonlyMap<string, string>)
 }
 
 /** Applies one step. Returns false if its response is wrong. */
-function perform(step: Step, held: Map<string, string>, hasResponse: boolean): boolean {
-  const before = held.get(step.key);
+function perform(step: Step, values: Map<string, string>, hasResponse: boolean): boolean {
+  const before = values.get(step.key);
   switch (step.kind) {
     case 'get':
       return !hasResponse || before === step.value;
     case 'set':
-      held.set(step.key, step.value);
+      values.set(step.key, step.value);
       return true;
     case 'delete':
-      held.delete(step.key);
+      values.delete(step.key);
       return !hasResponse || step.existed === undefined || step.existed === (before !== undefined);
     case 'cas':
-      if (before === step.expected) held.set(step.key, step.value);
+      if (before === step.expected) values.set(step.key, step.value);
       return !hasResponse || step.swapped === undefined || step.swapped === (before === step.expected);
     default:
       return unreachable(step);
@@ -205,13 +211,13 @@ function isValidExplanation({ lines, reason }: Explanation): boolean {
   if (reason.includes('what was there before')) {
     const keys = new Set(told.flatMap(({ action }) => listSteps(action).map(({ key }) => key)));
     for (const key of keys) {
-      initialStates = initialStates.flatMap((held) => [
-        held,
-        ...['v1', 'v2', 'v3', 'other'].map((value) => new Map([...held, [key, value]])),
+      initialStates = initialStates.flatMap((values) => [
+        values,
+        ...['v1', 'v2', 'v3', 'other'].map((value) => new Map([...values, [key, value]])),
       ]);
     }
   }
-  return !initialStates.some((held) => hasOrder(told, held));
+  return !initialStates.some((values) => hasOrder(told, values));
 }
 
 /** Returns the step with a random, possibly wrong response. */
@@ -249,26 +255,34 @@ function corruptHistory(random: Random, history: readonly Operation[], share: nu
 
 describe('checkHistory() agrees with trying every order', () => {
   test.each<[string, HistoryParams, number]>([
-    ['of everything on one key', SMALL, 2000],
+    ['of everything on one key', SMALL_HISTORY, 2000],
     [
       'of plain reads and writes',
-      { ...SMALL, values: 0, share: { ...SMALL.share, delete: 0, cas: 0 } },
+      { ...SMALL_HISTORY, values: 0, share: { ...SMALL_HISTORY.share, delete: 0, cas: 0 } },
       1500,
     ],
-    ['of many swaps', { ...SMALL, share: { ...SMALL.share, set: 0.2, cas: 0.5, unknown: 0.4 } }, 1500],
-    ['of transactions on two keys', { ...SMALL, keys: 2, share: { ...SMALL.share, txn: 0.5 } }, 2000],
+    [
+      'of many swaps',
+      { ...SMALL_HISTORY, share: { ...SMALL_HISTORY.share, set: 0.2, cas: 0.5, unknown: 0.4 } },
+      1500,
+    ],
+    [
+      'of transactions on two keys',
+      { ...SMALL_HISTORY, keys: 2, share: { ...SMALL_HISTORY.share, txn: 0.5 } },
+      2000,
+    ],
     [
       'of mostly unknown operations',
-      { ...SMALL, operations: 7, keys: 2, share: { ...SMALL.share, txn: 0.3, unknown: 0.6 } },
+      { ...SMALL_HISTORY, operations: 7, keys: 2, share: { ...SMALL_HISTORY.share, txn: 0.3, unknown: 0.6 } },
       1000,
     ],
-    ['of seven operations at once', { ...SMALL, operations: 7, processes: 7, values: 3 }, 700],
-  ])('%s', (_, shape, most) => {
+    ['of seven operations at once', { ...SMALL_HISTORY, operations: 7, processes: 7, values: 3 }, 700],
+  ])('%s', (_, params, most) => {
     const count = scaleIterations(most);
     let bad = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`${seed}`);
-      const history = corruptHistory(random, generateCorrectHistory(random, shape), 0.3);
+      const history = corruptHistory(random, generateCorrectHistory(random, params), 0.3);
       const expected = hasOrder(history, new Map()) ? 'linearizable' : 'violation';
       const verdict = checkHistory(history);
       if (verdict.kind !== expected) expect.fail(`seed ${seed}: ${verdict.kind}, not ${expected}`);
@@ -288,7 +302,7 @@ describe('checkHistory() agrees with trying every order', () => {
     let [bad, caught] = [0, 0];
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`open ${seed}`);
-      const history = corruptHistory(random, generateCorrectHistory(random, SMALL), 0.3);
+      const history = corruptHistory(random, generateCorrectHistory(random, SMALL_HISTORY), 0.3);
       const isUntold = history.some(
         ({ action, outcome }) => outcome === 'ok' && action.kind === 'cas' && action.swapped === undefined,
       );
@@ -298,7 +312,7 @@ describe('checkHistory() agrees with trying every order', () => {
         new Map(),
         ...['v1', 'v2', 'v3', 'other'].map((value) => new Map([[key, value]])),
       ];
-      const isBad = !initialStates.some((held) => hasOrder(history, held));
+      const isBad = !initialStates.some((values) => hasOrder(history, values));
       const { kind } = checkHistory(history, { initialState: 'unknown' });
       if (isBad) bad += 1;
       if (kind === 'violation') caught += 1;
@@ -309,7 +323,7 @@ describe('checkHistory() agrees with trying every order', () => {
   });
 
   test('the fast check and the search agree on registers', () => {
-    const shape: HistoryParams = {
+    const params: HistoryParams = {
       operations: 40,
       processes: 5,
       keys: 1,
@@ -320,7 +334,7 @@ describe('checkHistory() agrees with trying every order', () => {
     let bad = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`register ${seed}`);
-      const moves = compile(injectStaleReads(random, generateCorrectHistory(random, shape)));
+      const moves = compile(injectStaleReads(random, generateCorrectHistory(random, params)));
       const quick = checkRegister(moves);
       const { kind } = search(moves, { stepsMax: 1_000_000 });
       if (quick.kind !== kind) expect.fail(`seed ${seed}: ${quick.kind}, not ${kind}`);
@@ -342,13 +356,16 @@ function injectStaleReads(random: Random, history: readonly Operation[]): readon
 
 describe('checkHistory() on runs of a correct store', () => {
   test.each<[string, HistoryParams]>([
-    ['of 300 operations on a key', MIXED],
-    ['with values that come again', { ...MIXED, values: 3 }],
-    ['with many unknown operations', { ...MIXED, share: { ...MIXED.share, unknown: 0.2 } }],
-    ['with transactions and scans', { ...MIXED, keys: 4, share: { ...MIXED.share, txn: 0.3 } }],
-  ])('accepts all %s', (_, shape) => {
+    ['of 300 operations on a key', MIXED_HISTORY],
+    ['with values that come again', { ...MIXED_HISTORY, values: 3 }],
+    ['with many unknown operations', { ...MIXED_HISTORY, share: { ...MIXED_HISTORY.share, unknown: 0.2 } }],
+    [
+      'with transactions and scans',
+      { ...MIXED_HISTORY, keys: 4, share: { ...MIXED_HISTORY.share, txn: 0.3 } },
+    ],
+  ])('accepts all %s', (_, params) => {
     for (let seed = 1; seed <= scaleIterations(200); seed++) {
-      const verdict = checkHistory(generateCorrectHistory(new Random(`correct ${seed}`), shape));
+      const verdict = checkHistory(generateCorrectHistory(new Random(`correct ${seed}`), params));
       expect(verdict.kind, `seed ${seed}: ${JSON.stringify(verdict, bigintText)}`).toBe('linearizable');
     }
   });
@@ -357,7 +374,7 @@ describe('checkHistory() on runs of a correct store', () => {
     const count = scaleIterations(60);
     let tried = 0;
     for (let seed = 1; seed <= count; seed++) {
-      const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED);
+      const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED_HISTORY);
       const stale = withStaleRead(history);
       if (stale === undefined) continue;
       tried += 1;
@@ -373,7 +390,7 @@ describe('checkHistory() on runs of a correct store', () => {
     const count = scaleIterations(200);
     let caught = 0;
     for (let seed = 1; seed <= count; seed++) {
-      const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED);
+      const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED_HISTORY);
       const seen = new Set(history.flatMap(({ action }) => (action.kind === 'get' ? [action.value] : [])));
       const lost = history.find(
         ({ action, outcome }) => action.kind === 'set' && outcome === 'ok' && seen.has(action.value),

@@ -75,7 +75,7 @@ export interface HistoryParams {
 }
 
 /** These histories are short enough to try every order, and have every kind of operation on one key. */
-export const SMALL: HistoryParams = {
+export const SMALL_HISTORY: HistoryParams = {
   operations: 6,
   processes: 3,
   keys: 1,
@@ -84,7 +84,7 @@ export const SMALL: HistoryParams = {
 };
 
 /** These histories resemble a part of a real run on one key. */
-export const MIXED: HistoryParams = {
+export const MIXED_HISTORY: HistoryParams = {
   operations: 300,
   processes: 8,
   keys: 1,

@@ -14,7 +14,7 @@ import { scaleIterations } from '../../support/iterations.ts';
 import { type HistoryParams, generateCorrectHistory, script } from './history-script.ts';
 import { formatHistory, parseHistory } from '../../support/history.ts';
 
-const SHAPE: HistoryParams = {
+const HISTORY_PARAMS: HistoryParams = {
   operations: 60,
   processes: 5,
   keys: 3,
@@ -63,7 +63,7 @@ describe('formatOperation() and parseHistory()', () => {
   test('round-trip random histories, in chunks of any size', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const random = new Random(seed);
-      const history = generateCorrectHistory(random, SHAPE);
+      const history = generateCorrectHistory(random, HISTORY_PARAMS);
       const bytes = encodeUtf8(formatHistory(history));
       const told = parseHistory(bytes);
       expect(formatHistory(told)).toBe(formatHistory(history));
@@ -134,7 +134,7 @@ describe('parseHistory() rejects', () => {
     [good.replace('"v"', `"v","op":"${'x'.repeat(500)}"`), `op is "${'x'.repeat(40)}…", expected`],
     ['{"__proto__":{"outcome":"ok","process":1}}', 'outcome is missing'],
   ])('%s', (line, reason) => {
-    const error = thrownBy(() => read(`${good}\n\n${line}\n${good}`));
+    const error = catchError(() => read(`${good}\n\n${line}\n${good}`));
     expect(error).toBeInstanceOf(HistoryError);
     expect(error).toMatchObject({ line: 3 });
     expect(String(error)).toContain(`HistoryError: Cannot read history: line 3: ${reason}`);
@@ -154,7 +154,7 @@ describe('parseHistory() rejects', () => {
     expect([good.length, short.length]).toEqual([85, 85]);
     reader.push(short);
     reader.push(short);
-    const error = thrownBy(() => {
+    const error = catchError(() => {
       reader.push(encodeUtf8(good));
       reader.finish();
     });
@@ -173,7 +173,7 @@ describe('parseHistory() rejects', () => {
   });
 });
 
-function thrownBy(run: () => unknown): unknown {
+function catchError(run: () => unknown): unknown {
   try {
     run();
   } catch (error) {
@@ -184,7 +184,7 @@ function thrownBy(run: () => unknown): unknown {
 
 test('parseHistory() throws only HistoryError for any input', () => {
   const seeds = encodeUtf8(
-    formatHistory(generateCorrectHistory(new Random('fuzz'), { ...SHAPE, operations: 6 })),
+    formatHistory(generateCorrectHistory(new Random('fuzz'), { ...HISTORY_PARAMS, operations: 6 })),
   );
   const pieces = [
     '"',
@@ -217,7 +217,7 @@ test('parseHistory() throws only HistoryError for any input', () => {
           place,
         );
     }
-    const error = thrownBy(() => parseHistory(bytes.subarray(0, random.int(0, bytes.length))));
+    const error = catchError(() => parseHistory(bytes.subarray(0, random.int(0, bytes.length))));
     if (error !== undefined && !(error instanceof HistoryError))
       throw new Error(`seed ${seed}`, { cause: error });
     if (error !== undefined) refused += 1;

@@ -7,13 +7,19 @@ import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { type InitialState, compile } from '../../../src/sim/linearizability/moves.ts';
-import { decide, search } from '../../../src/sim/linearizability/search.ts';
+import { checkOperations, search } from '../../../src/sim/linearizability/search.ts';
 import { FailedConfigurations } from '../../../src/sim/linearizability/search-state.ts';
 import { type Suspect, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
-import { MIXED, type HistoryParams, SMALL, generateCorrectHistory, script } from './history-script.ts';
+import {
+  MIXED_HISTORY,
+  type HistoryParams,
+  SMALL_HISTORY,
+  generateCorrectHistory,
+  script,
+} from './history-script.ts';
 
 describe('checkHistory() within limits', () => {
   /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
@@ -69,18 +75,18 @@ describe('checkHistory() within limits', () => {
 describe('checkHistory() finishes in time', () => {
   // The limits are five times what an idle machine takes, so they catch exponential growth but tolerate load.
   test.each<[string, HistoryParams, number, number]>([
-    ['100,000 operations on 500 keys', { ...MIXED, operations: 200 }, 500, 5000],
-    ['3,000 operations of 8 clients on a key', { ...MIXED, operations: 3000 }, 1, 500],
+    ['100,000 operations on 500 keys', { ...MIXED_HISTORY, operations: 200 }, 500, 5000],
+    ['3,000 operations of 8 clients on a key', { ...MIXED_HISTORY, operations: 3000 }, 1, 500],
     [
       '3,000 plain ones',
-      { ...MIXED, operations: 3000, share: { ...MIXED.share, delete: 0, cas: 0 } },
+      { ...MIXED_HISTORY, operations: 3000, share: { ...MIXED_HISTORY.share, delete: 0, cas: 0 } },
       1,
       500,
     ],
-    ['300 operations of 32 clients on a key', { ...MIXED, processes: 32 }, 1, 500],
-  ])('%s', (_, shape, keys, limitMs) => {
+    ['300 operations of 32 clients on a key', { ...MIXED_HISTORY, processes: 32 }, 1, 500],
+  ])('%s', (_, params, keys, limitMs) => {
     const history = Array.from({ length: keys }, (__, i) =>
-      generateCorrectHistory(new Random(`time ${i}`), shape).map((operation) =>
+      generateCorrectHistory(new Random(`time ${i}`), params).map((operation) =>
         withKey(operation, `key ${i}`),
       ),
     ).flat();
@@ -96,12 +102,12 @@ function withKey(operation: Operation, key: string): Operation {
 
 describe('shrinking', () => {
   test('keeps a linearizable history linearizable', () => {
-    for (const [name, shape] of Object.entries({
-      one: { ...SMALL, operations: 12 },
-      two: { ...SMALL, keys: 2 },
+    for (const [name, params] of Object.entries({
+      one: { ...SMALL_HISTORY, operations: 12 },
+      two: { ...SMALL_HISTORY, keys: 2 },
     })) {
       for (let seed = 1; seed <= scaleIterations(300); seed++) {
-        const history = generateCorrectHistory(new Random(`${name} ${seed}`), shape);
+        const history = generateCorrectHistory(new Random(`${name} ${seed}`), params);
         const suspects = history.map((original) => ({ original, weaker: original }));
         for (const { start, end } of history) {
           for (const time of end === undefined ? [start] : [start, end]) {
@@ -136,7 +142,7 @@ describe('shrinking', () => {
 
 function checkSuspects(suspects: readonly Suspect[], initialState: InitialState): string {
   const operations = suspects.map(({ weaker }) => weaker);
-  return decide(operations, { stepsMax: 1_000_000 }, initialState).kind;
+  return checkOperations(operations, { stepsMax: 1_000_000 }, initialState).kind;
 }
 
 test('FailedConfigurations tells configurations apart even if their hashes are equal', () => {
@@ -159,7 +165,11 @@ test('FailedConfigurations tells configurations apart even if their hashes are e
 
 test('the search prunes a move that overwrites a value that a later operation needs', () => {
   // Without pruning, the search takes ten times as many steps.
-  const history = generateCorrectHistory(new Random('3'), { ...MIXED, operations: 3000, processes: 32 });
+  const history = generateCorrectHistory(new Random('3'), {
+    ...MIXED_HISTORY,
+    operations: 3000,
+    processes: 32,
+  });
   const result = search(compile(history), { stepsMax: 1_000_000 });
   expect(result.kind).toBe('linearizable');
   expect(result.steps).toBeLessThan(60_000);

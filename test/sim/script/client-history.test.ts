@@ -12,7 +12,7 @@ import { ClientHistory } from '../../../src/sim/linearizability/client-history.t
 import { createRequestListener } from '../../../src/sim/time-travel/request-recorder.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { generateCorrectHistory, MIXED, script } from '../linearizability/history-script.ts';
+import { generateCorrectHistory, MIXED_HISTORY, script } from '../linearizability/history-script.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
@@ -72,7 +72,7 @@ describe('a long history', () => {
     for (let seed = 1; seed <= scaleIterations(40); seed++) {
       const random = new Random(`long ${seed}`);
       const operations = generateCorrectHistory(random, {
-        ...MIXED,
+        ...MIXED_HISTORY,
         processes: 3,
         values: seed % 2 === 0 ? 3 : 0,
       });

@@ -37,7 +37,7 @@ interface ObservedNode {
   acked: LogPrefix | undefined;
 }
 
-interface Committed {
+interface CommittedEntry {
   /** The hash of the log up to this entry. */
   readonly hash: number;
   readonly term: Term;
@@ -49,19 +49,19 @@ interface Committed {
 
 export class CoreChecker {
   readonly #nodes: readonly Replica[];
-  readonly #seen: readonly ObservedNode[];
+  readonly #observedNodes: readonly ObservedNode[];
   readonly #elections: ElectionChecker = new ElectionChecker();
   /** The hash of the log up to each position that any log ever had. */
   readonly #hashes: Map<number, number> = new Map();
   /** The committed log, by index. */
-  readonly #committed: Committed[] = [{ hash: 0, term: 0, proposal: 0, inTerm: 0 }];
+  readonly #committed: CommittedEntry[] = [{ hash: 0, term: 0, proposal: 0, inTerm: 0 }];
   /** The configuration of the leader that committed last. A majority of this configuration has all committed entries. */
   #config: Config;
 
   constructor(nodes: readonly Replica[]) {
     this.#nodes = nodes;
     this.#config = at(nodes, 0).config;
-    this.#seen = nodes.map(() => ({
+    this.#observedNodes = nodes.map(() => ({
       bootId: 0,
       status: undefined,
       led: undefined,
@@ -205,19 +205,19 @@ export class CoreChecker {
    * @param kept the last index of the log that the write left unchanged
    */
   persisted(node: Replica, kept: LogIndex): void {
-    const seen = this.#getObserved(node);
+    const observedNode = this.#getObserved(node);
     const { hard, log } = node.disk;
     if (hard.term < log.lastTerm)
       fail('index order', `the disk of n${node.id} has an entry of term ${log.lastTerm} before that term`);
-    if (hard.term < seen.durableTerm)
+    if (hard.term < observedNode.durableTerm)
       fail(
         'monotonic state',
-        `the durable term of n${node.id} went from ${seen.durableTerm} to ${hard.term}`,
+        `the durable term of n${node.id} went from ${observedNode.durableTerm} to ${hard.term}`,
       );
-    seen.durableTerm = hard.term;
+    observedNode.durableTerm = hard.term;
     if (kept < this.committedIndex) this.#checkDurable();
     // Acknowledged entries stay while the node follows the same leader (§5.3).
-    const { acked } = seen;
+    const { acked } = observedNode;
     if (acked?.term !== hard.term || log.baseIndex > acked.index || node.disk.isIncomplete) return;
     if (log.hashAt(acked.index) !== acked.hash)
       fail(
@@ -245,12 +245,13 @@ export class CoreChecker {
     if (last.index !== node.memory.lastIndex && !node.hasFailed)
       fail('index order', `the writes of n${node.id} do not describe its log`);
     node.commit = commit;
-    const seen = this.#getObserved(node);
-    if (seen.bootId === node.bootId && seen.status !== undefined) checkMonotonic(seen.status, status);
-    seen.bootId = node.bootId;
-    seen.status = status;
-    if (status.role === 'leader') this.#checkLeader(node, seen, status);
-    else seen.led = undefined;
+    const observedNode = this.#getObserved(node);
+    if (observedNode.bootId === node.bootId && observedNode.status !== undefined)
+      checkMonotonic(observedNode.status, status);
+    observedNode.bootId = node.bootId;
+    observedNode.status = status;
+    if (status.role === 'leader') this.#checkLeader(node, observedNode, status);
+    else observedNode.led = undefined;
   }
 
   /**
@@ -293,48 +294,50 @@ export class CoreChecker {
   #checkAck(node: Replica, message: Extract<Message, { readonly kind: 'appendReply' }>): void {
     const { hard, log } = node.disk;
     const { match, term } = message;
-    const durable = log.hashAt(match);
-    const own = node.memory.hashAt(match);
-    const isOld = match < log.baseIndex;
+    const diskHash = log.hashAt(match);
+    const memoryHash = node.memory.hashAt(match);
+    const isCompacted = match < log.baseIndex;
     // In a later term, the node may have truncated what it acknowledged in this one.
-    const isOther = own !== undefined && own !== durable && node.term === term;
-    if (hard.term < term || (!isOld && (durable === undefined || isOther)))
+    const isDifferentOnDisk = memoryHash !== undefined && memoryHash !== diskHash && node.term === term;
+    if (hard.term < term || (!isCompacted && (diskHash === undefined || isDifferentOnDisk)))
       fail(
         'durable before reply',
         `n${node.id} acknowledges ${match} in term ${term}, its disk ends at ${log.lastIndex} in term ${hard.term}`,
       );
     const leader = at(this.#nodes, message.to - 1);
-    const theirs = leader.role === 'leader' && leader.term === term ? leader.memory.hashAt(match) : undefined;
-    if (!isOld && theirs !== undefined && theirs !== durable)
+    const leaderHash =
+      leader.role === 'leader' && leader.term === term ? leader.memory.hashAt(match) : undefined;
+    if (!isCompacted && leaderHash !== undefined && leaderHash !== diskHash)
       fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, and holds another log`);
-    const seen = this.#getObserved(node);
-    if (durable === undefined || (seen.acked?.term === term && seen.acked.index >= match)) return;
-    seen.acked = { term, index: match, hash: durable };
+    const observedNode = this.#getObserved(node);
+    if (diskHash === undefined || (observedNode.acked?.term === term && observedNode.acked.index >= match))
+      return;
+    observedNode.acked = { term, index: match, hash: diskHash };
   }
 
   /** Checks that a leader only appends to its log (Leader Append-Only), and that its match indexes are correct. */
-  #checkLeader(node: Replica, seen: ObservedNode, status: RaftStatus): void {
+  #checkLeader(node: Replica, observedNode: ObservedNode, status: RaftStatus): void {
     const { memory } = node;
     const { term } = status;
-    const { led } = seen;
-    if (led?.term !== term) seen.matches.clear();
+    const { led } = observedNode;
+    if (led?.term !== term) observedNode.matches.clear();
     else if (memory.baseIndex <= led.index && memory.hashAt(led.index) !== led.hash)
       fail('leader append-only', `n${node.id} changed its log as leader of term ${term}`);
-    seen.led = { term, index: memory.lastIndex, hash: memory.lastHash };
+    observedNode.led = { term, index: memory.lastIndex, hash: memory.lastHash };
     for (const { id, match } of status.peers) {
       // The match index of a member that was removed and added again restarts at 0.
       const since = memory.config.since.get(id) ?? 0;
-      const known = seen.matches.get(id);
+      const known = observedNode.matches.get(id);
       const before = known === undefined || known.since !== since ? 0 : known.match;
       const { disk } = at(this.#nodes, id - 1);
       // The leader forgets the entries that a damaged follower reports as lost.
       if (match < before && !disk.isDamaged)
         fail('monotonic state', `the match index of n${id} at n${node.id} went from ${before} to ${match}`);
       if (match === known?.match && since === known.since) continue;
-      seen.matches.set(id, { match, since });
+      observedNode.matches.set(id, { match, since });
       if (disk.hard.term > term || match <= disk.log.baseIndex || since < disk.since) continue;
-      const ours = memory.hashAt(match);
-      if (ours !== undefined && disk.log.hashAt(match) !== ours)
+      const leaderHash = memory.hashAt(match);
+      if (leaderHash !== undefined && disk.log.hashAt(match) !== leaderHash)
         fail('committed is durable', `n${node.id} believes that n${id} holds its entry ${match}`);
     }
   }
@@ -354,12 +357,12 @@ export class CoreChecker {
   #checkDurable(): void {
     const index = this.committedIndex;
     const { hash } = at(this.#committed, index);
-    const holds = (id: NodeId): boolean => {
+    const hasEntry = (id: NodeId): boolean => {
       const { log, isIncomplete } = at(this.#nodes, id - 1).disk;
       return log.baseIndex > index || log.hashAt(index) === hash || isIncomplete;
     };
-    if (isQuorum(this.#config, holds)) return;
-    const holders = this.#nodes.filter(({ id }) => holds(id)).map(({ id }) => `n${id}`);
+    if (isQuorum(this.#config, hasEntry)) return;
+    const holders = this.#nodes.filter(({ id }) => hasEntry(id)).map(({ id }) => `n${id}`);
     fail(
       'committed is durable',
       `entry ${index} is committed and on the disks of ${holders.join(' ')} only: ${describeConfig(this.#config)}`,
@@ -373,14 +376,15 @@ export class CoreChecker {
     for (const candidate of this.#nodes) {
       const { log, isIncomplete } = candidate.disk;
       if (log.baseIndex > index || log.hashAt(index) === hash || isIncomplete) continue;
-      const votes = (id: NodeId): boolean => {
-        const { log: own, isIncomplete: abstains } = at(this.#nodes, id - 1).disk;
+      const wouldVote = (id: NodeId): boolean => {
+        const { log: voterLog, isIncomplete: abstains } = at(this.#nodes, id - 1).disk;
         if (abstains) return false;
         return (
-          own.lastTerm < log.lastTerm || (own.lastTerm === log.lastTerm && own.lastIndex <= log.lastIndex)
+          voterLog.lastTerm < log.lastTerm ||
+          (voterLog.lastTerm === log.lastTerm && voterLog.lastIndex <= log.lastIndex)
         );
       };
-      if (isQuorum(log.config, votes))
+      if (isQuorum(log.config, wouldVote))
         fail(
           'leader completeness',
           `entry ${index}@${at(this.#committed, index).term} is committed, and n${candidate.id} could win without it`,
@@ -389,7 +393,7 @@ export class CoreChecker {
   }
 
   #getObserved(node: Replica): ObservedNode {
-    return at(this.#seen, node.id - 1);
+    return at(this.#observedNodes, node.id - 1);
   }
 }
 

@@ -45,7 +45,7 @@ export class Clients implements Watcher {
     time.after(plan.thinkMs * 2 * random.ratio(), () => {
       if (!this.#isOpen) return;
       const kind = random.chance(plan.readShare) ? 'read' : 'propose';
-      this.#request(this.#choose(random), kind, random.chance(0.8) ? 1 : random.int(2, 5), random);
+      this.#request(this.#chooseNode(random), kind, random.chance(0.8) ? 1 : random.int(2, 5), random);
       this.#requestLater(random);
     });
   }
@@ -57,11 +57,11 @@ export class Clients implements Watcher {
   }
 
   /** Chooses the node for a request. It is usually a leader, possibly of an old term. */
-  #choose(random: Random): Replica {
+  #chooseNode(random: Random): Replica {
     const { nodes, leader, plan } = this.#cluster;
     if (random.chance(0.1)) return random.pick(nodes);
     if (leader !== undefined && !random.chance(plan.staleLeaderChance)) return leader;
-    const believed = nodes.filter((node) => node.role === 'leader');
-    return believed.length === 0 ? random.pick(nodes) : random.pick(believed);
+    const leaders = nodes.filter((node) => node.role === 'leader');
+    return leaders.length === 0 ? random.pick(nodes) : random.pick(leaders);
   }
 }

@@ -43,7 +43,7 @@ export class CoreCluster {
   timerLateMs = 0;
   /** The probability that the report of a finished sync is delayed until the next sync. */
   reportLateness = 0;
-  readonly #code: ReturnType<MutantRegistry>;
+  readonly #implementation: ReturnType<MutantRegistry>;
   readonly #hooks: ScriptHooks | undefined;
   readonly #stability: StabilityChecker;
   readonly #random: Random;
@@ -61,7 +61,7 @@ export class CoreCluster {
     this.#hooks = hooks;
     this.plan = plan;
     this.trace = trace;
-    this.#code = code;
+    this.#implementation = code;
     this.#random = new Random(`${plan.name}/world`);
     this.time = new Timeline(this.#random.fork('order'));
     const voters = Array.from({ length: plan.voters }, (_, i) => i + 1);
@@ -110,7 +110,7 @@ export class CoreCluster {
 
   /** Gives a core an input, after a delay or in the next turn, unless the node crashes first. */
   enqueueInput(node: Replica, input: Input, delayMs = 0): void {
-    if (delayMs > 0) this.#later(node, delayMs, () => this.#deliver(node, input));
+    if (delayMs > 0) this.#scheduleUnlessCrashed(node, delayMs, () => this.#deliver(node, input));
     else this.#deliver(node, input);
   }
 
@@ -141,7 +141,7 @@ export class CoreCluster {
       random,
       ids: random,
       config: { ...this.plan.raft, timeoutOffset: at(this.plan.timeoutOffsets, node.id - 1) },
-      rules: this.#code.rules,
+      rules: this.#implementation.rules,
     });
     node.applied = position.index;
     node.stateHash = hash;
@@ -155,13 +155,13 @@ export class CoreCluster {
     this.#finishTurn(node, true);
   }
 
-  /** Crashes a node. The oldest `kept` of its pending writes become durable, the others are lost. */
-  crash(node: Replica, kept: number): void {
+  /** Crashes a node. The oldest `survivingWrites` of its pending writes become durable, the others are lost. */
+  crash(node: Replica, survivingWrites: number): void {
     const { disk } = node;
     if (node.raft === undefined) return;
     const { real } = disk;
     if (real === undefined)
-      for (let left = Math.min(kept, disk.pendingCount); left > 0; left--) this.#writeOldest(node);
+      for (let left = Math.min(survivingWrites, disk.pendingCount); left > 0; left--) this.#writeOldest(node);
     else {
       real.cutPower(disk.listPendingUpTo(Infinity));
       this.checker.persisted(node, adoptLog(node, real, this.checker));
@@ -182,8 +182,8 @@ export class CoreCluster {
     const { leader, checker } = this;
     if (leader === undefined || leader.commit < checker.committedIndex) return false;
     const { memory, commit, term } = leader;
-    const isSettled = memory.configIndex <= commit && memory.termAt(commit) === term;
-    if (!isSettled || listMembers(memory.config).includes(node.id)) return false;
+    const isConfigCommitted = memory.configIndex <= commit && memory.termAt(commit) === term;
+    if (!isConfigCommitted || listMembers(memory.config).includes(node.id)) return false;
     this.crash(node, 0);
     this.traceLine(() => `n${node.id} gets an empty disk`);
     node.disk = new ModelDisk(bootstrapConfig([]), checker.end);
@@ -209,7 +209,7 @@ export class CoreCluster {
     const nowMs = node.clock.read(this.time.nowMs);
     this.#stability.resetDeadlines(node, nowMs);
     if (timersFirst) node.core.step(nowMs, { kind: 'tick' });
-    this.#turn(node);
+    this.#processInbox(node);
     if (node.raft === undefined) return;
     if (!timersFirst) node.core.step(nowMs, { kind: 'tick' });
     // This is needed even without input, because the timer may have produced output.
@@ -244,13 +244,13 @@ export class CoreCluster {
     this.#deliver(node, { kind: 'transfer', id: this.begin('transfer', node), to });
   }
 
-  /** Takes a snapshot of the applied state, and compacts the log, except for the last `keeps` entries before it. */
-  compact(node: Replica, keeps: number): void {
-    if (!node.isPaused) this.compactAt(node, node.applied, keeps);
+  /** Takes a snapshot of the applied state, and compacts the log, except for the last `trailingEntries` entries before it. */
+  compact(node: Replica, trailingEntries: number): void {
+    if (!node.isPaused) this.compactAt(node, node.applied, trailingEntries);
   }
 
   /** Like {@link compact}, but takes the snapshot at `index`. */
-  compactAt(node: Replica, index: LogIndex, keeps: number): void {
+  compactAt(node: Replica, index: LogIndex, trailingEntries: number): void {
     const { disk } = node;
     const term = disk.log.termAt(index);
     // While the disk is full, a newer snapshot may be waiting for space.
@@ -258,7 +258,7 @@ export class CoreCluster {
     if (index <= disk.snapshot.position.index || term === undefined || index < node.memory.baseIndex) return;
     const hash = defined(disk.log.hashAt(index), 'hash of the applied log');
     const config = index === node.applied ? node.config : node.core.log.configAt(index);
-    const from = Math.max(0, index - keeps);
+    const from = Math.max(0, index - trailingEntries);
     disk.keepSnapshot({ position: { index, term }, hash, config }, from);
     disk.real?.compact({ index, term }, from);
     node.memory.compact(from);
@@ -284,7 +284,7 @@ export class CoreCluster {
   /** Lets the timer of a node fire again. */
   thaw(node: Replica): void {
     node.isFrozen = false;
-    this.#schedule(node);
+    this.#scheduleTimer(node);
   }
 
   /** Begins a sync of all pending writes of a node, if its disk works and is idle. */
@@ -295,7 +295,7 @@ export class CoreCluster {
     node.isSyncing = true;
     const delayMs = sync.minMs + sync.spanMs * this.#random.ratio();
     const { submittedSeq } = disk;
-    this.#later(node, delayMs, () => this.#finishSync(node, submittedSeq));
+    this.#scheduleUnlessCrashed(node, delayMs, () => this.#finishSync(node, submittedSeq));
   }
 
   /** Lets the syncs of a disk complete again. */
@@ -316,11 +316,11 @@ export class CoreCluster {
     const { name, segmentBytesMax } = this.plan;
     if (segmentBytesMax === undefined) return undefined;
     const random = new Random(`${name}/log${node.id}/${node.bootId}`);
-    return new RealLog({ segmentBytesMax, safetyHooks: this.#code.safetyHooks, random });
+    return new RealLog({ segmentBytesMax, safetyHooks: this.#implementation.safetyHooks, random });
   }
 
   /** Calls `callback` after a delay, unless the node crashes first. Returns the time at which the call is due. */
-  #later(node: Replica, delayMs: number, callback: () => void): number {
+  #scheduleUnlessCrashed(node: Replica, delayMs: number, callback: () => void): number {
     const { bootId } = node;
     return this.time.after(delayMs, () => {
       if (node.raft !== undefined && node.bootId === bootId) callback();
@@ -333,9 +333,9 @@ export class CoreCluster {
       node.inbox.push(input);
       if (node.isTurnDue || node.isPaused) return;
       node.isTurnDue = true;
-      this.#later(node, this.plan.turnMs * this.#random.ratio(), () => {
+      this.#scheduleUnlessCrashed(node, this.plan.turnMs * this.#random.ratio(), () => {
         node.isTurnDue = false;
-        if (!node.isPaused) this.#turn(node);
+        if (!node.isPaused) this.#processInbox(node);
       });
       return;
     }
@@ -343,7 +343,7 @@ export class CoreCluster {
     this.#finishTurn(node, false);
   }
 
-  #turn(node: Replica): void {
+  #processInbox(node: Replica): void {
     const { inbox } = node;
     if (inbox.length === 0) return;
     node.inbox = [];
@@ -374,20 +374,20 @@ export class CoreCluster {
     const nowMs = node.clock.read(this.time.nowMs);
     const { deadlineMs } = node.core;
     // The conversion between clocks has rounding errors.
-    if (nowMs + 1e-6 < deadlineMs) return this.#schedule(node);
+    if (nowMs + 1e-6 < deadlineMs) return this.#scheduleTimer(node);
     node.core.step(Math.max(nowMs, deadlineMs), { kind: 'tick' });
     this.#finishTurn(node, false);
     if (node.raft !== undefined) this.#stability.checkTick(node, nowMs, this.plan.raft, this.timerLateMs);
   }
 
   /** Schedules the timer of a node. */
-  #schedule(node: Replica): void {
+  #scheduleTimer(node: Replica): void {
     const { deadlineMs } = node.core;
     if (deadlineMs === Infinity || node.isPaused) return;
     const delayMs = Math.max(0, node.clock.toTrueTime(deadlineMs) - this.time.nowMs);
     const lateMs = this.timerLateMs * node.lateness;
     if (this.time.nowMs + delayMs + lateMs >= node.tickAtMs) return;
-    node.tickAtMs = this.#later(node, delayMs + lateMs, () => this.#tick(node));
+    node.tickAtMs = this.#scheduleUnlessCrashed(node, delayMs + lateMs, () => this.#tick(node));
   }
 
   /** Executes all output of a core, and checks its state if it may have changed. */
@@ -400,16 +400,17 @@ export class CoreCluster {
       if (!this.#execute(node, output)) return;
     }
     if (isChanged) this.checker.checkTurn(node, raft.status);
-    this.#schedule(node);
+    this.#scheduleTimer(node);
   }
 
   /** Executes one output of a core. Returns false if the node crashed in the process. */
   #execute(node: Replica, output: Output): boolean {
     const { write } = output;
-    let crashes = false;
+    let shouldCrash = false;
     if (write !== undefined) this.#submitWrite(node, write);
-    const installed = write?.snapshot?.position.index;
-    for (const event of output.events) crashes = this.#handleEvent(node, event, installed) || crashes;
+    const installedIndex = write?.snapshot?.position.index;
+    for (const event of output.events)
+      shouldCrash = this.#handleEvent(node, event, installedIndex) || shouldCrash;
     if (output.apply.length > 0) {
       this.checker.checkToApply(node, output.apply);
       node.waiting.push({ seq: node.disk.submittedSeq, entries: output.apply, snapshot: undefined });
@@ -418,9 +419,10 @@ export class CoreCluster {
       this.checker.checkMessage(node, message);
       if (this.#hooks === undefined) this.network.send(message);
       else this.#hooks.send(message);
-      for (const watcher of this.watchers) crashes = watcher.sent?.(node, message) === true || crashes;
+      for (const watcher of this.watchers)
+        shouldCrash = watcher.sent?.(node, message) === true || shouldCrash;
     }
-    if (crashes) {
+    if (shouldCrash) {
       // Usually, the node crashes before the write of the same output is durable.
       this.crash(node, this.#random.chance(0.25) ? Infinity : 0);
       return false;
@@ -450,9 +452,9 @@ export class CoreCluster {
   /**
    * Traces and checks an event of a core. Returns true if a watcher wants the node to crash.
    *
-   * @param installed the last index of a snapshot that the same output installs
+   * @param installedIndex the last index of a snapshot that the same output installs
    */
-  #handleEvent(node: Replica, event: Event, installed: LogIndex | undefined): boolean {
+  #handleEvent(node: Replica, event: Event, installedIndex: LogIndex | undefined): boolean {
     const text = describeEvent(event, node.role === 'leader');
     this.traceLine(() => `n${node.id} ${text}`);
     this.paths.add(node.disk.pendingCount > 0 ? `${text}, its disk behind` : text);
@@ -461,7 +463,7 @@ export class CoreCluster {
     if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.why}`);
     if (event.kind === 'logLoss' && !this.node(event.node).disk.isDamaged)
       fail('durable before reply', `n${event.node}: ${event.why}`);
-    if (event.kind === 'config') node.configChanged(event, installed);
+    if (event.kind === 'config') node.configChanged(event, installedIndex);
     if (event.kind === 'commit')
       this.checker.committed(node, event.index, (id, index) => this.requests.committed(id, index));
     if (event.kind === 'role') {
@@ -469,14 +471,14 @@ export class CoreCluster {
       node.term = Math.max(node.term, event.term);
       if (event.to === 'leader') {
         this.checker.checkWinner(node, event.term);
-        const won = { winner: node.id, term: event.term };
+        const election = { winner: node.id, term: event.term };
         for (const { raft, clock } of this.running)
-          if (raft !== node.raft) checkLease(won, raft?.status, clock.read(this.time.nowMs));
+          if (raft !== node.raft) checkLease(election, raft?.status, clock.read(this.time.nowMs));
       }
     }
-    let crashes = false;
-    for (const watcher of this.watchers) crashes = watcher.event(node, event) || crashes;
-    return crashes;
+    let shouldCrash = false;
+    for (const watcher of this.watchers) shouldCrash = watcher.event(node, event) || shouldCrash;
+    return shouldCrash;
   }
 
   #handleOutcome(node: Replica, outcome: RequestOutcome): void {
@@ -529,7 +531,9 @@ export class CoreCluster {
       this.#stability.resetDeadlines(node, node.clock.read(this.time.nowMs));
     if (node.isDiskFull) {
       node.isSyncing = true;
-      this.#later(node, this.plan.raft.electionMs / 4, () => this.#finishSync(node, disk.submittedSeq));
+      this.#scheduleUnlessCrashed(node, this.plan.raft.electionMs / 4, () =>
+        this.#finishSync(node, disk.submittedSeq),
+      );
       return [{ kind: 'shortage', isShort: true }];
     }
     for (let write = disk.oldest; write !== undefined && write.seq <= seq; write = disk.oldest)

@@ -35,14 +35,15 @@ export class ModelDisk {
 
   /**
    * @param config the initial configuration of the cluster
-   * @param before the end of the committed log, if this disk replaces a lost one. The node lacks the committed entries until it
+   * @param committedEnd the end of the committed log, if this disk replaces a lost one. The node lacks the committed entries until it
    * rejoins the cluster.
    */
-  constructor(config: Config, before?: { readonly index: LogIndex; readonly hash: number }) {
+  constructor(config: Config, committedEnd?: { readonly index: LogIndex; readonly hash: number }) {
     this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };
     this.log = new ModelLog(config);
-    this.since = before === undefined ? 0 : before.index + 1;
-    if (before !== undefined) this.#damage = { ...before, last: before.index, term: Infinity };
+    this.since = committedEnd === undefined ? 0 : committedEnd.index + 1;
+    if (committedEnd !== undefined)
+      this.#damage = { ...committedEnd, last: committedEnd.index, term: Infinity };
   }
 
   get pendingCount(): number {
@@ -73,11 +74,11 @@ export class ModelDisk {
   /** Makes the oldest write durable. Returns the last index of the log that the write left unchanged. */
   sync(): LogIndex {
     const { write, snapshot } = defined(this.#pending.shift(), 'a write');
-    const kept = this.log.write(write, snapshot);
+    const lastUnchangedIndex = this.log.write(write, snapshot);
     if (snapshot !== undefined) this.snapshot = snapshot;
     this.hard = write.hard ?? this.hard;
     this.lost = write.lost ?? this.lost;
-    return kept;
+    return lastUnchangedIndex;
   }
 
   /** Discards the pending writes, as a power cut does. */

@@ -26,17 +26,18 @@ const ENTRY_MS = 5;
  */
 export function heal(cluster: CoreCluster): void {
   const random = new Random(`${cluster.plan.name}/healing`);
-  repair(cluster, random);
-  const dead = random.chance(0.5) ? pickMinority(cluster, random) : [];
-  for (const node of dead) cluster.crash(node, random.int(0, node.disk.pendingCount));
-  for (const node of cluster.nodes) if (node.raft === undefined && !dead.includes(node)) cluster.start(node);
+  endFaults(cluster, random);
+  const downNodes = random.chance(0.5) ? pickMinority(cluster, random) : [];
+  for (const node of downNodes) cluster.crash(node, random.int(0, node.disk.pendingCount));
+  for (const node of cluster.nodes)
+    if (node.raft === undefined && !downNodes.includes(node)) cluster.start(node);
   awaitElection(cluster, random);
   checkRequests(cluster);
-  for (const node of dead) cluster.start(node);
+  for (const node of downNodes) cluster.start(node);
   awaitConvergence(cluster);
 }
 
-function repair(cluster: CoreCluster, random: Random): void {
+function endFaults(cluster: CoreCluster, random: Random): void {
   cluster.network.hintLowering = 0;
   cluster.timerLateMs = 0;
   cluster.reportLateness = 0;
@@ -58,15 +59,18 @@ function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
   const { nodes } = cluster;
   const configs = nodes.flatMap(({ memory, disk }) => [memory.config, disk.log.config]);
   // A learner may become a voter by an acknowledgement that it sent just before it crashed.
-  const known = [...configs, ...configs.map(applyPromotions)].filter(({ voters }) => voters.length > 0);
-  const dead = new Set<Replica>();
+  const possibleConfigs = [...configs, ...configs.map(applyPromotions)].filter(
+    ({ voters }) => voters.length > 0,
+  );
+  const downNodes = new Set<Replica>();
   for (let tries = nodes.length; tries > 0; tries--) {
     const node = random.pick(nodes);
-    if (dead.has(node) || random.chance(0.2)) continue;
-    dead.add(node);
-    if (!known.every((config) => isQuorum(config, (id) => !dead.has(cluster.node(id))))) dead.delete(node);
+    if (downNodes.has(node) || random.chance(0.2)) continue;
+    downNodes.add(node);
+    if (!possibleConfigs.every((config) => isQuorum(config, (id) => !downNodes.has(cluster.node(id)))))
+      downNodes.delete(node);
   }
-  return [...dead];
+  return [...downNodes];
 }
 
 /**
@@ -75,12 +79,12 @@ function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
  */
 function computeElectionLimitMs({ plan }: CoreCluster): number {
   const { raft, timeoutOffsets } = plan;
-  const patience = timeoutOffsets.some((offset) => offset > 0) ? 3 : 2;
-  return ELECTIONS_MAX * (2 + patience) * raft.electionMs;
+  const extraTimeouts = timeoutOffsets.some((offset) => offset > 0) ? 3 : 2;
+  return ELECTIONS_MAX * (2 + extraTimeouts) * raft.electionMs;
 }
 
 function awaitElection(cluster: CoreCluster, random: Random): void {
-  wait(
+  runUntil(
     cluster,
     computeElectionLimitMs(cluster),
     () => 'no leader',
@@ -98,18 +102,20 @@ function awaitElection(cluster: CoreCluster, random: Random): void {
 function findAgreedLeader({ leader, running }: CoreCluster): Replica | undefined {
   if (leader === undefined) return undefined;
   const members = listMembers(leader.memory.config);
-  const isLost = running.some(({ id, core }) => members.includes(id) && core.leader !== leader.id);
-  return isLost ? undefined : leader;
+  const hasMemberWithoutLeader = running.some(
+    ({ id, core }) => members.includes(id) && core.leader !== leader.id,
+  );
+  return hasMemberWithoutLeader ? undefined : leader;
 }
 
 function checkRequests(cluster: CoreCluster): void {
   const { counts } = cluster.requests;
-  const wanted = counts.ok + OPERATIONS;
+  const targetCount = counts.ok + OPERATIONS;
   const limitMs =
     computeElectionLimitMs(cluster) + (cluster.checker.committedIndex + counts.open + OPERATIONS) * ENTRY_MS;
-  const describeFailure = (): string => `${wanted - counts.ok} of ${OPERATIONS} requests unanswered`;
-  wait(cluster, limitMs, describeFailure, () => {
-    const missing = wanted - counts.ok;
+  const describeFailure = (): string => `${targetCount - counts.ok} of ${OPERATIONS} requests unanswered`;
+  runUntil(cluster, limitMs, describeFailure, () => {
+    const missing = targetCount - counts.ok;
     const leader = findAgreedLeader(cluster);
     if (missing > 0 && leader !== undefined && leader.pendingRequests.size === 0) {
       cluster.request(leader, 'propose', Math.min(4, missing), 8);
@@ -122,7 +128,7 @@ function checkRequests(cluster: CoreCluster): void {
 function awaitConvergence(cluster: CoreCluster): void {
   const entries = cluster.nodes.reduce((most, node) => Math.max(most, node.memory.lastIndex), 0);
   const limitMs = computeElectionLimitMs(cluster) + entries * ENTRY_MS + cluster.plan.transferMs * 4;
-  wait(
+  runUntil(
     cluster,
     limitMs,
     () => 'the logs stay different',
@@ -144,7 +150,7 @@ function awaitConvergence(cluster: CoreCluster): void {
 }
 
 /** Runs until `isDone` holds, or throws after the limit. */
-function wait(
+function runUntil(
   cluster: CoreCluster,
   limitMs: number,
   describeFailure: () => string,
@@ -156,14 +162,14 @@ function wait(
     if (cluster.time.nowMs >= endMs)
       fail(
         'liveness',
-        `${describeFailure()} for ${Math.round(limitMs)} ms after the repair: ${describe(cluster)}`,
+        `${describeFailure()} for ${Math.round(limitMs)} ms after the repair: ${describeCluster(cluster)}`,
       );
     const untilMs = cluster.time.nowMs + stepMs;
     while (cluster.time.next(untilMs));
   }
 }
 
-function describe({ nodes, requests }: CoreCluster): string {
+function describeCluster({ nodes, requests }: CoreCluster): string {
   const states = nodes.map((node) => {
     if (node.raft === undefined) return `n${node.id} down`;
     const { role, term, commit, applied, last } = node.raft.status;

@@ -5,7 +5,7 @@ import { type InjectFault, type FaultContext } from './fault-context.ts';
 import { PARTITIONS, generatePartition } from '../../engine/network.ts';
 import type { Watcher } from './observers.ts';
 
-const MUTES: readonly { readonly what: string; readonly kinds: readonly MessageKind[] }[] = [
+const MESSAGE_FILTERS: readonly { readonly what: string; readonly kinds: readonly MessageKind[] }[] = [
   { what: 'only heartbeats pass', kinds: ['append', 'appendReply', 'appendReject', 'vote', 'voteReply'] },
   { what: 'no appends pass', kinds: ['append'] },
   { what: 'no acknowledgements pass', kinds: ['appendReply'] },
@@ -14,22 +14,31 @@ const MUTES: readonly { readonly what: string; readonly kinds: readonly MessageK
   { what: 'no votes pass', kinds: ['voteReply'] },
   { what: 'no replies pass', kinds: ['appendReply', 'appendReject', 'heartbeatReply', 'voteReply'] },
 ];
-const REPLAYED: readonly MessageKind[] = [
+const REPLAYED_KINDS: readonly MessageKind[] = [
   ...(['append', 'appendReply', 'appendReject', 'voteReply'] as const),
   ...(['vote', 'heartbeatReply', 'timeoutNow', 'readReply'] as const),
 ];
 /** The kinds of messages that each role handles. */
-const ECHOED: Readonly<Record<Role, readonly MessageKind[]>> = {
+const KINDS_BY_ROLE: Readonly<Record<Role, readonly MessageKind[]>> = {
   follower: ['append', 'heartbeat', 'timeoutNow'],
   preCandidate: ['voteReply'],
   candidate: ['voteReply'],
   leader: ['appendReply', 'appendReject', 'heartbeatReply'],
 };
 
-type Kind = 'partition' | 'mute' | 'lose' | 'double' | 'delay' | 'hold' | 'replay' | 'echo' | 'hints';
-type Lasting = 'losing links' | 'doubling links' | 'slow links' | 'lowered hints';
+type TransientFault =
+  | 'partition'
+  | 'mute'
+  | 'lose'
+  | 'double'
+  | 'delay'
+  | 'hold'
+  | 'replay'
+  | 'echo'
+  | 'hints';
+type LastingFault = 'losing links' | 'doubling links' | 'slow links' | 'lowered hints';
 
-export const LINK_FAULTS: Readonly<Record<Kind | Lasting, InjectFault>> = {
+export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectFault>> = {
   'losing links': ({ cluster, random }) => {
     const share = random.ratio() * random.pick([0.02, 0.1, 0.3]);
     for (const link of cluster.network.links) link.loss += share;
@@ -79,15 +88,16 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, InjectFault>> = {
   },
   mute: (fault) => {
     const { links, where } = fault.pickLinks();
-    const { what, kinds } = fault.random.pick(MUTES);
+    const { what, kinds } = fault.random.pick(MESSAGE_FILTERS);
     const forMs = fault.changeLinks(links, fault.pickDurationMs(8), (link, by) => {
       for (const kind of kinds) link.mute(kind, by);
     });
     return `${what} on ${where} for ${forMs} ms`;
   },
-  lose: (fault) => worsen(fault, 'loss', () => fault.random.ratio() * fault.random.pick([0.2, 0.5, 0.9])),
-  double: (fault) => worsen(fault, 'duplication', () => fault.random.ratio()),
-  delay: (fault) => worsen(fault, 'spanMs', () => fault.pickDurationMs(3)),
+  lose: (fault) =>
+    degradeLinks(fault, 'loss', () => fault.random.ratio() * fault.random.pick([0.2, 0.5, 0.9])),
+  double: (fault) => degradeLinks(fault, 'duplication', () => fault.random.ratio()),
+  delay: (fault) => degradeLinks(fault, 'spanMs', () => fault.pickDurationMs(3)),
   hold: (fault) => {
     const { links, where } = fault.pickLinks();
     const forMs = fault.changeLinks(links, fault.pickDurationMs(6), (link, by) => link.hold(by));
@@ -96,11 +106,11 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, InjectFault>> = {
   replay: (fault) => {
     const { random, cluster } = fault;
     const count = random.int(1, 24);
-    const kind = random.pick(REPLAYED);
-    const chosen = cluster.network.recent(kind);
-    if (chosen.length === 0) return undefined;
+    const kind = random.pick(REPLAYED_KINDS);
+    const oldMessages = cluster.network.recent(kind);
+    if (oldMessages.length === 0) return undefined;
     for (let i = 0; i < count; i++)
-      cluster.network.deliverAfter(random.pick(chosen), fault.pickDurationMs(2));
+      cluster.network.deliverAfter(random.pick(oldMessages), fault.pickDurationMs(2));
     return `replay ${count} old messages (${kind})`;
   },
   /** A node that changes its role receives old messages that the new role handles. */
@@ -110,10 +120,10 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, InjectFault>> = {
     const watcher: Watcher = {
       event: (node, event) => {
         if (event.kind !== 'role') return false;
-        for (const kind of ECHOED[event.to]) {
-          const chosen = cluster.network.recent(kind).filter(({ to }) => to === node.id);
-          for (let i = Math.min(chosen.length, random.int(0, 6)); i > 0; i--)
-            cluster.network.deliverAfter(random.pick(chosen), fault.pickDurationMs(0.3));
+        for (const kind of KINDS_BY_ROLE[event.to]) {
+          const oldMessages = cluster.network.recent(kind).filter(({ to }) => to === node.id);
+          for (let i = Math.min(oldMessages.length, random.int(0, 6)); i > 0; i--)
+            cluster.network.deliverAfter(random.pick(oldMessages), fault.pickDurationMs(0.3));
         }
         return false;
       },
@@ -125,7 +135,7 @@ export const LINK_FAULTS: Readonly<Record<Kind | Lasting, InjectFault>> = {
 };
 
 /** Makes some links lose, duplicate or delay more messages for a while. */
-function worsen(
+function degradeLinks(
   fault: FaultContext,
   what: 'loss' | 'duplication' | 'spanMs',
   generate: () => number,
@@ -136,8 +146,9 @@ function worsen(
     link[what] = Math.max(0, link[what] + by * amount);
   });
   const words = { loss: 'lose', duplication: 'double', spanMs: 'delay' };
-  const much = what === 'spanMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
-  return `${words[what]} ${much} on ${where} for ${forMs} ms`;
+  const amountText =
+    what === 'spanMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
+  return `${words[what]} ${amountText} on ${where} for ${forMs} ms`;
 }
 
 function flap(fault: FaultContext, links: readonly CoreLink[], everyMs: number, times: number): void {

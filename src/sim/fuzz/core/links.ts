@@ -13,7 +13,7 @@ import type { Timeline } from './timeline.ts';
 /** The maximum number of messages of each kind that are kept for replays. */
 const RECENT_MAX = 96;
 /** The shortest interval between two messages on an ordered link. */
-const APART_MS = 0.001;
+const MESSAGE_GAP_MS = 0.001;
 
 export type MessageKind = Message['kind'];
 
@@ -95,7 +95,7 @@ export class CoreNetwork {
   readonly #time: Timeline;
   readonly #isOrdered: boolean;
   readonly #arrive: (message: Message) => void;
-  readonly #recent: Map<MessageKind, { next: number; readonly ring: Message[] }> = new Map();
+  readonly #recentMessages: Map<MessageKind, { next: number; readonly ring: Message[] }> = new Map();
 
   /** @param arrive delivers a message to its receiver, whether or not the receiver is running */
   constructor(plan: CorePlan, nodes: readonly Replica[], time: Timeline, arrive: (message: Message) => void) {
@@ -120,29 +120,38 @@ export class CoreNetwork {
 
   /** Returns the last messages of a kind, delivered or not, oldest first. */
   recent(kind: MessageKind): readonly Message[] {
-    const kept = this.#recent.get(kind);
-    return kept === undefined ? [] : [...kept.ring.slice(kept.next), ...kept.ring.slice(0, kept.next)];
+    const recentMessages = this.#recentMessages.get(kind);
+    return recentMessages === undefined
+      ? []
+      : [
+          ...recentMessages.ring.slice(recentMessages.next),
+          ...recentMessages.ring.slice(0, recentMessages.next),
+        ];
   }
 
   /**
    * Delivers a message after a delay, even if the receiver has restarted.
    *
-   * @param over the connection on which the message was sent
+   * @param connectionId the connection on which the message was sent
    */
-  deliverAfter(message: Message, delayMs: number, over: number = this.#connection(message)): void {
+  deliverAfter(
+    message: Message,
+    delayMs: number,
+    connectionId: number = this.#getConnectionId(message),
+  ): void {
     this.#time.after(delayMs, () => {
-      if (over === this.#connection(message)) this.#arrive(message);
+      if (connectionId === this.#getConnectionId(message)) this.#arrive(message);
     });
   }
 
   /** Returns a number that identifies a connection. The number grows when either end gets a new disk. */
-  #connection({ from, to }: Message): number {
+  #getConnectionId({ from, to }: Message): number {
     return at(this.#nodes, from - 1).disk.since + at(this.#nodes, to - 1).disk.since;
   }
 
   /** Forgets all messages, so that none is replayed. */
   forget(): void {
-    this.#recent.clear();
+    this.#recentMessages.clear();
   }
 
   /** Sends a message over its link, with the link's faults. */
@@ -156,14 +165,14 @@ export class CoreNetwork {
       kind === 'appendReject' && this.hintLowering > 0 ? this.#withLowerHint(message, link) : message;
     if (link.loss > 0 && link.random.chance(link.loss)) return;
     if (link.holds > 0) {
-      const over = this.#connection(message);
-      link.held.push(() => this.deliverAfter(sent, link.pickLatencyMs(), over));
+      const connectionId = this.#getConnectionId(message);
+      link.held.push(() => this.deliverAfter(sent, link.pickLatencyMs(), connectionId));
       return;
     }
     const { nowMs } = this.#time;
     const latencyMs = link.pickLatencyMs();
     const arrivesMs = this.#isOrdered
-      ? Math.max(link.lastMs + APART_MS, nowMs + latencyMs)
+      ? Math.max(link.lastMs + MESSAGE_GAP_MS, nowMs + latencyMs)
       : nowMs + latencyMs;
     link.lastMs = Math.max(link.lastMs, arrivesMs);
     this.deliverAfter(sent, arrivesMs - nowMs);
@@ -172,13 +181,13 @@ export class CoreNetwork {
   }
 
   #remember(message: Message): void {
-    let kept = this.#recent.get(message.kind);
-    if (kept === undefined) {
-      kept = { next: 0, ring: [] };
-      this.#recent.set(message.kind, kept);
+    let recentMessages = this.#recentMessages.get(message.kind);
+    if (recentMessages === undefined) {
+      recentMessages = { next: 0, ring: [] };
+      this.#recentMessages.set(message.kind, recentMessages);
     }
-    kept.ring[kept.next] = message;
-    kept.next = (kept.next + 1) % RECENT_MAX;
+    recentMessages.ring[recentMessages.next] = message;
+    recentMessages.next = (recentMessages.next + 1) % RECENT_MAX;
   }
 
   /** Lowers the hint of a rejection, unless the hint reports how much of a damaged log is left. */

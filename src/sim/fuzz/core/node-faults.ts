@@ -32,12 +32,12 @@ const TRIGGERS: readonly { readonly what: string; readonly matches: Trigger }[] 
   { what: 'installs a snapshot', matches: (node, what) => what.kind === 'snapshot' && what.peer !== node.id },
 ];
 
-type Disks = 'slow disks' | 'late reports' | 'slow disk' | 'stuck disk' | 'failing disk' | 'compact';
-type Clocks = 'uneven clocks' | 'late timers' | 'pause' | 'clock';
+type DiskFaultKind = 'slow disks' | 'late reports' | 'slow disk' | 'stuck disk' | 'failing disk' | 'compact';
+type ClockFaultKind = 'uneven clocks' | 'late timers' | 'pause' | 'clock';
 type OperatorFaults = 'campaign' | 'unreachable' | 'burst' | 'members' | 'turnover' | 'transfer';
 
 export const NODE_FAULTS: Readonly<
-  Record<'crash' | 'crash all' | 'trap' | Disks | Clocks | OperatorFaults, InjectFault>
+  Record<'crash' | 'crash all' | 'trap' | DiskFaultKind | ClockFaultKind | OperatorFaults, InjectFault>
 > = {
   crash: (fault) => {
     const node = fault.pickVictim();
@@ -50,9 +50,9 @@ export const NODE_FAULTS: Readonly<
   },
   trap: crashOnTrigger,
   'slow disks': (fault) => {
-    const slowest = { minMs: fault.pickDurationMs(0.1), spanMs: fault.pickDurationMs(0.6) };
-    for (const node of fault.pickNodes(0.5)) node.sync = slowest;
-    return `some disks take up to ${Math.round(slowest.minMs + slowest.spanMs)} ms`;
+    const syncSpeed = { minMs: fault.pickDurationMs(0.1), spanMs: fault.pickDurationMs(0.6) };
+    for (const node of fault.pickNodes(0.5)) node.sync = syncSpeed;
+    return `some disks take up to ${Math.round(syncSpeed.minMs + syncSpeed.spanMs)} ms`;
   },
   'late reports': ({ cluster, random }) => {
     cluster.reportLateness = random.ratio() * 0.8;
@@ -89,8 +89,8 @@ export const NODE_FAULTS: Readonly<
   },
   compact: (fault) => {
     const nodes = fault.pickNodes(0.5);
-    const keeps = fault.random.pick([0, 0, 1, 5]);
-    for (const node of nodes) fault.cluster.compact(node, keeps);
+    const trailingEntries = fault.random.pick([0, 0, 1, 5]);
+    for (const node of nodes) fault.cluster.compact(node, trailingEntries);
     return `compact ${formatNodes(nodes)}`;
   },
   'uneven clocks': (fault) => {
@@ -186,13 +186,14 @@ function crashOnTrigger(fault: FaultContext): string {
   const { random, cluster } = fault;
   const target = random.chance(0.5) ? undefined : fault.pickVictim();
   const { what, matches } = random.pick(TRIGGERS);
-  let left = random.pick([1, 1, 2, 5]);
+  let remainingCount = random.pick([1, 1, 2, 5]);
   const share = random.pick([1, 1, 0.3]);
   const trigger = (node: Replica, seen: Message | Event): boolean => {
-    if (left <= 0 || (target !== undefined && node !== target) || !matches(node, seen)) return false;
+    if (remainingCount <= 0 || (target !== undefined && node !== target) || !matches(node, seen))
+      return false;
     if (!random.chance(share)) return false;
-    left -= 1;
-    if (left === 0) cluster.watchers.delete(watcher);
+    remainingCount -= 1;
+    if (remainingCount === 0) cluster.watchers.delete(watcher);
     fault.later(0, () => restartLater(fault, node));
     return true;
   };
@@ -205,32 +206,33 @@ function crashOnTrigger(fault: FaultContext): string {
 /** Changes members during pending writes and leadership transfers. Removed nodes return with an empty disk. */
 function churnMembers(fault: FaultContext): string | undefined {
   const { cluster, random } = fault;
-  const ask = (share: number, request: (leader: Replica) => void): void => {
+  const maybeRequest = (share: number, request: (leader: Replica) => void): void => {
     if (cluster.leader !== undefined && random.chance(share)) request(cluster.leader);
   };
   const write = (leader: Replica): void => cluster.request(leader, 'propose', 1, 4);
-  const handOver = (leader: Replica): void => cluster.transfer(leader, 0);
-  const back = random.chance(0.5)
+  const transferLeadership = (leader: Replica): void => cluster.transfer(leader, 0);
+  const wipedNode = random.chance(0.5)
     ? random.toShuffled(cluster.nodes).find((node) => cluster.wipe(node))
     : undefined;
-  ask(0.5, write);
-  ask(0.1, handOver);
-  const wanted = back === undefined ? undefined : [{ kind: 'add', node: back.id, address: '' } as const];
-  const text = changeMembers(fault, wanted);
-  ask(0.5, write);
-  fault.later(fault.pickDurationMs(0.2), () => ask(0.1, handOver));
-  if (back !== undefined && random.chance(0.5)) cutWithOldMembers(fault, back);
+  maybeRequest(0.5, write);
+  maybeRequest(0.1, transferLeadership);
+  const requestedChanges =
+    wipedNode === undefined ? undefined : [{ kind: 'add', node: wipedNode.id, address: '' } as const];
+  const text = changeMembers(fault, requestedChanges);
+  maybeRequest(0.5, write);
+  fault.later(fault.pickDurationMs(0.2), () => maybeRequest(0.1, transferLeadership));
+  if (wipedNode !== undefined && random.chance(0.5)) isolateAtOldConfig(fault, wipedNode);
   return text;
 }
 
 /** Partitions a node as soon as it has applied one of the first configurations in the log. */
-function cutWithOldMembers(fault: FaultContext, node: Replica): void {
+function isolateAtOldConfig(fault: FaultContext, node: Replica): void {
   const { network, watchers } = fault.cluster;
   const links = network.links.filter(({ from, to }) => from === node.id || to === node.id);
-  let left = fault.random.int(1, 3);
+  let remainingCount = fault.random.int(1, 3);
   const watcher: Watcher = {
     event: ({ id }, { kind }) => {
-      if (id !== node.id || kind !== 'config' || --left > 0) return false;
+      if (id !== node.id || kind !== 'config' || --remainingCount > 0) return false;
       watchers.delete(watcher);
       fault.changeLinks(links, fault.pickDurationMs(20), (link, by) => link.cut(by));
       return false;
@@ -239,14 +241,14 @@ function cutWithOldMembers(fault: FaultContext, node: Replica): void {
   watchers.add(watcher);
 }
 
-/** Requests the `wanted` membership changes, or random ones by default. */
-function changeMembers(fault: FaultContext, wanted?: readonly MemberChange[]): string | undefined {
+/** Requests the `requestedChanges` membership changes, or random ones by default. */
+function changeMembers(fault: FaultContext, requestedChanges?: readonly MemberChange[]): string | undefined {
   const { cluster, random } = fault;
   const node = pickRequestTarget(fault);
   const { config } = node.memory;
   if (config.voters.length === 0) return undefined;
   const ids = cluster.nodes.map(({ id }) => id);
-  const changes = wanted ?? generateChanges(config, ids, random);
+  const changes = requestedChanges ?? generateChanges(config, ids, random);
   cluster.change(node, changes);
   return `request at n${node.id}: ${formatChanges(changes)}`;
 }

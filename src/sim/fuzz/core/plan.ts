@@ -51,7 +51,7 @@ const TRANSIENT_FAULTS = [
 ] as const;
 
 /** In some runs, the membership changes all the time. Those runs also have a few of these faults. */
-const WITH_TURNOVER = [
+const TURNOVER_FAULTS = [
   'crash',
   'trap',
   'partition',
@@ -69,7 +69,7 @@ const WITH_TURNOVER = [
 const TURNOVER_UNITS = 40;
 
 /** The additional faults of runs with real logs. */
-const WITH_REAL_LOG = [
+const REAL_LOG_FAULTS = [
   'crash',
   'crash',
   'crash all',
@@ -82,7 +82,7 @@ const WITH_REAL_LOG = [
 export type CoreFaultKind =
   | (typeof LASTING_FAULTS)[number]
   | (typeof TRANSIENT_FAULTS)[number]
-  | (typeof WITH_REAL_LOG)[number]
+  | (typeof REAL_LOG_FAULTS)[number]
   | 'turnover';
 
 /** The settings of the cores. Those that are left out have their defaults. */
@@ -148,7 +148,7 @@ export function planLog(seed: number): CorePlan {
   const faults = [...plan.faults];
   const gapMs = raft.electionMs * random.pick([1, 3, 6]);
   for (let atMs = raft.electionMs; atMs < faultPhaseMs; atMs += gapMs * 2 * random.ratio())
-    faults.push({ number: faults.length + 1, atMs, kind: random.pick(WITH_REAL_LOG) });
+    faults.push({ number: faults.length + 1, atMs, kind: random.pick(REAL_LOG_FAULTS) });
   return {
     ...plan,
     segmentBytesMax: random.pick([60, 200, 1000, 4000]),
@@ -163,17 +163,17 @@ export function planCore(seed: number, name = `core/${seed}`): CorePlan {
   const random = new Random(name);
   const turnover = new Random(`${name}/turnover`);
   const hasTurnover = turnover.chance(0.15);
-  const many = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
+  const usualVoters = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
   // A single initial member is a majority by itself in the first configuration of every log.
-  const voters = hasTurnover && turnover.chance(0.6) ? 1 : many;
-  const few = random.chance(0.6) ? voters : Math.min(8, voters + random.int(1, 3));
-  const nodes = hasTurnover ? Math.min(8, voters + 3) : few;
+  const voters = hasTurnover && turnover.chance(0.6) ? 1 : usualVoters;
+  const usualNodes = random.chance(0.6) ? voters : Math.min(8, voters + random.int(1, 3));
+  const nodes = hasTurnover ? Math.min(8, voters + 3) : usualNodes;
   const isOrdered = random.chance(0.5);
-  const generated = generateTuning(random, nodes, isOrdered);
+  const tuning = generateTuning(random, nodes, isOrdered);
   // New members receive the log entry by entry, so that they can be stopped at any entry.
   const raft = hasTurnover
-    ? { ...generated, appendBytesMax: 1, inflightMessagesMax: turnover.pick([1, 1, 8]) }
-    : generated;
+    ? { ...tuning, appendBytesMax: 1, inflightMessagesMax: turnover.pick([1, 1, 8]) }
+    : tuning;
   const isFast = random.chance(0.4);
   const linkMinMs = isFast ? 0.1 + random.ratio() : random.ratio() * 5;
   const linkSpanMs = isFast ? random.ratio() * 2 : random.ratio() * random.pick([5, 20, raft.electionMs / 2]);
@@ -212,16 +212,16 @@ function generateTuning(random: Random, nodes: number, isOrdered: boolean): Tuni
   const shortestMs = 14 * nodes;
   const electionMs = Math.max(shortestMs, random.int(200, 900) * random.pick([0.5, 1, 1, 1, 2]));
   const ratio = random.chance(0.1) ? random.pick([2, 2.1, 30]) : 2.5 + random.ratio() * 4;
-  const isNarrow = random.chance(0.6);
+  const hasSmallWindow = random.chance(0.6);
   const leaseReads = random.chance(0.4);
-  const appendBytesMax = isNarrow ? random.pick([1, 1, 60, 200, 1000]) : 1_048_576;
+  const appendBytesMax = hasSmallWindow ? random.pick([1, 1, 60, 200, 1000]) : 1_048_576;
   return {
     electionMs,
     heartbeatMs: Math.min(electionMs / 2, Math.max(shortestMs / 2, electionMs / ratio)),
     appendBytesMax,
     // If messages are reordered, a large window of small appends is sent again and again.
-    inflightMessagesMax: isNarrow ? random.pick(isOrdered ? [1, 2, 4, 256] : [1, 2, 4, 8]) : 256,
-    inflightBytesMax: isNarrow ? random.pick([1, 100, 1000, 8_388_608]) : 8_388_608,
+    inflightMessagesMax: hasSmallWindow ? random.pick(isOrdered ? [1, 2, 4, 256] : [1, 2, 4, 8]) : 256,
+    inflightBytesMax: hasSmallWindow ? random.pick([1, 100, 1000, 8_388_608]) : 8_388_608,
     uncommittedBytesMax: random.chance(0.2) ? random.pick([1, 100, 500]) : 67_108_864,
     leaseReads,
     leaseDrift: random.pick([0.1, 0.1, 0.3, 0.5]),
@@ -274,12 +274,12 @@ function generateFaults(
 function generateScenarios(
   random: Random,
   electionMs: number,
-  before: number,
+  plannedCount: number,
 ): readonly PlannedFault<CoreFaultKind>[] {
   const planned: PlannedFault<CoreFaultKind>[] = [];
   let atMs = electionMs * (1 + 3 * random.ratio());
   while (atMs < FAULT_PHASE_MS && planned.length < FAULTS_MAX) {
-    planned.push({ number: before + planned.length + 1, atMs, kind: 'shape' });
+    planned.push({ number: plannedCount + planned.length + 1, atMs, kind: 'shape' });
     atMs += electionMs * SCENARIO_UNITS * (1 + random.ratio());
   }
   return planned;
@@ -290,7 +290,7 @@ function generateTurnover(random: Random, electionMs: number): readonly PlannedF
   const gapMs = electionMs * random.pick([0.3, 1, 2]);
   let atMs = 2 * electionMs;
   while (atMs < TURNOVER_UNITS * electionMs) {
-    const kind = random.chance(0.4) ? random.pick(WITH_TURNOVER) : 'turnover';
+    const kind = random.chance(0.4) ? random.pick(TURNOVER_FAULTS) : 'turnover';
     planned.push({ number: planned.length + 1, atMs, kind });
     atMs += gapMs * 3 * random.ratio() ** 2;
   }

@@ -61,7 +61,7 @@ export class RealLog {
   /** Makes writes durable. Returns false if the disk is full, in which case all of them must be written again. */
   write(writes: readonly Write[]): boolean {
     try {
-      this.#attempt(writes);
+      this.#writeAndSync(writes);
       return true;
     } catch (error) {
       if (!this.#isExhaustion(error)) throw error;
@@ -74,7 +74,7 @@ export class RealLog {
     const kind = this.#options.random.pick(['error', 'dropPages'] as const);
     this.#fs.intercept = (call) => (call.kind === 'sync' ? { kind, errno: 'EIO' } : undefined);
     try {
-      this.#attempt(writes);
+      this.#writeAndSync(writes);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
     }
@@ -86,7 +86,7 @@ export class RealLog {
     this.#checkpoint.position = position;
     try {
       this.#store.compact(floor);
-      this.#removeSome();
+      this.#removeSomeSegments();
     } catch (error) {
       if (!this.#isExhaustion(error)) throw error;
     }
@@ -94,14 +94,14 @@ export class RealLog {
 
   /** Cuts the power in a random call while `writes` are in progress, and opens the log again. */
   cutPower(writes: readonly Write[]): void {
-    this.#untilPowerCut(CALLS_PER_WRITE * (writes.length + 1), () => {
+    this.#runUntilPowerCut(CALLS_PER_WRITE * (writes.length + 1), () => {
       if (this.#store.hasFailed) return;
-      this.#removeSome();
-      this.#attempt(writes);
+      this.#removeSomeSegments();
+      this.#writeAndSync(writes);
     });
     this.#restart();
     while (this.#options.random.chance(SECOND_CUT_CHANCE)) {
-      this.#untilPowerCut(CALLS_TO_OPEN, () => void this.#open(this.#fs));
+      this.#runUntilPowerCut(CALLS_TO_OPEN, () => void this.#open(this.#fs));
       this.#restart();
     }
   }
@@ -114,7 +114,7 @@ export class RealLog {
   }
 
   /** Performs the writes in the same way as a node does (node/disk-quota.ts). */
-  #attempt(writes: readonly Write[]): void {
+  #writeAndSync(writes: readonly Write[]): void {
     for (const write of writes) {
       const position = write.snapshot?.position;
       if (position !== undefined && position.index > this.position.index)
@@ -124,7 +124,7 @@ export class RealLog {
     this.#store.sync();
   }
 
-  #removeSome(): void {
+  #removeSomeSegments(): void {
     while (this.#store.isRemoving && this.#options.random.chance(0.5)) this.#store.removeSlice();
   }
 
@@ -133,7 +133,7 @@ export class RealLog {
   }
 
   /** Runs a function, and cuts the power in one of the next `callsMax` file system calls, if the function makes that many. */
-  #untilPowerCut(callsMax: number, run: () => void): void {
+  #runUntilPowerCut(callsMax: number, run: () => void): void {
     const last = this.#fs.calls + this.#options.random.int(1, callsMax);
     this.#fs.intercept = ({ number }) => (number === last ? { kind: 'powerCut' } : undefined);
     try {

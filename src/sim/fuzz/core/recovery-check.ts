@@ -12,30 +12,30 @@ import type { RealLog } from './real-log.ts';
 import type { Replica } from './replica.ts';
 import { fail } from '../violation.ts';
 
-type Found = Pick<Recovered, 'hard' | 'entries'>;
+type RecoveredState = Pick<Recovered, 'hard' | 'entries'>;
 
 /**
  * Checks that a restart recovers all durable data.
  *
- * @param found the state that a restart on a copy of the disk recovered
+ * @param recovered the state that a restart on a copy of the disk recovered
  * @throws InvariantViolation if that state differs from the model
  */
-export function compareLogs({ id, disk }: Replica, found: Found): void {
+export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): void {
   const { log, hard, snapshot } = disk;
   const { index } = snapshot.position;
   const entries = log.entries.slice(Math.max(0, index - log.baseIndex));
   const model = { hard: { ...hard, commit: Math.max(hard.commit, index) }, entries };
   const isSame = (entry: Entry, i: number): boolean => {
-    const other = found.entries[i];
+    const other = recovered.entries[i];
     if (other === undefined || entry.index !== other.index || entry.term !== other.term) return false;
     return equalBytes(entry.encoded, other.encoded);
   };
-  const { term, vote, commit } = found.hard;
+  const { term, vote, commit } = recovered.hard;
   const isEqual = term === model.hard.term && vote === model.hard.vote && commit === model.hard.commit;
-  if (isEqual && entries.length === found.entries.length && entries.every(isSame)) return;
+  if (isEqual && entries.length === recovered.entries.length && entries.every(isSame)) return;
   fail(
     'durability',
-    `the disk of n${id} has ${formatState(model)}, and a restart finds ${formatState(found)}`,
+    `the disk of n${id} has ${formatState(model)}, and a restart finds ${formatState(recovered)}`,
   );
 }
 
@@ -55,31 +55,37 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
   const snapshot = snapshots.findLast(({ position }) => position.index === index) ?? disk.snapshot;
   const log = new ModelLog(snapshot.config);
   log.startOver(snapshot);
-  const found = `after a power cut n${id} has ${formatState(real.recovered)}`;
+  const description = `after a power cut n${id} has ${formatState(real.recovered)}`;
   for (const entry of entries) {
     log.push(entry);
     if (checker.getHash(entry.index, entry.term) !== log.lastHash)
-      fail('log matching', `${found}: its entries up to ${entry.index} match no log that ever existed`);
+      fail('log matching', `${description}: its entries up to ${entry.index} match no log that ever existed`);
   }
   if (hard.commit > log.lastIndex || !checker.isCommitted(hard.commit, log.hashAt(hard.commit)))
     fail(
       'committed is immutable',
-      `${found}: its commit index is ${hard.commit}, but that entry is not committed`,
+      `${description}: its commit index is ${hard.commit}, but that entry is not committed`,
     );
   const { term, vote } = disk.hard;
   if (hard.term < term || (hard.term === term && vote !== 0 && hard.vote !== vote))
-    fail('monotonic state', `${found}: it was in term ${term} and had voted for n${vote}`);
-  const kept = Math.min(disk.log.lastIndex, ...pending.map(({ write }) => findLastUnchanged(write)));
-  if (kept > index && log.hashAt(kept) !== disk.log.hashAt(kept))
-    fail('durability', `${found}: entry ${kept} was durable, and nothing has replaced it`);
+    fail('monotonic state', `${description}: it was in term ${term} and had voted for n${vote}`);
+  const lastUnchangedIndex = Math.min(
+    disk.log.lastIndex,
+    ...pending.map(({ write }) => findLastUnchanged(write)),
+  );
+  if (lastUnchangedIndex > index && log.hashAt(lastUnchangedIndex) !== disk.log.hashAt(lastUnchangedIndex))
+    fail(
+      'durability',
+      `${description}: entry ${lastUnchangedIndex} was durable, and nothing has replaced it`,
+    );
   Object.assign(disk, { log, hard, lost, snapshot });
-  return kept;
+  return lastUnchangedIndex;
 }
 
 /** Returns the last index that a write does not change. */
 function findLastUnchanged({ append, snapshot }: Replica['disk']['pending'][number]['write']): LogIndex {
-  const dropped = snapshot?.keepLog === false ? snapshot.position.index : Infinity;
-  return Math.min(append?.after ?? Infinity, dropped);
+  const snapshotIndex = snapshot?.keepLog === false ? snapshot.position.index : Infinity;
+  return Math.min(append?.after ?? Infinity, snapshotIndex);
 }
 
 function formatState({

@@ -16,7 +16,7 @@ export interface SyncSpeed {
 
 type ConfigEvent = Extract<Event, { kind: 'config' }>;
 
-interface Waiting {
+interface PendingApply {
   readonly seq: number;
   readonly entries: readonly Entry[];
   readonly snapshot: ModelSnapshot | undefined;
@@ -44,7 +44,7 @@ export class Replica {
   /** The configuration in effect at `applied`. */
   config: Config;
   /** The snapshots and entries that wait to be applied until the write `seq` is durable. */
-  waiting: Waiting[] = [];
+  waiting: PendingApply[] = [];
   /** The last write that was reported to the core as durable. */
   persistedSeq = 0;
   readonly pendingRequests: Set<number> = new Set();
@@ -118,7 +118,12 @@ export class Replica {
  * Whether the first node rejects the handshake of the second. A member with a new disk is rejected until one of the two has the
  * entry that added it again.
  */
-export function shouldReject({ memory: { config } }: Replica, { id, disk, memory: own }: Replica): boolean {
+export function shouldReject(
+  { memory: { config } }: Replica,
+  { id, disk, memory: peerLog }: Replica,
+): boolean {
   const since = config.since.get(id) ?? 0;
-  return listMembers(config).includes(id) && since < disk.since && (own.config.since.get(id) ?? 0) <= since;
+  return (
+    listMembers(config).includes(id) && since < disk.since && (peerLog.config.since.get(id) ?? 0) <= since
+  );
 }

@@ -30,16 +30,16 @@ export interface TrackedRequest {
 }
 
 export class RequestTracker {
-  readonly #all: TrackedRequest[] = [];
+  readonly #requests: TrackedRequest[] = [];
   readonly counts: Record<RequestState, number> = { open: 0, ok: 0, failed: 0, unknown: 0 };
 
   get length(): number {
-    return this.#all.length;
+    return this.#requests.length;
   }
 
   begin(kind: TrackedRequest['kind'], node: NodeId, committedBefore: LogIndex): TrackedRequest {
     const request: TrackedRequest = {
-      id: this.#all.length + 1,
+      id: this.#requests.length + 1,
       kind,
       node,
       committedBefore,
@@ -47,13 +47,13 @@ export class RequestTracker {
       outcome: undefined,
       index: 0,
     };
-    this.#all.push(request);
+    this.#requests.push(request);
     this.counts.open += 1;
     return request;
   }
 
   get(id: number): TrackedRequest {
-    return at(this.#all, id - 1);
+    return at(this.#requests, id - 1);
   }
 
   /** Ends a request. A request must end only once. */
@@ -98,7 +98,7 @@ export class RequestTracker {
 
   /** Records that a proposal was committed, by whichever leader. */
   committed(id: number, index: LogIndex): void {
-    assert(id >= 1 && id <= this.#all.length, 'An unknown proposal is committed');
+    assert(id >= 1 && id <= this.#requests.length, 'An unknown proposal is committed');
     const request = this.get(id);
     if (request.index !== 0)
       fail('correct outcome', `request ${id} is committed at ${request.index} and again at ${index}`);

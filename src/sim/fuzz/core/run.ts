@@ -22,28 +22,28 @@ const INJECTORS: Readonly<Record<CoreFaultKind, InjectFault>> = {
 };
 
 /** Runs one seed of the profile `core`; see {@link RunSeed}. It simulates half a minute in some tens of milliseconds. */
-export const runCore: RunSeed = (options: RunOptions, breaker: MutantRegistry): RunResult =>
-  runPlan(planCore(options.seed), options, breaker);
+export const runCore: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult =>
+  runPlan(planCore(options.seed), options, mutants);
 
 /** Runs one seed of the profile `log`, which is like `core` but uses the real log on simulated disks. */
-export const runLog: RunSeed = (options: RunOptions, breaker: MutantRegistry): RunResult =>
-  runPlan(planLog(options.seed), options, breaker);
+export const runLog: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult =>
+  runPlan(planLog(options.seed), options, mutants);
 
 /** Runs one seed of the profile `paper-core`, which is like `core` but holds elections as in the paper. */
-export const runPaperCore: RunSeed = (options: RunOptions, breaker: MutantRegistry): RunResult => {
+export const runPaperCore: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult => {
   const plan = planCore(options.seed, `paper-core/${options.seed}`);
-  const result = runPlan({ ...plan, raft: { ...plan.raft, ...WITHOUT_EXTENSIONS } }, options, breaker);
+  const result = runPlan({ ...plan, raft: { ...plan.raft, ...WITHOUT_EXTENSIONS } }, options, mutants);
   return { ...result, report: { ...result.report, profile: 'paper-core' } };
 };
 
 /** Runs a plan, which may be generated from a seed or modified by the caller. */
-export function runPlan(plan: CorePlan, options: RunOptions, breaker: MutantRegistry): RunResult {
-  const cluster = new CoreCluster(plan, breaker(options.broken), options.trace);
+export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegistry): RunResult {
+  const cluster = new CoreCluster(plan, mutants(options.broken), options.trace);
   const { time, paths, requests } = cluster;
-  const disturbances = new FaultSchedule(time);
-  disturbances.begin(plan.faults, options.omit, ({ number, kind }) => {
+  const faultSchedule = new FaultSchedule(time);
+  faultSchedule.begin(plan.faults, options.omit, ({ number, kind }) => {
     const random = new Random(`${plan.name}/disturbance${number}`);
-    const text = INJECTORS[kind](new FaultContext(cluster, random, disturbances));
+    const text = INJECTORS[kind](new FaultContext(cluster, random, faultSchedule));
     if (text !== undefined) cluster.traceLine(() => `#${number} ${text}`);
     return text;
   });
@@ -52,14 +52,14 @@ export function runPlan(plan: CorePlan, options: RunOptions, breaker: MutantRegi
     seed: plan.seed,
     time,
     operations: requests.counts,
-    disturbances,
+    disturbances: faultSchedule,
     paths,
   } as const;
   return executeRun(counters, () => {
     const clients = new Clients(cluster);
     while (time.next(plan.faultPhaseMs));
     clients.close();
-    disturbances.end();
+    faultSchedule.end();
     cluster.watchers.clear();
     heal(cluster);
     return true;

@@ -20,7 +20,7 @@ import type { MessageKind } from './links.ts';
 /** Refers to a node by its position in a random order of the nodes, or to the current leader. */
 export type NodeRef = number | 'leader';
 
-const KINDS = ['append', 'appendReply', 'heartbeat', 'vote', 'voteReply', 'timeoutNow'] as const;
+const MESSAGE_KINDS = ['append', 'appendReply', 'heartbeat', 'vote', 'voteReply', 'timeoutNow'] as const;
 
 export interface Move {
   readonly verb: string;
@@ -42,13 +42,13 @@ export interface Scenario {
 }
 
 /** A cache of parsed scenarios, which are played often. */
-const PARSED: Map<string, readonly Move[]> = new Map();
+const PARSED_SCENARIOS: Map<string, readonly Move[]> = new Map();
 
 /** Returns the moves of a scenario for `n` voters. */
 export function getMoves(scenario: Scenario, n: number): readonly Move[] {
   const name = `${scenario.name} ${n}`;
-  const moves = PARSED.get(name) ?? parse(scenario, n);
-  PARSED.set(name, moves);
+  const moves = PARSED_SCENARIOS.get(name) ?? parse(scenario, n);
+  PARSED_SCENARIOS.set(name, moves);
   return moves;
 }
 
@@ -57,7 +57,7 @@ function parse({ moves }: Scenario, n: number): readonly Move[] {
   return text.split(/[,\n]/).flatMap((phrase) => {
     const [verb = '', ...words] = phrase.trim().split(' ');
     const positions = words.map((word) => parseNodes(word, n)).filter((each) => each !== undefined);
-    const kinds = words.flatMap((word) => KINDS.filter((kind) => kind === word));
+    const kinds = words.flatMap((word) => MESSAGE_KINDS.filter((kind) => kind === word));
     const numbers = words.map(Number).filter((each) => !Number.isNaN(each));
     assert(positions.length + kinds.length + numbers.length === words.length, `Cannot read "${phrase}"`);
     const [amount = 1] = numbers;

@@ -14,7 +14,7 @@ import type { FaultContext } from './fault-context.ts';
  * no other node campaigns first.
  */
 const ELECT_TRIES = 12;
-const ELECT_EVERY = 0.13;
+const ELECT_INTERVAL = 0.13;
 /** A replay chooses from this many of the newest messages. */
 const REPLAYED_MAX = 12;
 
@@ -56,8 +56,8 @@ class ScenarioPlayer {
     read: (node, { amount }) => this.#request(node, 'read', amount),
     elect: (node) => this.#elect(node, ELECT_TRIES),
     transfer: (node, { others }) => this.#fault.cluster.transfer(node, this.#node(at(others, 0)).id),
-    isolate: (node) => this.#connect(node, []),
-    only: (node, { others }) => this.#connect(node, others),
+    isolate: (node) => this.#cutLinksExcept(node, []),
+    only: (node, { others }) => this.#cutLinksExcept(node, others),
     join: (node) => this.#heal(node, 'cut'),
     hold: (node) => this.#changeLinks(node, 'hold', isTo(node), (link, by) => link.hold(by)),
     release: (node) => this.#heal(node, 'hold'),
@@ -71,19 +71,19 @@ class ScenarioPlayer {
     pause: (node) => {
       const { cluster, random } = this.#fault;
       cluster.pause(node);
-      this.#undo.push({ node, what: 'rest', undo: () => cluster.resume(node, random.chance(0.3)) });
+      this.#pendingUndos.push({ node, what: 'rest', undo: () => cluster.resume(node, random.chance(0.3)) });
     },
     resume: (node) => this.#fault.cluster.resume(node, false),
     compact: (node) => this.#fault.cluster.compact(node, 0),
     stick: (node) => {
       node.isStuck = true;
-      this.#undo.push({ node, what: 'rest', undo: () => this.#fault.cluster.unstick(node) });
+      this.#pendingUndos.push({ node, what: 'rest', undo: () => this.#fault.cluster.unstick(node) });
     },
     unstick: (node) => this.#fault.cluster.unstick(node),
     slow: (node) => this.#setClock(node, -1),
     hurry: (node) => this.#setClock(node, 1),
   };
-  #undo: Undo[] = [];
+  #pendingUndos: Undo[] = [];
 
   constructor(fault: FaultContext, order: readonly Replica[]) {
     this.#fault = fault;
@@ -106,9 +106,9 @@ class ScenarioPlayer {
 
   #replay(what: MessageKind): void {
     const { cluster, random } = this.#fault;
-    const chosen = cluster.network.recent(what).slice(-REPLAYED_MAX);
-    for (let i = 0; i < Math.min(6, chosen.length); i++)
-      cluster.network.deliverAfter(random.pick(chosen), this.#fault.pickDurationMs(0.5));
+    const oldMessages = cluster.network.recent(what).slice(-REPLAYED_MAX);
+    for (let i = 0; i < Math.min(6, oldMessages.length); i++)
+      cluster.network.deliverAfter(random.pick(oldMessages), this.#fault.pickDurationMs(0.5));
   }
 
   #request(node: Replica, kind: 'propose' | 'read', count: number): void {
@@ -117,7 +117,7 @@ class ScenarioPlayer {
   }
 
   /** Cuts all links of a node, except those to `others`. */
-  #connect(node: Replica, others: readonly NodeRef[]): void {
+  #cutLinksExcept(node: Replica, others: readonly NodeRef[]): void {
     const kept = new Set([node, ...others.map((other) => this.#node(other))].map(({ id }) => id));
     const isCut = ({ from, to }: CoreLink): boolean =>
       (from === node.id || to === node.id) && !(kept.has(from) && kept.has(to));
@@ -134,7 +134,7 @@ class ScenarioPlayer {
     if (times === 0 || node.role === 'leader') return;
     if (node.raft !== undefined && node.role !== 'candidate')
       this.#fault.cluster.enqueueInput(node, { kind: 'campaign' });
-    this.#fault.later(this.#fault.unitMs * ELECT_EVERY, () => this.#elect(node, times - 1));
+    this.#fault.later(this.#fault.unitMs * ELECT_INTERVAL, () => this.#elect(node, times - 1));
   }
 
   /** Changes the matching links until `#heal` undoes the change for this node. */
@@ -149,15 +149,15 @@ class ScenarioPlayer {
     const undo = (): void => {
       for (const link of links) change(link, -1);
     };
-    this.#undo.push({ node, what, undo });
+    this.#pendingUndos.push({ node, what, undo });
   }
 
   /** Undoes all effects, or one kind for one node. */
   #heal(node?: Replica, what?: Undo['what']): void {
-    const isSelected = (done: Undo): boolean =>
-      node === undefined || (done.node === node && done.what === what);
-    const selected = this.#undo.filter(isSelected);
-    this.#undo = this.#undo.filter((done) => !isSelected(done));
+    const isSelected = (effect: Undo): boolean =>
+      node === undefined || (effect.node === node && effect.what === what);
+    const selected = this.#pendingUndos.filter(isSelected);
+    this.#pendingUndos = this.#pendingUndos.filter((effect) => !isSelected(effect));
     for (const { undo } of selected) undo();
   }
 

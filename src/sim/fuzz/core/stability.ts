@@ -58,9 +58,9 @@ export class StabilityChecker {
   /** Records that the writes up to `seq` were reported to a core as durable. */
   persisted(node: Replica, seq: number): void {
     const { writes } = this.#getContact(node.id);
-    let done = 0;
-    while (done < writes.length && at(writes, done).seq <= seq) done += 1;
-    writes.splice(0, done);
+    let durableCount = 0;
+    while (durableCount < writes.length && at(writes, durableCount).seq <= seq) durableCount += 1;
+    writes.splice(0, durableCount);
   }
 
   /** Restarts the time limits of a node, after a pause or while its disk is full. */
@@ -79,8 +79,8 @@ export class StabilityChecker {
       contact.heardTerm = message.term;
     } else if (message.kind === 'vote') {
       const isPlainPreVote = message.pre && message.transfer === undefined;
-      const isAlive = contact.heardTerm === node.term && nowMs - contact.heardMs < electionMs;
-      contact.mustReject = isFollower && isPlainPreVote && isAlive;
+      const isLeaderAlive = contact.heardTerm === node.term && nowMs - contact.heardMs < electionMs;
+      contact.mustReject = isFollower && isPlainPreVote && isLeaderAlive;
     } else if (message.kind !== 'voteReply' && message.term === node.term) {
       contact.repliedMs[message.from - 1] = nowMs;
     }

@@ -73,15 +73,15 @@ function formatMessage(message: Message): string {
     case 'timeoutNow':
       return `timeoutNow ${message.round}`;
     case 'readRequest':
-      return `readRequest ${requestNumber(message.id)}`;
+      return `readRequest ${getRequestNumber(message.id)}`;
     case 'readReply':
-      return `readReply ${requestNumber(message.id)} at ${message.index}`;
+      return `readReply ${getRequestNumber(message.id)} at ${message.index}`;
     default:
       return unreachable(message);
   }
 }
 
 /** Returns the number of a follower's read since the follower started. Ids begin at a random multiple of 2^20. */
-function requestNumber(id: number): number {
+function getRequestNumber(id: number): number {
   return id % 2 ** 20;
 }

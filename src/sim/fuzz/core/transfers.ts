@@ -9,38 +9,38 @@ import type { Replica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
 
 /** Gives a core an input, after a delay or in the next turn, unless the node crashes first. */
-type Give = (node: Replica, input: Input, delayMs: number) => void;
+type EnqueueInput = (node: Replica, input: Input, delayMs: number) => void;
 
 export class Transfers {
   readonly #plan: Pick<CorePlan, 'transferMs' | 'transferFailure'>;
   readonly #network: CoreNetwork;
   readonly #time: Timeline;
-  readonly #give: Give;
+  readonly #enqueueInput: EnqueueInput;
   /** Received snapshots by index. All snapshots at an index are equal, since the states are committed. */
-  readonly #arrived: Map<LogIndex, ModelSnapshot> = new Map();
+  readonly #receivedSnapshots: Map<LogIndex, ModelSnapshot> = new Map();
 
   constructor(
     plan: Pick<CorePlan, 'transferMs' | 'transferFailure'>,
     network: CoreNetwork,
     time: Timeline,
-    give: Give,
+    enqueueInput: EnqueueInput,
   ) {
     this.#plan = plan;
     this.#network = network;
     this.#time = time;
-    this.#give = give;
+    this.#enqueueInput = enqueueInput;
   }
 
   /** Stores a snapshot that a node has received. */
   keep(snapshot: ModelSnapshot): void {
-    this.#arrived.set(snapshot.position.index, snapshot);
+    this.#receivedSnapshots.set(snapshot.position.index, snapshot);
   }
 
   /** Returns the snapshot that a write installs, if any. */
   findInstalled(write: Write): ModelSnapshot | undefined {
     if (write.snapshot === undefined) return undefined;
     const { position } = write.snapshot;
-    return defined(this.#arrived.get(position.index), 'a snapshot that arrived');
+    return defined(this.#receivedSnapshots.get(position.index), 'a snapshot that arrived');
   }
 
   /** Sends the newest snapshot of a node, and reports the result to its core. */
@@ -56,13 +56,17 @@ export class Transfers {
     const arrive = (): boolean => {
       if (peer.raft === undefined || peer.disk !== disk) return false;
       this.keep(snapshot);
-      this.#give(peer, { kind: 'snapshotArrived', snapshot: { from: node.id, term, position, config } }, 0);
+      this.#enqueueInput(
+        peer,
+        { kind: 'snapshotArrived', snapshot: { from: node.id, term, position, config } },
+        0,
+      );
       return true;
     };
     this.#time.after(delayMs, () => {
       const ok = !isLost && arrive();
       if (node.bootId === bootId)
-        this.#give(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.pickLatencyMs());
+        this.#enqueueInput(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.pickLatencyMs());
     });
     if (!isLost && link.random.chance(link.duplication))
       this.#time.after(delayMs * (1 + 10 * link.random.ratio()), arrive);

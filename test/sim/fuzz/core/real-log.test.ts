@@ -89,8 +89,8 @@ class Follower {
   }
 }
 
-function play(seed: string, duties = SAFETY_HOOKS): void {
-  const follower = new Follower(seed, duties);
+function play(seed: string, hooksUnderTest = SAFETY_HOOKS): void {
+  const follower = new Follower(seed, hooksUnderTest);
   const random = new Random(`${seed}/steps`);
   for (let i = 0; i < WRITES; i++) {
     follower.write();
