@@ -26,7 +26,7 @@ let demo: Cli;
 let firstThreads: readonly number[];
 let secondThreads: readonly number[];
 let endedByFirstCrash: readonly number[];
-let answerAfterRestart: string;
+let responseAfterRestart: string;
 
 function readObservations(kind: Observation['kind']): readonly Observation[] {
   const lines = readFileSync(join(directory, 'probe'), 'utf8').split('\n').slice(0, -1);
@@ -48,17 +48,17 @@ const decode = ({ value }: Observation): unknown => unpack(Buffer.from(value, 'h
 const carriesValue = ({ value }: Observation): boolean => Buffer.from(value, 'hex').includes(VALUE);
 
 /** Types a command, and returns the line that reports its result. */
-async function type(command: string, echo: string = command): Promise<string> {
+async function typeCommand(command: string, echo: string = command): Promise<string> {
   demo.child.stdin.write(`${command}\n`);
   return at(await demo.waitForOutput(new RegExp(`^${echo}.*\\n`, 'm')), 0);
 }
 
-async function waitForSteps(life: number): Promise<readonly number[]> {
+async function waitForSteps(bootIndex: number): Promise<readonly number[]> {
   await until('a thread of each node runs Raft', () => {
     const stepped = listThreads(readObservations('stepped'));
-    return NODES.every((node) => stepped.includes(findThreads(node)[life] ?? NaN));
+    return NODES.every((node) => stepped.includes(findThreads(node)[bootIndex] ?? NaN));
   });
-  return NODES.map((node) => at(findThreads(node), life));
+  return NODES.map((node) => at(findThreads(node), bootIndex));
 }
 
 beforeAll(async () => {
@@ -69,18 +69,18 @@ beforeAll(async () => {
   });
   await demo.waitForOutput(/is ready/);
   firstThreads = await waitForSteps(0);
-  expect(await type(`set color ${VALUE}`, '(?:set|write) color')).not.toMatch(/failed|unknown/);
+  expect(await typeCommand(`set color ${VALUE}`, '(?:set|write) color')).not.toMatch(/failed|unknown/);
 
-  await type('crash n1');
+  await typeCommand('crash n1');
   await until('the crash ends a thread', () => listEnded().length > 0);
   endedByFirstCrash = listEnded();
   // With all nodes down, the value exists only in their directories.
-  await type('crash n2');
-  await type('crash n3');
+  await typeCommand('crash n2');
+  await typeCommand('crash n3');
   await until('all threads have ended', () => firstThreads.every((thread) => listEnded().includes(thread)));
-  for (const node of NODES) await type(`restart n${node}`);
+  for (const node of NODES) await typeCommand(`restart n${node}`);
   secondThreads = await waitForSteps(1);
-  answerAfterRestart = await type('get color', '(?:get|read) color');
+  responseAfterRestart = await typeCommand('get color', '(?:get|read) color');
 
   demo.child.stdin.end();
   expect(await demo.finished).toMatchObject({ end: 0 });
@@ -123,5 +123,5 @@ test('a crash ends the thread of that node and no other thread', () => {
 
 test('a restart recovers from the directory, on a new thread', () => {
   expect(new Set([...firstThreads, ...secondThreads]).size).toBe(2 * NODES.length);
-  expect(answerAfterRestart).toContain(VALUE);
+  expect(responseAfterRestart).toContain(VALUE);
 });

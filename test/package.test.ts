@@ -45,9 +45,9 @@ const manifest: Manifest = JSON.parse(readText('package.json'));
 const lock: { readonly packages: Readonly<Record<string, LockedPackage>> } = JSON.parse(
   readText('package-lock.json'),
 );
-const locked = Object.entries(lock.packages).filter(([path]) => path !== '');
+const lockedPackages = Object.entries(lock.packages).filter(([path]) => path !== '');
 
-interface Packed {
+interface PackResult {
   readonly filename: string;
   readonly files: readonly { readonly path: string }[];
 }
@@ -60,16 +60,16 @@ const PACKAGE_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]((?:@[\w-]+\/)
 
 /** Packs the built package without running its scripts, because other tests are using dist/ at the same time. */
 function pack(folder: string): { readonly file: string; readonly names: readonly string[] } {
-  const words = ['pack', '--ignore-scripts', '--json', '--loglevel=error', '--pack-destination', folder];
-  const output = run('npm', words, ROOT);
-  const list: readonly Packed[] = JSON.parse(output);
+  const args = ['pack', '--ignore-scripts', '--json', '--loglevel=error', '--pack-destination', folder];
+  const output = run('npm', args, ROOT);
+  const list: readonly PackResult[] = JSON.parse(output);
   const [packed] = list;
   if (packed === undefined) throw new Error(`npm pack printed ${output}`);
   return { file: join(folder, packed.filename), names: packed.files.map((file) => file.path) };
 }
 
-function run(command: string, words: readonly string[], cwd: string): string {
-  const { status, stdout, stderr, error } = spawnSync(command, words, {
+function run(command: string, args: readonly string[], cwd: string): string {
+  const { status, stdout, stderr, error } = spawnSync(command, args, {
     cwd,
     encoding: 'utf8',
     timeout: 60_000,
@@ -119,15 +119,15 @@ describe('package.json', () => {
   });
 
   test('has only one install script in production, which is not needed', () => {
-    const scripts = locked.filter(([, one]) => one.dev !== true && one.hasInstallScript === true);
+    const scripts = lockedPackages.filter(([, one]) => one.dev !== true && one.hasInstallScript === true);
     // The native part of msgpackr is optional and never loaded, because "msgpackr/pack" does not use it.
     expect(scripts.map(([path]) => path)).toEqual(['node_modules/msgpackr-extract']);
     expect(scripts.filter(([, one]) => one.optional !== true)).toEqual([]);
   });
 
   test('package-lock.json names the optional packages of every platform, so that npm ci works on each', () => {
-    const paths = new Set(locked.map(([path]) => path));
-    const missing = locked.flatMap(([path, one]) =>
+    const paths = new Set(lockedPackages.map(([path]) => path));
+    const missing = lockedPackages.flatMap(([path, one]) =>
       Object.keys(one.optionalDependencies ?? {}).filter(
         (name) => !paths.has(`node_modules/${name}`) && !paths.has(`${path}/node_modules/${name}`),
       ),
@@ -143,22 +143,22 @@ describe('the published package', () => {
       /^(?:src|threads)\b.*\.js$/.test(name),
     );
     expect(programs.length).toBeGreaterThan(100);
-    const asks = (name: string): boolean =>
+    const usesResolve = (name: string): boolean =>
       /import\.meta\.resolve\(/.test(readFileSync(join(folder, name), 'utf8'));
-    expect(programs.filter(asks)).toEqual([]);
+    expect(programs.filter(usesResolve)).toEqual([]);
   });
 
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
-  const home = join(folder, 'node_modules', 'oxide-kv');
+  const packageDirectory = join(folder, 'node_modules', 'oxide-kv');
   let names: readonly string[] = [];
 
   // The package is unpacked beside links to the installed dependencies, so no network or npm cache is needed.
   beforeAll(() => {
     const packed = pack(folder);
     names = packed.names;
-    mkdirSync(home, { recursive: true });
-    run('tar', ['-xzf', packed.file, '--strip-components=1', '-C', home], folder);
-    for (const [path, one] of locked) {
+    mkdirSync(packageDirectory, { recursive: true });
+    run('tar', ['-xzf', packed.file, '--strip-components=1', '-C', packageDirectory], folder);
+    for (const [path, one] of lockedPackages) {
       if (one.dev === true || one.optional === true || path.lastIndexOf('node_modules/') > 0) continue;
       const target = join(folder, path);
       mkdirSync(join(target, '..'), { recursive: true });
@@ -188,11 +188,11 @@ describe('the published package', () => {
   test('has the licences of the packages that it bundles, and imports only its own dependencies', () => {
     const imported = names
       .filter((name) => /\.(?:js|d\.ts)$/.test(name))
-      .flatMap((name) => [...readFileSync(join(home, name), 'utf8').matchAll(PACKAGE_IMPORT)])
+      .flatMap((name) => [...readFileSync(join(packageDirectory, name), 'utf8').matchAll(PACKAGE_IMPORT)])
       .map(([, name = '']) => name)
       .filter((name) => !isBuiltin(name));
     expect(new Set(imported)).toEqual(new Set(Object.keys(manifest.dependencies)));
-    const licences = readFileSync(join(home, 'dist/THIRD-PARTY-LICENSES.txt'), 'utf8')
+    const licences = readFileSync(join(packageDirectory, 'dist/THIRD-PARTY-LICENSES.txt'), 'utf8')
       .split('\n---\n\n')
       .slice(1);
     expect(licences.map((text) => text.split(' ')[0])).toEqual(
@@ -202,20 +202,20 @@ describe('the published package', () => {
   });
 
   test("has a dashboard with the production build of React, and without a second copy of the store's classes", () => {
-    const path = join(home, 'dist/src/demo/tui/dashboard.js');
+    const path = join(packageDirectory, 'dist/src/demo/tui/dashboard.js');
     expect(readFileSync(path, 'utf8')).not.toMatch(/\.development\.js|OxideError (?:= class|extends)/);
     const program = `console.log(typeof (await import(${JSON.stringify(pathToFileURL(path))})).runDashboard)`;
     expect(run(process.execPath, ['--input-type=module', '--eval', program], folder)).toBe('function\n');
   });
 
   test('prints its version', () => {
-    expect(run(process.execPath, [join(home, 'dist/bin/oxide-kv.js'), '--version'], folder).trim()).toBe(
-      manifest.version,
-    );
+    expect(
+      run(process.execPath, [join(packageDirectory, 'dist/bin/oxide-kv.js'), '--version'], folder).trim(),
+    ).toBe(manifest.version);
   });
 
   test('writes a skeleton for the lab that strict TypeScript compiles, and checks it', () => {
-    const lab = [join(home, 'dist/bin/oxide-kv.js'), 'lab'];
+    const lab = [join(packageDirectory, 'dist/bin/oxide-kv.js'), 'lab'];
     const cwd = mkdtempSync(join(folder, 'lab'));
     run(process.execPath, [...lab, 'init'], cwd);
     const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
@@ -244,7 +244,7 @@ describe('the published package', () => {
     'runs through a symbolic link named etcd, until %s',
     async (signal) => {
       const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
-      symlinkSync(join(home, manifest.bin['oxide-etcd'] ?? 'missing'), link);
+      symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
       const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
         cwd: folder,
       });
@@ -301,9 +301,11 @@ describe('the published package', () => {
   test.each([
     ['es', 'mjs'],
     ['cjs', 'cjs'],
-  ] as const)('starts a cluster from a bundle of the format %s, if it is installed', async (format, end) => {
-    const input = join(folder, 'server.mjs');
-    const program = `
+  ] as const)(
+    'starts a cluster from a bundle of the format %s, if it is installed',
+    async (format, extension) => {
+      const input = join(folder, 'server.mjs');
+      const program = `
       import { Cluster } from 'oxide-kv';
       const tell = async (cluster) => {
         await cluster.stop();
@@ -311,20 +313,21 @@ describe('the published package', () => {
       };
       Cluster.start({ nodes: 1 }).then(tell, ({ message }) => console.log(message));
     `;
-    writeFileSync(input, program);
-    // esbuild replaces `import.meta` in the same way.
-    const define: Record<string, string> = format === 'cjs' ? { 'import.meta': '{}' } : {};
-    const bundle = await rolldown({ input, platform: 'node', logLevel: 'silent', transform: { define } });
-    const dir = join(folder, 'bundle');
-    await bundle.write({ dir, format, entryFileNames: `server.${end}` });
-    expect(run(process.execPath, [join(dir, `server.${end}`)], folder).trim()).toBe('It has started');
-    const elsewhere = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
-    onTestFinished(() => rmSync(elsewhere, { recursive: true, force: true }));
-    cpSync(dir, elsewhere, { recursive: true });
-    expect(run(process.execPath, [join(elsewhere, `server.${end}`)], elsewhere)).toContain(
-      'install the package',
-    );
-  });
+      writeFileSync(input, program);
+      // esbuild replaces `import.meta` in the same way.
+      const define: Record<string, string> = format === 'cjs' ? { 'import.meta': '{}' } : {};
+      const bundle = await rolldown({ input, platform: 'node', logLevel: 'silent', transform: { define } });
+      const dir = join(folder, 'bundle');
+      await bundle.write({ dir, format, entryFileNames: `server.${extension}` });
+      expect(run(process.execPath, [join(dir, `server.${extension}`)], folder).trim()).toBe('It has started');
+      const elsewhere = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
+      onTestFinished(() => rmSync(elsewhere, { recursive: true, force: true }));
+      cpSync(dir, elsewhere, { recursive: true });
+      expect(run(process.execPath, [join(elsewhere, `server.${extension}`)], elsewhere)).toContain(
+        'install the package',
+      );
+    },
+  );
 
   test.each([
     ['bundled.mjs', "import { connect } from 'oxide-kv/client'; await connect('127.0.0.1:1');"],
@@ -343,11 +346,13 @@ describe('the published package', () => {
       'node:worker_threads',
     );
     // The code for a real etcd is loaded only on demand.
-    const ofEtcd = output.map(
+    const hasEtcdCode = output.map(
       (part) => part.type === 'chunk' && part.moduleIds.some((id) => /etcd[-/]/.test(id)),
     );
-    expect(ofEtcd.filter(Boolean)).toHaveLength(1);
-    expect(output.findIndex((part) => part.type === 'chunk' && part.isEntry)).not.toBe(ofEtcd.indexOf(true));
+    expect(hasEtcdCode.filter(Boolean)).toHaveLength(1);
+    expect(output.findIndex((part) => part.type === 'chunk' && part.isEntry)).not.toBe(
+      hasEtcdCode.indexOf(true),
+    );
   });
 
   test.each(['node16', 'nodenext', 'preserve'])(
@@ -355,15 +360,15 @@ describe('the published package', () => {
     (module) => {
       const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
       const flags = `--declaration --outDir out --strict --module ${module} --target es2023 --pretty false`;
-      const words = flags.split(' ');
+      const args = flags.split(' ');
       // The types of Node.js and the unused declarations need to be checked only once.
-      if (module !== 'nodenext') words.push('--skipLibCheck');
+      if (module !== 'nodenext') args.push('--skipLibCheck');
       for (const kind of ['mts', 'cts']) {
         writeFileSync(join(folder, `right.${kind}`), createTypedConsumer("new TextEncoder().encode('1')"));
         writeFileSync(join(folder, `wrong.${kind}`), createTypedConsumer('1'));
       }
       const files = ['right.mts', 'wrong.mts', 'right.cts', 'wrong.cts'];
-      const { stdout } = spawnSync(process.execPath, [tsc, ...words, '--types', 'node', ...files], {
+      const { stdout } = spawnSync(process.execPath, [tsc, ...args, '--types', 'node', ...files], {
         cwd: folder,
         encoding: 'utf8',
         timeout: 60_000,

@@ -9,7 +9,7 @@ import { describe, expect, it } from 'vitest';
 import { MUTANTS } from '../src/sim/mutants/index.ts';
 import { type Detection, runMutantScript } from './support/mutant-scripts.ts';
 
-const PITFALLS = 85;
+const PITFALL_COUNT = 85;
 
 /** The pitfalls without a script, each with the reason. */
 const WITHOUT_SCRIPT: ReadonlyMap<string, string> = new Map([
@@ -98,7 +98,7 @@ const LESSONS: readonly Lesson[] = [
 ];
 
 /** The pitfalls that are instructive enough to need an entry in `LESSONS`. */
-const MARKED: readonly string[] =
+const LESSON_PITFALLS: readonly string[] =
   'P01 P02 P09 P17 P18 P23 P25 P26 P34 P41 P42 P43 P46 P47 P48 P51 P57 P69 P81 P83'.split(' ');
 
 function lesson(pitfall: string, script: string, broken: string, by: Detection): Lesson {
@@ -117,8 +117,8 @@ function findCitingScripts(): ReadonlyMap<string, ReadonlySet<string>> {
         .split('\n')
         .filter((line) => line.startsWith('#'));
       for (const [number] of comments.join('\n').matchAll(/\bP\d\d\b/g)) {
-        const told = found.get(number) ?? new Set();
-        found.set(number, told.add(`${language}/${name}`));
+        const citingScripts = found.get(number) ?? new Set();
+        found.set(number, citingScripts.add(`${language}/${name}`));
       }
     }
   }
@@ -126,21 +126,22 @@ function findCitingScripts(): ReadonlyMap<string, ReadonlySet<string>> {
 }
 
 describe('pitfalls', () => {
-  const told = findCitingScripts();
-  const all = Array.from({ length: PITFALLS }, (_, i) => `P${String(i + 1).padStart(2, '0')}`);
+  const citingScripts = findCitingScripts();
+  const all = Array.from({ length: PITFALL_COUNT }, (_, i) => `P${String(i + 1).padStart(2, '0')}`);
 
   it.each(all)('%s has a script, or a reason why it has none', (pitfall) => {
-    expect(told.has(pitfall), 'cited in a script').toBe(!WITHOUT_SCRIPT.has(pitfall));
+    expect(citingScripts.has(pitfall), 'cited in a script').toBe(!WITHOUT_SCRIPT.has(pitfall));
   });
 
   it('no script cites an unknown pitfall', () => {
-    expect([...told.keys()].filter((pitfall) => !all.includes(pitfall))).toEqual([]);
+    expect([...citingScripts.keys()].filter((pitfall) => !all.includes(pitfall))).toEqual([]);
   });
 
   it('every instructive pitfall has a mutant, and a script that cites the pitfall', () => {
     const taught = new Set(LESSONS.map(({ pitfall }) => pitfall));
-    expect(MARKED.filter((pitfall) => !taught.has(pitfall))).toEqual([]);
-    for (const { pitfall, script } of LESSONS) expect([...(told.get(pitfall) ?? [])]).toContain(script);
+    expect(LESSON_PITFALLS.filter((pitfall) => !taught.has(pitfall))).toEqual([]);
+    for (const { pitfall, script } of LESSONS)
+      expect([...(citingScripts.get(pitfall) ?? [])]).toContain(script);
   });
 
   it.each(LESSONS)('$pitfall: $broken is caught in $script', ({ script, broken, by }) => {

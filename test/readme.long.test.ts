@@ -29,10 +29,10 @@ writeFileSync(join(folder, 'store.mjs'), findBlocks('store').join(''));
 
 test('Jest passes the Vitest examples, once the Vitest import is removed and the others use `require`', async () => {
   for (const [index, code] of findBlocks('vitest').entries()) {
-    const required = raiseTimeLimit(code)
+    const commonJsCode = raiseTimeLimit(code)
       .replace(/^import .* from 'vitest';$/m, '')
       .replaceAll(/^import (.*) from (.*);$/gm, 'const $1 = require($2);');
-    writeFileSync(join(folder, `jest-${index}.test.js`), required);
+    writeFileSync(join(folder, `jest-${index}.test.js`), commonJsCode);
   }
   const config = {
     globalSetup: './global-0.mjs',
@@ -53,7 +53,7 @@ test('Vitest passes the examples, some of which share one store', async () => {
   writeFileSync(join(folder, 'vitest.config.mjs'), config);
   const report = join(folder, 'report.json');
   const vitest = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
-  const words = [
+  const args = [
     'run',
     'vitest-',
     '--root',
@@ -62,17 +62,17 @@ test('Vitest passes the examples, some of which share one store', async () => {
     `--outputFile=${report}`,
     '--maxWorkers=1',
   ];
-  await run([vitest, ...words, '--no-isolate'], folder);
+  await run([vitest, ...args, '--no-isolate'], folder);
   expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 });
 
 test('the race is found, and reported as the guide shows', () => {
-  const [program = '', story = ''] = findBlocks('race');
+  const [program = '', expectedReport = ''] = findBlocks('race');
   writeFileSync(join(folder, 'visits.mjs'), program);
   const env = { ...process.env, NODE_ENV: '' };
-  const ended = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
-  expect(ended.status).toBe(1);
-  expect(maskNumbers(ended.stderr)).toContain(maskNumbers(story));
+  const result = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
+  expect(result.status).toBe(1);
+  expect(maskNumbers(result.stderr)).toContain(maskNumbers(expectedReport));
   const repaired = program.replace(/const visits = .*\n.*/, "await client.increment('visits');");
   writeFileSync(join(folder, 'repaired.mjs'), raiseTimeLimit(repaired));
   expect(spawnSync(process.execPath, ['repaired.mjs'], { cwd: folder, env, encoding: 'utf8' })).toMatchObject(
@@ -94,8 +94,8 @@ test('Node.js 24 starts one store for all test files', async () => {
     });
   `;
   writeFileSync(join(folder, 'shared.mjs'), code);
-  const words = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
-  expect(await run(words, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
+  const args = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
+  expect(await run(args, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
 }, 300_000);
 
 test('node-cron runs a job on one of several servers, each time', async () => {

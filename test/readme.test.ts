@@ -110,11 +110,11 @@ describe('the documentation', () => {
   });
 
   test('the script prints the documented output', async () => {
-    const [story = ''] = findBlocks('script');
-    writeFileSync(join(folder, 'isolated.txt'), story);
+    const [scriptText = ''] = findBlocks('script');
+    writeFileSync(join(folder, 'isolated.txt'), scriptText);
     const options = ['--nodes', '3', '--seed', '1', '--script', join(folder, 'isolated.txt')];
     const { out } = await runInProcess(['demo', ...options]);
-    expect(maskNumbers(out)).toBe(maskNumbers(story));
+    expect(maskNumbers(out)).toBe(maskNumbers(scriptText));
   });
 
   test.each(parseSteps('server'))('server: $command', async ({ command, output }) => {
@@ -147,19 +147,24 @@ describe('the documentation', () => {
     writeFileSync(file, findBlocks('history').join(''));
     const [step] = parseSteps('check');
     const words = step?.command.split(' ').slice(2) ?? [];
-    const ended = await runInProcess(words.map((word) => (word === 'history.jsonl' ? file : word)));
-    expect(ended).toMatchObject({ code: 1, out: `${step?.output}\n` });
+    const result = await runInProcess(words.map((word) => (word === 'history.jsonl' ? file : word)));
+    expect(result).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
   test('has a shell script that ends by itself', async () => {
     const port = await findFreePorts(3);
     const [lines = ''] = findBlocks('waits');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
-    const here = lines
+    const localScript = lines
       .replaceAll('npx oxide-kv', `node ${program}`)
       .replace(' serve ', ` serve --client-port ${port} `);
     const env = { ...process.env, OXIDE_KV_ENDPOINT: `127.0.0.1:${port}` };
-    const script = spawnSync('sh', ['-ec', here], { cwd: folder, env, encoding: 'utf8', timeout: 60_000 });
+    const script = spawnSync('sh', ['-ec', localScript], {
+      cwd: folder,
+      env,
+      encoding: 'utf8',
+      timeout: 60_000,
+    });
     expect(script).toMatchObject({ status: 0, stdout: expect.stringMatching(/^OK, revision \d+$/m) });
   });
 

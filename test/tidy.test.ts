@@ -8,7 +8,7 @@ import { describe, expect, test } from 'vitest';
  * The folders and files of `src`, in layers. Each imports only those before it, so they can be read in this order. The code that
  * runs a store (up to `index.ts`) therefore loads no simulator, demo or command.
  */
-const ORDER = `
+const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
   sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts sim/mutants sim/fuzz sim/script
   demo/lessons demo/tui demo/lab demo/web cli`
@@ -21,13 +21,13 @@ const SIBLINGS = [
   ['node', 'server', 'client'],
 ];
 
-/** Returns the position in `ORDER` of the folder that holds a file, or -1. */
+/** Returns the position in `LAYER_ORDER` of the folder that holds a file, or -1. */
 function findLayer(path: string): number {
-  return ORDER.findIndex((name) => `${path}/`.startsWith(`src/${name}/`));
+  return LAYER_ORDER.findIndex((name) => `${path}/`.startsWith(`src/${name}/`));
 }
 
 /** The entries at the top of the repository, besides the files of git, npm and the linters. */
-const TOP =
+const TOP_LEVEL_ENTRY =
   /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
 /** The entry points of the package, of the browser pages, and of the build. All other files must be imported. */
@@ -80,10 +80,10 @@ function listHeadings(page: string): readonly string[] {
 describe('the sources', () => {
   test('import only folders that come before their own', () => {
     const wrong = [...sources.keys()].flatMap((path) => {
-      const place = findLayer(path);
+      const layerIndex = findLayer(path);
       if (!path.startsWith('src/')) return [];
-      expect(place, `${path} has no place in the order`).not.toBe(-1);
-      const later = listImports(path).filter((target) => findLayer(target) > place);
+      expect(layerIndex, `${path} has no place in the order`).not.toBe(-1);
+      const later = listImports(path).filter((target) => findLayer(target) > layerIndex);
       return later.map((target) => `${path} imports ${target}`);
     });
     expect(wrong).toEqual([]);
@@ -91,11 +91,11 @@ describe('the sources', () => {
 
   test('import no other folder of their own layer, except for the interface of the storage engines', () => {
     const wrong = [...sources.keys()].flatMap((path) => {
-      const folder = ORDER[findLayer(path)] ?? '';
+      const folder = LAYER_ORDER[findLayer(path)] ?? '';
       const others =
         SIBLINGS.find((layer) => layer.includes(folder))?.filter((name) => name !== folder) ?? [];
       return listImports(path)
-        .filter((target) => others.includes(ORDER[findLayer(target)] ?? ''))
+        .filter((target) => others.includes(LAYER_ORDER[findLayer(target)] ?? ''))
         .filter((target) => folder !== 'kv' || target !== 'src/storage/version-engine.ts')
         .map((target) => `${path} imports ${target}`);
     });
@@ -103,11 +103,11 @@ describe('the sources', () => {
   });
 
   test('are all in use', () => {
-    const waiting = [...sources.keys()].filter((path) => ENTRIES.has(path) || !path.startsWith('src/'));
-    const used = new Set<string>(waiting);
-    for (let path = waiting.pop(); path !== undefined; path = waiting.pop()) {
+    const unvisited = [...sources.keys()].filter((path) => ENTRIES.has(path) || !path.startsWith('src/'));
+    const used = new Set<string>(unvisited);
+    for (let path = unvisited.pop(); path !== undefined; path = unvisited.pop()) {
       for (const target of listImports(path)) {
-        if (!used.has(target)) waiting.push(target);
+        if (!used.has(target)) unvisited.push(target);
         used.add(target);
       }
     }
@@ -169,10 +169,10 @@ describe('the texts', () => {
       }),
     );
     expect(links.length).toBeGreaterThan(80);
-    const isThere = ({ path, heading }: (typeof links)[number]): boolean =>
+    const targetExists = ({ path, heading }: (typeof links)[number]): boolean =>
       existsSync(new URL(path, root)) &&
       (heading === undefined || listHeadings(read(path)).includes(heading));
-    expect(links.filter((link) => !isThere(link))).toEqual([]);
+    expect(links.filter((link) => !targetExists(link))).toEqual([]);
   });
 });
 
@@ -182,5 +182,5 @@ test('the root of the repository contains only the expected entries', () => {
     ? execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' }).split('\0')
     : [];
   const names = new Set(committed.filter(Boolean).map((path) => path.split('/')[0] ?? ''));
-  expect([...names].filter((name) => !TOP.test(name))).toEqual([]);
+  expect([...names].filter((name) => !TOP_LEVEL_ENTRY.test(name))).toEqual([]);
 });

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Cluster, connect } from '../../src/index.ts';
 import { Etcd, readEtcdVersion } from './etcd.ts';
-import { KEY_BYTES, type Measured, VALUE_BYTES, type WriteOne, measure } from './measure.ts';
+import { KEY_BYTES, type Measurement, VALUE_BYTES, type WriteOne, measure } from './measure.ts';
 
 const HELP = `Usage: npm run bench -- [options]
 
@@ -46,7 +46,7 @@ const { values } = parseArgs({
 interface Row {
   readonly system: string;
   readonly inFlight: number;
-  readonly measured: Measured;
+  readonly measured: Measurement;
 }
 
 function print(text: string): void {
@@ -64,7 +64,7 @@ function describeMachine(): object {
   };
 }
 
-function findMedian(runs: readonly Measured[]): Measured {
+function findMedian(runs: readonly Measurement[]): Measurement {
   const sorted = runs.toSorted((a, b) => a.writesPerSecond - b.writesPerSecond);
   const median = sorted[Math.floor(sorted.length / 2)];
   if (median === undefined) throw new Error('Nothing was measured');
@@ -102,7 +102,7 @@ async function compare(directory: string): Promise<void> {
   for (const write of systems.values()) await measure(write, { inFlight: 256, seconds: warmUpSeconds });
   const rows: Row[] = [];
   for (const inFlight of values['in-flight'].split(',').map(Number)) {
-    const runs = new Map<string, Measured[]>([...systems.keys()].map((system) => [system, []]));
+    const runs = new Map<string, Measurement[]>([...systems.keys()].map((system) => [system, []]));
     for (let round = 0; round < rounds; round++) {
       for (const [system, write] of systems)
         runs.get(system)?.push(await measure(write, { inFlight, seconds }));
@@ -121,7 +121,7 @@ async function compare(directory: string): Promise<void> {
 }
 
 function report(rows: readonly Row[]): void {
-  const own = rows.find((row) => row.system === 'oxide-kv')?.measured;
+  const oxideResult = rows.find((row) => row.system === 'oxide-kv')?.measured;
   for (const { system, inFlight, measured } of rows) {
     const numbers = [
       `${inFlight} in flight`.padEnd(16),
@@ -132,9 +132,9 @@ function report(rows: readonly Row[]): void {
       `CPU ${measured.cpuMicrosPerWrite.toFixed(1)} µs a write`.padStart(24),
     ];
     const ratio =
-      own === undefined || system === 'oxide-kv'
+      oxideResult === undefined || system === 'oxide-kv'
         ? ''
-        : `   oxide-kv: ${(own.writesPerSecond / measured.writesPerSecond).toFixed(2)} × its writes/s, ${(own.p50Ms / measured.p50Ms).toFixed(2)} × its p50`;
+        : `   oxide-kv: ${(oxideResult.writesPerSecond / measured.writesPerSecond).toFixed(2)} × its writes/s, ${(oxideResult.p50Ms / measured.p50Ms).toFixed(2)} × its p50`;
     print(numbers.join(' ') + ratio);
   }
 }

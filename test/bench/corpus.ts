@@ -39,11 +39,11 @@ const { values } = parseArgs({
   },
 });
 
-function read(): readonly CorpusEntry[] {
+function readCorpus(): readonly CorpusEntry[] {
   return existsSync(FILE) ? parseCorpus(readFileSync(FILE, 'utf8')) : [];
 }
 
-function add(entry: CorpusEntry): void {
+function addEntry(entry: CorpusEntry): void {
   const [valid] = parseCorpus(formatCorpusEntry(entry));
   if (valid === undefined) return;
   appendFileSync(FILE, `${formatCorpusEntry(valid)}\n`);
@@ -66,13 +66,13 @@ function isStale({ profile, seed, broken }: CorpusEntry): boolean {
 }
 
 /** Keeps the entries that still catch their mutant, and finds a new entry for every other mutant. */
-function find(): void {
-  const kept = read().filter((entry) => !isStale(entry));
+function replaceStaleEntries(): void {
+  const kept = readCorpus().filter((entry) => !isStale(entry));
   writeFileSync(FILE, kept.map((entry) => `${formatCorpusEntry(entry)}\n`).join(''));
   for (const { name } of MUTANTS) {
     if (kept.some((entry) => entry.broken === name)) continue;
     const found = findCatchingSeed(name);
-    if (found !== undefined) add(found);
+    if (found !== undefined) addEntry(found);
     else {
       print(`${name}: nothing found`);
       process.exitCode = 1;
@@ -86,14 +86,14 @@ function parseSeedList(text: string): readonly number[] {
 }
 
 function addRarePaths(profile: ProfileName, seeds: readonly number[]): void {
-  const reached = new Map<string, number[]>();
+  const seedsByPath = new Map<string, number[]>();
   for (const seed of seeds)
     for (const path of simulate(profile, { seed }).report.paths)
-      reached.set(path, [...(reached.get(path) ?? []), seed]);
-  const rarest = [...reached].toSorted((a, b) => a[1].length - b[1].length).slice(0, RARE_MAX);
+      seedsByPath.set(path, [...(seedsByPath.get(path) ?? []), seed]);
+  const rarest = [...seedsByPath].toSorted((a, b) => a[1].length - b[1].length).slice(0, RARE_MAX);
   const bySeed = new Map<number, string[]>();
   for (const [path, [seed = 0]] of rarest) bySeed.set(seed, [...(bySeed.get(seed) ?? []), path]);
-  for (const [seed, paths] of bySeed) add({ profile, seed, showed: paths.join('; ') });
+  for (const [seed, paths] of bySeed) addEntry({ profile, seed, showed: paths.join('; ') });
 }
 
 /** The name of a profile is validated when an entry is read back. */
@@ -102,12 +102,12 @@ function parseProfile(name: string): ProfileName {
   return entry?.profile ?? 'core';
 }
 
-if (values.find) find();
+if (values.find) replaceStaleEntries();
 else if (values.rare !== undefined)
   addRarePaths(parseProfile(values.rare), parseSeedList(values.seeds ?? '1..400'));
 else if (values.add !== undefined) {
   const profile = parseProfile(values.add);
   const broken = values.broken === undefined ? {} : { broken: values.broken };
   for (const seed of parseSeedList(values.seeds ?? ''))
-    add({ profile, seed, ...broken, showed: values.showed });
+    addEntry({ profile, seed, ...broken, showed: values.showed });
 } else print(HELP);

@@ -119,12 +119,12 @@ export class Etcd {
           headers: { 'content-length': text.length },
         },
         (response) => {
-          let answer = '';
+          let responseBody = '';
           response.setEncoding('utf8').on('data', (chunk: string) => {
-            answer += chunk;
+            responseBody += chunk;
           });
           response.on('end', () =>
-            response.statusCode === 200 ? resolve(answer) : reject(new Error(answer)),
+            response.statusCode === 200 ? resolve(responseBody) : reject(new Error(responseBody)),
           );
         },
       );

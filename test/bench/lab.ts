@@ -72,8 +72,8 @@ async function measureBug(fixture: Fixture, isRight: (result: LabResult) => bool
 
 async function measureBugs(): Promise<void> {
   for (const bug of BUGS.filter(isChosen)) await measureBug(bug, (result) => isFound(bug, result));
-  for (const departure of DEVIATIONS.filter(isChosen))
-    await measureBug(departure, (result) => isNoted(departure, result));
+  for (const deviation of DEVIATIONS.filter(isChosen))
+    await measureBug(deviation, (result) => isNoted(deviation, result));
 }
 
 async function measureSolutions(): Promise<void> {

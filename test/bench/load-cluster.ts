@@ -10,7 +10,7 @@ import { Cluster } from '../../src/cluster/cluster.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { boundMiB, measureDirectoryBytes } from './load-engine.ts';
 import { LoadKeys } from './load-keys.ts';
-import { type ResidentReport, ResidentWatch } from './resident.ts';
+import { type ResidentReport, ResidentMemorySampler } from './resident.ts';
 
 export interface ClusterLoadOptions {
   readonly engine: EngineKind;
@@ -71,7 +71,7 @@ const POLL_MS = 20;
 const CATCH_UP_MS_MAX = 600_000;
 /** How long the rate before the catch-up is measured, and how long the writers warm up first. */
 const BEFORE_MS = 30_000;
-const SETTLE_MS = 2_000;
+const WARM_UP_MS = 2_000;
 /** The later rate is measured for as long as the catch-up took, up to this limit, so that compactions affect both rates alike. */
 const AFTER_MS_MAX = 180_000;
 
@@ -91,7 +91,7 @@ class Writers {
   #end = 0;
   #perSecond = Infinity;
   /** The time at which the next put is due. */
-  #turnMs = 0;
+  #nextPutMs = 0;
 
   constructor(client: ClusterClient, keys: LoadKeys, inFlight: number) {
     this.#client = client;
@@ -113,7 +113,7 @@ class Writers {
   /** Limits the rate to `perSecond` puts from now on. */
   offer(perSecond: number): void {
     this.#perSecond = perSecond;
-    this.#turnMs = performance.now();
+    this.#nextPutMs = performance.now();
   }
 
   /** Ends {@link until} once the puts in flight have completed. */
@@ -124,16 +124,16 @@ class Writers {
   async #write(): Promise<void> {
     while (this.#next < this.#end) {
       const i = this.#next++ % this.#keys.count;
-      if (this.#perSecond < Infinity) await this.#turn();
+      if (this.#perSecond < Infinity) await this.#waitUntilDue();
       await this.#client.set(this.#keys.key(i), this.#keys.value(i));
       this.#done += 1;
     }
   }
 
-  async #turn(): Promise<void> {
+  async #waitUntilDue(): Promise<void> {
     const nowMs = performance.now();
-    this.#turnMs = Math.max(this.#turnMs, nowMs - BURST_MS) + 1000 / this.#perSecond;
-    if (this.#turnMs > nowMs) await sleep(this.#turnMs - nowMs);
+    this.#nextPutMs = Math.max(this.#nextPutMs, nowMs - BURST_MS) + 1000 / this.#perSecond;
+    if (this.#nextPutMs > nowMs) await sleep(this.#nextPutMs - nowMs);
   }
 }
 
@@ -149,8 +149,8 @@ export async function loadCluster(
 ): Promise<ClusterLoadResult> {
   const keys = new LoadKeys(options.keys, options.valueBytes);
   const settings = createSettings(options);
-  const watch = new ResidentWatch(log);
-  const { cluster, client } = await begin(settings);
+  const watch = new ResidentMemorySampler(log);
+  const { cluster, client } = await startCluster(settings);
   const { term } = cluster.view();
   const writers = new Writers(client, keys, options.inFlight);
   const startedMs = performance.now();
@@ -162,14 +162,14 @@ export async function loadCluster(
   await cluster.stop();
   const diskMiB = Math.round(measureDirectoryBytes(settings.dataDir) / 2 ** 20);
   const restartedMs = performance.now();
-  const again = await begin(settings);
-  const found = await again.client.get(keys.key(keys.count - 1));
+  const restarted = await startCluster(settings);
+  const found = await restarted.client.get(keys.key(keys.count - 1));
   const restartMs = Math.round(performance.now() - restartedMs);
   watch.sample(() => 'serving again');
   watch.stop();
   const isRight = found !== undefined && Buffer.compare(found, keys.value(keys.count - 1)) === 0;
-  await again.client.close();
-  await again.cluster.stop();
+  await restarted.client.close();
+  await restarted.cluster.stop();
   if (!isRight) throw new Error('The last key is not what was put');
   return {
     putsPerSecond,
@@ -178,7 +178,7 @@ export async function loadCluster(
     elections,
     diskMiB,
     restartMs,
-    recovery: again.listEvents('recover'),
+    recovery: restarted.listEvents('recover'),
   };
 }
 
@@ -189,8 +189,8 @@ export async function timeRestarts(
 ): Promise<RestartResult> {
   const keys = new LoadKeys(options.keys, options.valueBytes);
   const settings = createSettings(options);
-  const { cluster, client, listEvents } = await begin(settings);
-  const watch = new ResidentWatch(log);
+  const { cluster, client, listEvents } = await startCluster(settings);
+  const watch = new ResidentMemorySampler(log);
   const writers = new Writers(client, keys, options.inFlight);
   const startedMs = performance.now();
   watch.start(() => `${writers.done} keys, ${computeRate(writers.done, startedMs)}/s`);
@@ -214,22 +214,22 @@ export async function timeRestarts(
   await writers.until(2 * keys.count);
   if (options.offered > 0) writers.offer(options.offered);
   const load = writers.until(Infinity);
-  await sleep(SETTLE_MS);
+  await sleep(WARM_UP_MS);
   const putsPerSecondBefore = await measureRate(writers, () => sleep(BEFORE_MS));
   log('it comes back');
-  const silence = cluster.onEvent(({ kind, node, text }) => {
+  const stopLogging = cluster.onEvent(({ kind, node, text }) => {
     if (kind === 'snapshot' && text.includes('sends')) log(`n${node} ${text}`);
   });
   const backMs = performance.now();
   const putsPerSecondDuring = await measureRate(writers, async () => {
-    const behind = getCommitIndex(cluster);
+    const targetIndex = getCommitIndex(cluster);
     await cluster.node(follower).restart();
-    await waitUntilApplied(cluster, follower, behind);
+    await waitUntilApplied(cluster, follower, targetIndex);
   });
   const catchUpMs = performance.now() - backMs;
-  silence();
+  stopLogging();
   log('it is current');
-  await sleep(SETTLE_MS);
+  await sleep(WARM_UP_MS);
   const afterMs = Math.min(catchUpMs, AFTER_MS_MAX);
   const putsPerSecondAfter = await measureRate(writers, () => sleep(afterMs));
   writers.stop();
@@ -267,7 +267,7 @@ interface StartedCluster {
   readonly listEvents: (kind: string) => readonly string[];
 }
 
-async function begin(options: ClusterOptions): Promise<StartedCluster> {
+async function startCluster(options: ClusterOptions): Promise<StartedCluster> {
   const cluster = await Cluster.start(options);
   const events: { readonly kind: string; readonly text: string }[] = [];
   cluster.onEvent(({ kind, node, text }) => void events.push({ kind, text: `n${node} ${text}` }));

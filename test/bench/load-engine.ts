@@ -10,7 +10,7 @@ import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import type { EngineKind, EngineStats } from '../../src/storage/version-engine.ts';
 import { LoadKeys } from './load-keys.ts';
-import { type ResidentReport, ResidentWatch } from './resident.ts';
+import { type ResidentReport, ResidentMemorySampler } from './resident.ts';
 
 export interface EngineLoadOptions {
   readonly engine: EngineKind;
@@ -32,7 +32,7 @@ export interface EngineLoadResult extends ResidentReport {
 
 const BATCH_KEYS = 1000;
 /** One slice of a checkpoint writes fewer versions than a batch puts, so it takes this many slices to keep up. */
-const SLICES = 4;
+const SLICES_PER_BATCH = 4;
 
 /** The memory for Node.js itself, its compiled code, and garbage that has not been collected yet. */
 const PROCESS_MIB = 160;
@@ -61,7 +61,7 @@ export function loadEngine(options: EngineLoadOptions, log: (line: string) => vo
   const keys = new LoadKeys(options.keys, valueBytes);
   mkdirSync(directory, { recursive: true });
   const store = openStore(engine, directory);
-  const watch = new ResidentWatch(log);
+  const watch = new ResidentMemorySampler(log);
   const cpu = process.cpuUsage();
   const startedMs = performance.now();
   const checkpoints = new Checkpoints(store);
@@ -104,7 +104,7 @@ class Checkpoints {
   advance(index: number): void {
     const store = this.#store;
     if (store.isDue) this.#writer ??= store.begin({ index, term: 1 }, []);
-    for (let i = 0; i < SLICES && this.#writer !== undefined; i++) {
+    for (let i = 0; i < SLICES_PER_BATCH && this.#writer !== undefined; i++) {
       if (this.#writer.advance()) this.#writer = undefined;
     }
     // A node also accepts no more writes until the pressure has dropped.

@@ -1,6 +1,6 @@
 /** Keeps a number of writes in flight for a while, and records their latencies. Every system is measured with this code. */
 
-export interface Measured {
+export interface Measurement {
   readonly writesPerSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -20,7 +20,7 @@ export type WriteOne = (key: Uint8Array, value: Uint8Array) => Promise<unknown>;
 export async function measure(
   write: WriteOne,
   options: { readonly inFlight: number; readonly seconds: number },
-): Promise<Measured> {
+): Promise<Measurement> {
   const value = new Uint8Array(VALUE_BYTES).fill(118);
   const keys = Array.from({ length: KEYS }, (_, i) =>
     new TextEncoder().encode(`key-${i}`.padEnd(KEY_BYTES, '.')),

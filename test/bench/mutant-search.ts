@@ -8,7 +8,7 @@ import { shrinkFailure, simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 
 /** The effort that it took to catch one mutant. */
-export interface Catch {
+export interface CaughtMutant {
   readonly name: string;
   readonly profile: ProfileName;
   readonly invariant: string;
@@ -21,7 +21,7 @@ export interface Catch {
 /**
  * The best profiles for mutants that the default profiles catch slowly. These profiles generate the necessary faults most often.
  */
-const OWN_PROFILES: ReadonlyMap<string, readonly ProfileName[]> = new Map([
+const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['snapshot-without-sessions', ['full']],
   ['welcomes-the-wiped', ['full', 'disk']],
   ['repeats-retries', ['full']],
@@ -44,12 +44,12 @@ const SHRINK_RUNS_MAX: Readonly<Record<'core' | 'nodes', number>> = { core: 60, 
 
 /** Returns the profiles in which to search for a mutant, in order. */
 export function chooseProfiles(name: string): readonly ProfileName[] {
-  const isDuty = SAFETY_HOOK_MUTANTS.some((duty) => duty.name === name);
-  return OWN_PROFILES.get(name) ?? (isDuty ? HOOK_PROFILES : RULE_PROFILES);
+  const isSafetyHook = SAFETY_HOOK_MUTANTS.some((mutant) => mutant.name === name);
+  return PROFILES_BY_MUTANT.get(name) ?? (isSafetyHook ? HOOK_PROFILES : RULE_PROFILES);
 }
 
 /** Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. Returns undefined if the mutant survives. */
-export function searchMutant(name: string, budgetSeconds: number): Catch | undefined {
+export function searchMutant(name: string, budgetSeconds: number): CaughtMutant | undefined {
   let seeds = 0;
   const start = process.cpuUsage();
   for (const profile of chooseProfiles(name)) {
@@ -76,7 +76,7 @@ function cpuSecondsSince(start: NodeJS.CpuUsage): number {
 export interface SearchResult {
   readonly machine: string;
   readonly budgetSeconds: number;
-  readonly caught: readonly Catch[];
+  readonly caught: readonly CaughtMutant[];
   readonly missed: readonly string[];
   readonly medianCpuSeconds: number;
   readonly worstCpuSeconds: number;
@@ -93,7 +93,7 @@ export function searchMutants(
   print(
     `${'broken'.padEnd(33)} ${'profile'.padEnd(10)} ${'seeds'.padStart(6)} ${'CPU-s'.padStart(8)}  ${'caught by'.padEnd(28)} shortest script found`,
   );
-  const caught: Catch[] = [];
+  const caught: CaughtMutant[] = [];
   for (const name of names) {
     const found = searchMutant(name, budgetSeconds);
     if (found === undefined) {
@@ -113,7 +113,7 @@ export function searchMutants(
   return { machine, budgetSeconds, caught, missed, medianCpuSeconds, worstCpuSeconds };
 }
 
-function formatRow({ name, profile, seeds, cpuSeconds, invariant, script }: Catch): string {
+function formatRow({ name, profile, seeds, cpuSeconds, invariant, script }: CaughtMutant): string {
   const cells = [
     name.padEnd(33),
     profile.padEnd(10),

@@ -12,23 +12,23 @@ export interface ResidentReport {
 /**
  * Samples the resident size of the whole process, including all threads. Sample often, because peaks between samples are missed.
  */
-export class ResidentWatch {
+export class ResidentMemorySampler {
   readonly #everyMs: number;
-  readonly #tell: (line: string) => void;
+  readonly #log: (line: string) => void;
   readonly #startedMs = performance.now();
   readonly #samples: number[] = [];
   #max = 0;
   #dueMs: number;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(tell: (line: string) => void, everyMs = 10_000) {
-    this.#tell = tell;
+  constructor(log: (line: string) => void, everyMs = 10_000) {
+    this.#log = log;
     this.#everyMs = everyMs;
     this.#dueMs = this.#startedMs + everyMs;
   }
 
-  /** Takes a sample, and prints a line if one is due. `done` describes the progress so far. */
-  sample(done: () => string): void {
+  /** Takes a sample, and prints a line if one is due. `describeProgress` describes the progress so far. */
+  sample(describeProgress: () => string): void {
     const mebibytes = Math.round(process.memoryUsage.rss() / MEBIBYTE);
     this.#max = Math.max(this.#max, mebibytes);
     const nowMs = performance.now();
@@ -36,12 +36,12 @@ export class ResidentWatch {
     this.#dueMs += this.#everyMs * Math.ceil((nowMs - this.#dueMs) / this.#everyMs || 1);
     this.#samples.push(mebibytes);
     const seconds = Math.round((nowMs - this.#startedMs) / 1000);
-    this.#tell(`${String(seconds).padStart(5)} s  ${done()}, ${mebibytes} MiB resident`);
+    this.#log(`${String(seconds).padStart(5)} s  ${describeProgress()}, ${mebibytes} MiB resident`);
   }
 
   /** Takes samples on a timer until {@link stop} is called. */
-  start(done: () => string): void {
-    this.#timer = setInterval(() => this.sample(done), 200);
+  start(describeProgress: () => string): void {
+    this.#timer = setInterval(() => this.sample(describeProgress), 200);
   }
 
   stop(): void {

@@ -41,23 +41,23 @@ async function compare(versions: readonly string[]): Promise<boolean> {
     binaries.map(async (binary) => (await promisify(execFile)(binary, ['--version'])).stdout.trim()),
   );
   const all = await Promise.all(binaries.map(collectHashes));
-  const [own = new Map<string, string>(), ...others] = all;
-  const wanted = SEEDS.flatMap(({ profile, count }) =>
+  const [ownHashes = new Map<string, string>(), ...others] = all;
+  const runNames = SEEDS.flatMap(({ profile, count }) =>
     Array.from({ length: count }, (_, i) => `${profile} ${i + 1}`),
   );
-  const different = wanted.filter((name) => {
-    const hash = own.get(name);
+  const different = runNames.filter((name) => {
+    const hash = ownHashes.get(name);
     return hash === undefined || hash.includes(' ') || others.some((other) => other.get(name) !== hash);
   });
   for (const name of different.slice(0, 20))
     process.stdout.write(`${name}: ${all.map((hashes) => hashes.get(name) ?? 'no run').join(', ')}\n`);
   const parts = SEEDS.map(({ profile, count }) => `${profile} ${count}`).join(', ');
   process.stdout.write(
-    `${wanted.length - different.length} of ${wanted.length} seeds, each run twice, equal on ${names.join(' and ')} (${parts})\n`,
+    `${runNames.length - different.length} of ${runNames.length} seeds, each run twice, equal on ${names.join(' and ')} (${parts})\n`,
   );
   return different.length === 0;
 }
 
-const words = process.argv.slice(2);
-if (words.includes('--hashes')) printHashes();
-else if (!(await compare(words.length > 0 ? words : ['24']))) process.exitCode = 1;
+const args = process.argv.slice(2);
+if (args.includes('--hashes')) printHashes();
+else if (!(await compare(args.length > 0 ? args : ['24']))) process.exitCode = 1;

@@ -16,7 +16,7 @@ import { ResponseChecker } from '../../src/sim/fuzz/responses.ts';
 import type { CrashFileSystem, CrashMode } from '../../src/sim/engine/disk.ts';
 import type { HostResult, NodePlan } from '../../src/sim/engine/host.ts';
 import type { MessageControl } from '../../src/sim/engine/message-control.ts';
-import { FAULTLESS, type LinkQuality } from '../../src/sim/engine/network.ts';
+import { FAULTLESS_LINK, type LinkQuality } from '../../src/sim/engine/network.ts';
 import { Invariants } from '../../src/sim/fuzz/invariants.ts';
 import { type ClientResponse, Scheduler } from '../../src/sim/engine/scheduler.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
@@ -43,7 +43,7 @@ export interface Submission {
 const QUALITY: LinkQuality = {
   latencyMsMin: 0.02,
   jitterMs: 1,
-  ...FAULTLESS,
+  ...FAULTLESS_LINK,
   framesMax: Infinity,
 };
 /** The number of nodes that can be added later. */

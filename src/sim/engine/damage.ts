@@ -42,7 +42,12 @@ export function flipRecentBit(fs: CrashFileSystem, directory: string, random: Ra
   return flipBitAt(fs, at(segments, i), offset, random);
 }
 
-function flipBitAt(fs: CrashFileSystem, { path, bytes }: Target, offset: number, random: Random): string {
+function flipBitAt(
+  fs: CrashFileSystem,
+  { path, bytes }: DamageableFile,
+  offset: number,
+  random: Random,
+): string {
   const bit = random.int(0, 7);
   const damaged = bytes.slice();
   damaged[offset] = at(bytes, offset) ^ (1 << bit);
@@ -72,7 +77,7 @@ export function truncateLog(fs: CrashFileSystem, directory: string, random: Rand
   return `cut ${records.length - kept.length} records off the end of "${path}"`;
 }
 
-interface Target {
+interface DamageableFile {
   readonly path: string;
   readonly bytes: Uint8Array;
   /** Only bytes before this offset may be damaged. */
@@ -80,18 +85,20 @@ interface Target {
 }
 
 /** Lists the files in which checksums must detect every flipped bit. */
-function listChecksummedFiles(fs: CrashFileSystem, directory: string): readonly Target[] {
+function listChecksummedFiles(fs: CrashFileSystem, directory: string): readonly DamageableFile[] {
   const listFiles = (name: string): readonly { readonly name: string; readonly path: string }[] => {
     const path = `${directory}/${name}`;
     return fs.exists(path) ? fs.list(path).map((each) => ({ name: each, path: `${path}/${each}` })) : [];
   };
   const segments = listFiles('wal').filter(({ name }) => parseSegmentNumber(name) !== undefined);
   const last = segments.at(-1);
-  const targets = [...segments, ...listFiles('snapshots'), ...listFiles('lsm')].map((file): Target => {
-    const bytes = fs.peek(file.path);
-    const end = file === last ? findDurableEnd(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
-    return { path: file.path, bytes, end };
-  });
+  const targets = [...segments, ...listFiles('snapshots'), ...listFiles('lsm')].map(
+    (file): DamageableFile => {
+      const bytes = fs.peek(file.path);
+      const end = file === last ? findDurableEnd(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
+      return { path: file.path, bytes, end };
+    },
+  );
   return targets.filter(({ end }) => end > 0);
 }
 

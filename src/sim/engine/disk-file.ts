@@ -52,21 +52,21 @@ export function hasPending({ changes }: DiskFile): boolean {
 
 /** Changes a file. The change is pending until the next {@link resolvePendingChanges}. */
 export function changeFile(file: DiskFile, change: DataChange): void {
-  file.changes.push({ change, undo: apply(file.content, change), state: 'pending' });
+  file.changes.push({ change, undo: applyChange(file.content, change), state: 'pending' });
 }
 
 /**
  * Marks the pending changes as `durable` after a sync, or as `dropped` after a failed sync. Returns these changes, oldest first.
  */
 export function resolvePendingChanges(file: DiskFile, state: 'durable' | 'dropped'): readonly DataChange[] {
-  const settled: DataChange[] = [];
+  const resolvedChanges: DataChange[] = [];
   for (const logged of file.changes) {
     if (logged.state !== 'pending') continue;
     logged.state = state;
-    settled.push(logged.change);
+    resolvedChanges.push(logged.change);
   }
   if (file.changes.every((logged) => logged.state === 'durable')) file.changes = [];
-  return settled;
+  return resolvedChanges;
 }
 
 /**
@@ -80,7 +80,7 @@ export function computeContentAfterPowerCut(
   const content = copyContent(file.content);
   for (const { undo } of file.changes.toReversed()) revert(content, undo);
   for (const { change, state } of file.changes) {
-    if (state === 'durable') apply(content, change);
+    if (state === 'durable') applyChange(content, change);
     else if (state === 'pending') survive(change, content);
   }
   return content;
@@ -105,11 +105,11 @@ export function copyContent(content: Content): Content {
 }
 
 /** Applies a change and returns the data that is needed to undo it. */
-export function apply(content: Content, change: DataChange): Undo {
+export function applyChange(content: Content, change: DataChange): Undo {
   const { size, holeStart } = content;
   const offset = change.kind === 'truncate' ? change.size : change.offset;
-  const replaced = change.kind === 'truncate' ? size - offset : change.bytes.length;
-  const undo = { size, holeStart, offset, bytes: read(content, offset, Math.max(0, replaced)) };
+  const replacedByteCount = change.kind === 'truncate' ? size - offset : change.bytes.length;
+  const undo = { size, holeStart, offset, bytes: read(content, offset, Math.max(0, replacedByteCount)) };
   if (change.kind === 'truncate') resize(content, change.size);
   else if (change.bytes.length > 0) {
     resize(content, Math.max(size, offset + change.bytes.length));
@@ -129,9 +129,9 @@ function revert(content: Content, { size, holeStart, offset, bytes }: Undo): voi
 /** Truncates the bytes, or appends a hole. */
 export function resize(content: Content, size: number): void {
   if (size > content.bytes.length) {
-    const larger = new Uint8Array(Math.max(size, content.bytes.length * 2));
-    larger.set(content.bytes.subarray(0, content.size));
-    content.bytes = larger;
+    const largerBuffer = new Uint8Array(Math.max(size, content.bytes.length * 2));
+    largerBuffer.set(content.bytes.subarray(0, content.size));
+    content.bytes = largerBuffer;
   }
   if (size < content.size) content.bytes.fill(0, size, content.size);
   content.size = size;

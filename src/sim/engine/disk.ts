@@ -11,7 +11,7 @@ import {
   type DataChange,
   type DiskFile,
   computeContentAfterPowerCut,
-  apply,
+  applyChange,
   changeFile,
   copyContent,
   createFileFromContent,
@@ -187,7 +187,7 @@ export class CrashFileSystem implements FileSystem {
     this.#isDead = true;
     // The ratio is random, so that some power cuts lose nearly everything and others nearly nothing.
     const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.ratio();
-    for (const changes of this.#pendingNames) if (random.chance(keepRatio)) applyNames(changes);
+    for (const changes of this.#pendingNames) if (random.chance(keepRatio)) makeNamesDurable(changes);
     const survivors = new Map<DiskFile, DiskFile>();
     return this.#copyDisk('durable', (file) => {
       // If one rename is lost and a later one kept, a file may have two names.
@@ -290,16 +290,16 @@ export class CrashFileSystem implements FileSystem {
 
   syncDirectory(path: string): void {
     const fault = this.#interceptCall('syncDirectory', path);
-    if (fault?.kind === 'powerCut') this.#die();
+    if (fault?.kind === 'powerCut') this.#cutPower();
     if (fault?.kind === 'lie' || SYNC_UNSUPPORTED_CODES.has(fault?.errno)) return;
     if (fault !== undefined) throw createErrnoError('syncDirectory', path, fault.errno);
     const directory = this.#getDirectory(path, 'sync directory');
-    const left: (readonly NameChange[])[] = [];
+    const remainingChanges: (readonly NameChange[])[] = [];
     for (const changes of this.#pendingNames) {
-      if (changes.some((change) => change.directory === directory)) applyNames(changes);
-      else left.push(changes);
+      if (changes.some((change) => change.directory === directory)) makeNamesDurable(changes);
+      else remainingChanges.push(changes);
     }
-    this.#pendingNames = left;
+    this.#pendingNames = remainingChanges;
     this.listener?.directorySynced(this.#root);
   }
 
@@ -309,11 +309,11 @@ export class CrashFileSystem implements FileSystem {
   }
 
   /** Runs the operation, unless an error is injected into the call. If the power is cut, the change is made but stays pending. */
-  #call<T>(kind: CallKind, path: string, make: () => T): T {
+  #call<T>(kind: CallKind, path: string, operation: () => T): T {
     const fault = this.#interceptCall(kind, path);
     if (fault !== undefined && 'errno' in fault) throw createErrnoError(kind, path, fault.errno);
-    const made = make();
-    if (fault?.kind === 'powerCut') this.#die();
+    const made = operation();
+    if (fault?.kind === 'powerCut') this.#cutPower();
     return made;
   }
 
@@ -325,7 +325,7 @@ export class CrashFileSystem implements FileSystem {
     return this.intercept?.({ number: this.#calls, numberOfKind, kind, path });
   }
 
-  #die(): never {
+  #cutPower(): never {
     this.#isDead = true;
     throw new PowerCut();
   }
@@ -344,11 +344,12 @@ export class CrashFileSystem implements FileSystem {
         const fault = this.#interceptCall(checkAllowed('write'), path);
         if (fault?.kind === 'error') throw createErrnoError('write', path, fault.errno);
         const fittingBytes = this.#countFittingBytes(inode, offset, bytes.length);
-        const taken = fault?.kind === 'shortWrite' ? Math.min(fault.bytes, bytes.length) : bytes.length;
+        const acceptedBytes =
+          fault?.kind === 'shortWrite' ? Math.min(fault.bytes, bytes.length) : bytes.length;
         // The bytes are copied explicitly, because slice() of a Buffer shares its memory.
-        const copy = new Uint8Array(bytes.subarray(0, Math.min(taken, fittingBytes)));
+        const copy = new Uint8Array(bytes.subarray(0, Math.min(acceptedBytes, fittingBytes)));
         changeFile(inode, { kind: 'write', offset, bytes: copy });
-        if (fault?.kind === 'powerCut') this.#die();
+        if (fault?.kind === 'powerCut') this.#cutPower();
         if (fault !== undefined && 'errno' in fault) throw createErrnoError('write', path, fault.errno);
         if (fittingBytes < bytes.length) throw createErrnoError('write', path, 'ENOSPC');
       },
@@ -363,7 +364,7 @@ export class CrashFileSystem implements FileSystem {
         }),
       sync: () => {
         const fault = this.#interceptCall(checkAllowed('sync'), path);
-        if (fault?.kind === 'powerCut') this.#die();
+        if (fault?.kind === 'powerCut') this.#cutPower();
         if (fault?.kind === 'lie') return;
         if (fault?.kind === 'dropPages') resolvePendingChanges(inode, 'dropped');
         if (fault !== undefined) throw createErrnoError('sync', path, fault.errno);
@@ -380,33 +381,33 @@ export class CrashFileSystem implements FileSystem {
   /** Returns how many bytes of a write fit on the disk. */
   #countFittingBytes(inode: DiskFile, offset: number, length: number): number {
     if (this.capacityBytes === Infinity) return length;
-    const grownMax = inode.content.holeStart + Math.max(0, this.capacityBytes - this.usedBytes);
-    return Math.max(0, Math.min(length, grownMax - offset));
+    const sizeMax = inode.content.holeStart + Math.max(0, this.capacityBytes - this.usedBytes);
+    return Math.max(0, Math.min(length, sizeMax - offset));
   }
 
   /** Returns what is left of a file after a power cut. */
   #crashFile(
     inode: DiskFile,
     random: Random,
-    how: { readonly keepRatio: number; readonly mode: CrashMode },
+    options: { readonly keepRatio: number; readonly mode: CrashMode },
   ): DiskFile {
-    const content = computeContentAfterPowerCut(inode, (change, held) => {
-      if (random.chance(how.keepRatio)) apply(held, change);
-      else if (change.kind === 'write' && how.mode === 'any' && random.chance(0.5))
-        this.#tear(held, change, random);
+    const content = computeContentAfterPowerCut(inode, (change, survivingContent) => {
+      if (random.chance(options.keepRatio)) applyChange(survivingContent, change);
+      else if (change.kind === 'write' && options.mode === 'any' && random.chance(0.5))
+        this.#applyTornWrite(survivingContent, change, random);
     });
     return createFileFromContent(content);
   }
 
   /** Writes a prefix or some sectors of a torn write, and perhaps zeros in place of the rest. */
-  #tear(
+  #applyTornWrite(
     content: Content,
     write: { readonly offset: number; readonly bytes: Uint8Array },
     random: Random,
   ): void {
     const { offset, bytes } = write;
     if (random.chance(0.5)) {
-      apply(content, { kind: 'write', offset, bytes: bytes.subarray(0, random.int(0, bytes.length)) });
+      applyChange(content, { kind: 'write', offset, bytes: bytes.subarray(0, random.int(0, bytes.length)) });
     } else {
       for (let start = offset; start < offset + bytes.length;) {
         const end = Math.min(
@@ -414,7 +415,7 @@ export class CrashFileSystem implements FileSystem {
           (Math.floor(start / this.#sectorBytes) + 1) * this.#sectorBytes,
         );
         const sector = bytes.subarray(start - offset, end - offset);
-        if (random.chance(0.5)) apply(content, { kind: 'write', offset: start, bytes: sector });
+        if (random.chance(0.5)) applyChange(content, { kind: 'write', offset: start, bytes: sector });
         start = end;
       }
     }
@@ -469,7 +470,7 @@ function splitPath(path: string): string[] {
   return path.split('/').filter((name) => name !== '' && name !== '.');
 }
 
-function applyNames(changes: readonly NameChange[]): void {
+function makeNamesDurable(changes: readonly NameChange[]): void {
   for (const { directory, name, node } of changes) setName(directory.durable, name, node);
 }
 

@@ -59,11 +59,11 @@ export class EventQueue<T> {
     let i = heap.length;
     heap.push(queued);
     while (i > 0) {
-      const above = (i - 1) >> 1;
-      const parent = at(heap, above);
+      const parentIndex = (i - 1) >> 1;
+      const parent = at(heap, parentIndex);
       if (isBefore(parent, queued)) break;
       heap[i] = parent;
-      i = above;
+      i = parentIndex;
     }
     heap[i] = queued;
   }
@@ -82,17 +82,17 @@ export class EventQueue<T> {
     const end = heap.length;
     let i = 0;
     for (;;) {
-      let below = 2 * i + 1;
-      if (below >= end) break;
-      let child = at(heap, below);
-      const other = heap[below + 1];
+      let childIndex = 2 * i + 1;
+      if (childIndex >= end) break;
+      let child = at(heap, childIndex);
+      const other = heap[childIndex + 1];
       if (other !== undefined && isBefore(other, child)) {
-        below += 1;
+        childIndex += 1;
         child = other;
       }
       if (isBefore(queued, child)) break;
       heap[i] = child;
-      i = below;
+      i = childIndex;
     }
     heap[i] = queued;
   }

@@ -28,7 +28,7 @@ export interface Frame {
  * Caches the envelopes of decoded frames. An envelope therefore stays the same object from sender to receiver, and can be tracked
  * by identity.
  */
-const decoded: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
+const envelopeCache: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
 
 export function decodeFrameMessages({
   from,
@@ -38,25 +38,25 @@ export function decodeFrameMessages({
   atMs,
 }: Readonly<Frame>): readonly InFlightMessage[] {
   if (bytes.length === 0) return [];
-  const envelopes = decoded.get(bytes) ?? ENVELOPES.decode(bytes);
-  decoded.set(bytes, envelopes);
+  const envelopes = envelopeCache.get(bytes) ?? ENVELOPES.decode(bytes);
+  envelopeCache.set(bytes, envelopes);
   return envelopes.map((envelope) => ({ from, to, envelope, sentMs, atMs }));
 }
 
 /** Removes the selected messages from their frames and returns them. */
 export function removeMessages(
   frames: readonly Frame[],
-  choice: MessageFilter<InFlightMessage>,
+  filter: MessageFilter<InFlightMessage>,
   which: Which,
 ): readonly InFlightMessage[] {
   const all = frames.flatMap((frame) => decodeFrameMessages(frame).map((message) => ({ frame, message })));
-  const chosen = all.filter(({ message }) => choice(message));
-  const taken = new Set(selectItems(which, chosen));
-  for (const { frame } of taken) {
-    const left = all.filter((each) => each.frame === frame && !taken.has(each));
-    frame.bytes = encodeFrameMessages(left.map(({ message }) => message));
+  const matches = all.filter(({ message }) => filter(message));
+  const removedMessages = new Set(selectItems(which, matches));
+  for (const { frame } of removedMessages) {
+    const remainingMessages = all.filter((each) => each.frame === frame && !removedMessages.has(each));
+    frame.bytes = encodeFrameMessages(remainingMessages.map(({ message }) => message));
   }
-  return [...taken].map(({ message }) => message);
+  return [...removedMessages].map(({ message }) => message);
 }
 
 /** Encodes messages as a frame. The frame is empty if there are no messages. */
@@ -64,6 +64,6 @@ export function encodeFrameMessages(messages: readonly InFlightMessage[]): Uint8
   if (messages.length === 0) return new Uint8Array(0);
   const envelopes = messages.map(({ envelope }) => envelope);
   const bytes = ENVELOPES.encode(envelopes);
-  decoded.set(bytes, envelopes);
+  envelopeCache.set(bytes, envelopes);
   return bytes;
 }

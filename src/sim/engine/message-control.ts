@@ -21,10 +21,10 @@ export class MessageControl<M> {
   /** The held messages, oldest first. */
   held: readonly M[] = [];
   readonly #wire: Wire<M>;
-  #watches: readonly ((message: M) => void)[] = [];
-  #losses: readonly MessageFilter<M>[] = [];
-  #holds: readonly MessageFilter<M>[] = [];
-  #copies: readonly MessageFilter<M>[] = [];
+  #listeners: readonly ((message: M) => void)[] = [];
+  #dropFilters: readonly MessageFilter<M>[] = [];
+  #holdFilters: readonly MessageFilter<M>[] = [];
+  #copyFilters: readonly MessageFilter<M>[] = [];
 
   constructor(wire: Wire<M>) {
     this.#wire = wire;
@@ -32,40 +32,46 @@ export class MessageControl<M> {
 
   /** Whether no message is watched, dropped, held or copied. */
   get isIdle(): boolean {
-    return this.#watches.length + this.#losses.length + this.#holds.length + this.#copies.length === 0;
+    return (
+      this.#listeners.length +
+        this.#dropFilters.length +
+        this.#holdFilters.length +
+        this.#copyFilters.length ===
+      0
+    );
   }
 
   /** Calls the listener with every message that is sent. */
-  watch(see: (message: M) => void): void {
-    this.#watches = [...this.#watches, see];
+  watch(listener: (message: M) => void): void {
+    this.#listeners = [...this.#listeners, listener];
   }
 
   /** Drops matching messages from now on, until {@link stopLosing}. */
   lose(filter: MessageFilter<M>): void {
-    this.#losses = [...this.#losses, filter];
+    this.#dropFilters = [...this.#dropFilters, filter];
   }
 
   stopLosing(): void {
-    this.#losses = [];
+    this.#dropFilters = [];
   }
 
   /** Holds matching messages from now on, until {@link stopHolding}. */
   hold(filter: MessageFilter<M>): void {
-    this.#holds = [...this.#holds, filter];
+    this.#holdFilters = [...this.#holdFilters, filter];
   }
 
   /** Keeps copies of matching messages from now on, until {@link stopHolding}. */
   copy(filter: MessageFilter<M>): void {
-    this.#copies = [...this.#copies, filter];
+    this.#copyFilters = [...this.#copyFilters, filter];
   }
 
   isHeld(message: M): boolean {
-    return this.#holds.some((filter) => filter(message));
+    return this.#holdFilters.some((filter) => filter(message));
   }
 
   stopHolding(): void {
-    this.#holds = [];
-    this.#copies = [];
+    this.#holdFilters = [];
+    this.#copyFilters = [];
   }
 
   /** Delivers all held messages, and stops holding. */
@@ -76,7 +82,7 @@ export class MessageControl<M> {
 
   /** Returns whether the message would be dropped if it were sent now. */
   isLost(message: M): boolean {
-    return this.#losses.some((filter) => filter(message));
+    return this.#dropFilters.some((filter) => filter(message));
   }
 
   /** Adds a message to the end of the held messages. */
@@ -86,10 +92,10 @@ export class MessageControl<M> {
 
   /** Must be called for each message that is sent. Returns false if the message is dropped or held. */
   admit(message: M): boolean {
-    for (const see of this.#watches) see(message);
+    for (const listener of this.#listeners) listener(message);
     if (this.isLost(message)) return false;
     const isHeld = this.isHeld(message);
-    if (isHeld || this.#copies.some((filter) => filter(message))) this.take(message);
+    if (isHeld || this.#copyFilters.some((filter) => filter(message))) this.take(message);
     return !isHeld;
   }
 
@@ -99,9 +105,11 @@ export class MessageControl<M> {
       let count = 0;
       return this.pick((message) => filter(message) && ++count === which, 'next');
     }
-    const seized = this.#wire.extract(filter, which);
-    this.held = [...this.held, ...seized];
-    return which !== 'all' && seized.length > 0 ? seized : selectItems(which, this.held.filter(filter));
+    const extractedMessages = this.#wire.extract(filter, which);
+    this.held = [...this.held, ...extractedMessages];
+    return which !== 'all' && extractedMessages.length > 0
+      ? extractedMessages
+      : selectItems(which, this.held.filter(filter));
   }
 
   /** Drops held messages. */

@@ -28,7 +28,7 @@ export interface LinkQuality {
 }
 
 /** The quality of a link without faults. The caller adds the latency. */
-export const FAULTLESS = {
+export const FAULTLESS_LINK = {
   tail: 0,
   tailFactor: 1,
   loss: 0,
@@ -86,12 +86,12 @@ export class Network {
   /** Adds a node, with links to all others. */
   add(id: NodeId): void {
     assert(!this.#links.has(id), `Node ${id} is already in the network`);
-    const own = new Map<NodeId, SimulatedLink>();
+    const outgoingLinks = new Map<NodeId, SimulatedLink>();
     for (const [other, links] of this.#links) {
       links.set(id, this.#createLink(other, id));
-      own.set(other, this.#createLink(id, other));
+      outgoingLinks.set(other, this.#createLink(id, other));
     }
-    this.#links.set(id, own);
+    this.#links.set(id, outgoingLinks);
   }
 
   has(id: NodeId): boolean {
@@ -154,14 +154,14 @@ export class Network {
       return { frame, arrivals: [] };
     const arrivals: FrameArrival[] = [{ atMs: planArrivalMs(link, nowMs), bytes }];
     if (quality.duplicate > 0 && random.chance(quality.duplicate)) {
-      const again = extractRepeatable(bytes);
-      if (again !== undefined) arrivals.push({ atMs: planArrivalMs(link, nowMs), bytes: again });
+      const repeatable = extractRepeatable(bytes);
+      if (repeatable !== undefined) arrivals.push({ atMs: planArrivalMs(link, nowMs), bytes: repeatable });
     }
     if (quality.replay > 0) {
       const old = link.remembered[random.int(0, REPLAY_FRAMES_MAX - 1)];
       if (old !== undefined && random.chance(quality.replay))
         arrivals.push({ atMs: nowMs + random.ratio() * 10 * quality.jitterMs, bytes: old });
-      if (random.chance(0.1)) remember(link, bytes);
+      if (random.chance(0.1)) rememberForReplay(link, bytes);
     }
     link.framesInFlight += arrivals.length;
     return { frame, arrivals };
@@ -199,19 +199,19 @@ export class Network {
 function planArrivalMs(link: SimulatedLink, nowMs: number): number {
   const { random, quality } = link;
   const factor = quality.tail > 0 && random.chance(quality.tail) ? quality.tailFactor : 1;
-  const usual = quality.latencyMsMin + random.ratio() * quality.jitterMs;
-  let atMs = Math.max(nowMs + usual * factor, link.cloggedUntilMs);
+  const baseLatencyMs = quality.latencyMsMin + random.ratio() * quality.jitterMs;
+  let atMs = Math.max(nowMs + baseLatencyMs * factor, link.cloggedUntilMs);
   const mayOvertake = quality.reorder > 0 && random.chance(quality.reorder);
-  if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + (usual === 0 ? 0 : GAP_MS));
+  if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + (baseLatencyMs === 0 ? 0 : GAP_MS));
   link.lastArrivalMs = Math.max(link.lastArrivalMs, atMs);
   return atMs;
 }
 
-function remember(link: SimulatedLink, bytes: Uint8Array): void {
-  const again = extractRepeatable(bytes);
-  if (again === undefined) return;
-  if (link.remembered.length < REPLAY_FRAMES_MAX) link.remembered.push(again);
-  else link.remembered[link.random.int(0, REPLAY_FRAMES_MAX - 1)] = again;
+function rememberForReplay(link: SimulatedLink, bytes: Uint8Array): void {
+  const repeatable = extractRepeatable(bytes);
+  if (repeatable === undefined) return;
+  if (link.remembered.length < REPLAY_FRAMES_MAX) link.remembered.push(repeatable);
+  else link.remembered[link.random.int(0, REPLAY_FRAMES_MAX - 1)] = repeatable;
 }
 
 /**
@@ -220,11 +220,11 @@ function remember(link: SimulatedLink, bytes: Uint8Array): void {
  */
 function extractRepeatable(bytes: Uint8Array): Uint8Array | undefined {
   const envelopes = ENVELOPES.decode(bytes);
-  const again = envelopes.filter(
+  const repeatable = envelopes.filter(
     ({ kind }) => kind === 'raft' || kind === 'snapshotPart' || kind === 'snapshotAck',
   );
-  if (again.length === envelopes.length) return bytes;
-  return again.length === 0 ? undefined : ENVELOPES.encode(again);
+  if (repeatable.length === envelopes.length) return bytes;
+  return repeatable.length === 0 ? undefined : ENVELOPES.encode(repeatable);
 }
 
 /** A directed pair of nodes. */
@@ -262,8 +262,8 @@ export function generatePartition(
     case 'isolate':
       return all.filter(([from, to]) => from === center || to === center);
     case 'oneWay': {
-      const isDeaf = random.chance(0.5);
-      return all.filter(([from, to]) => (isDeaf ? to : from) === center);
+      const cutsIncoming = random.chance(0.5);
+      return all.filter(([from, to]) => (cutsIncoming ? to : from) === center);
     }
     case 'bridge': {
       // The two halves are connected only through the center.
@@ -274,8 +274,8 @@ export function generatePartition(
       // Each node reaches a majority, but no two nodes reach the same one. This needs more than three nodes.
       const reach = Math.ceil(Math.floor(nodes.length / 2) / 2);
       return all.filter(([from, to]) => {
-        const apart = Math.abs(order.indexOf(from) - order.indexOf(to));
-        return Math.min(apart, nodes.length - apart) > reach;
+        const distance = Math.abs(order.indexOf(from) - order.indexOf(to));
+        return Math.min(distance, nodes.length - distance) > reach;
       });
     }
     case 'link': {

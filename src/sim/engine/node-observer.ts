@@ -5,15 +5,15 @@ import type { Node } from '../../node/node.ts';
 import type { Entry, LogIndex } from '../../raft/entry.ts';
 import type { Observation } from './host.ts';
 
-const UNCHANGED = { cutAfter: undefined, appended: [] };
+const NO_LOG_CHANGES = { cutAfter: undefined, appended: [] };
 
 /** Observes one node from the start of its process until the process ends. */
 export class NodeObserver {
   readonly #node: Node;
   /** The log as last seen: the entry at `#first + i` is `#entries[i]`. */
   #entries: Entry[] = [];
-  #first: LogIndex = 1;
-  #hashedAt: LogIndex = -1;
+  #firstIndex: LogIndex = 1;
+  #hashedIndex: LogIndex = -1;
   #stateHash = '';
 
   constructor(node: Node) {
@@ -24,8 +24,8 @@ export class NodeObserver {
   observe(): Observation {
     const { raft, storage, isAbstaining, snapshotIndex, base } = this.#node.observe();
     const { cutAfter, appended } = this.#diffLog(raft.first, raft.last.index);
-    if (this.#hashedAt !== raft.applied) {
-      this.#hashedAt = raft.applied;
+    if (this.#hashedIndex !== raft.applied) {
+      this.#hashedIndex = raft.applied;
       this.#stateHash = this.#node.stateHash;
     }
     return {
@@ -48,31 +48,45 @@ export class NodeObserver {
     first: LogIndex,
     last: LogIndex,
   ): { readonly cutAfter: LogIndex | undefined; readonly appended: readonly Entry[] } {
-    const seenLast = this.#first + this.#entries.length - 1;
-    if (first > this.#first) {
-      this.#entries.splice(0, first - this.#first);
-      this.#first = first;
+    const previousLastIndex = this.#firstIndex + this.#entries.length - 1;
+    if (first > this.#firstIndex) {
+      this.#entries.splice(0, first - this.#firstIndex);
+      this.#firstIndex = first;
     }
-    const kept = this.#findLastUnchanged(first, last, Math.min(last, this.#first + this.#entries.length - 1));
-    if (kept === last && last === seenLast) return UNCHANGED;
-    const appended = last > kept ? this.#node.tail(last - kept) : [];
-    this.#entries.length = Math.max(0, kept - this.#first + 1);
+    const lastUnchangedIndex = this.#findLastUnchanged(
+      first,
+      last,
+      Math.min(last, this.#firstIndex + this.#entries.length - 1),
+    );
+    if (lastUnchangedIndex === last && last === previousLastIndex) return NO_LOG_CHANGES;
+    const appended = last > lastUnchangedIndex ? this.#node.tail(last - lastUnchangedIndex) : [];
+    this.#entries.length = Math.max(0, lastUnchangedIndex - this.#firstIndex + 1);
     for (const entry of appended) this.#entries.push(entry);
-    return { cutAfter: kept < seenLast && first <= seenLast + 1 ? kept : undefined, appended };
+    return {
+      cutAfter:
+        lastUnchangedIndex < previousLastIndex && first <= previousLastIndex + 1
+          ? lastUnchangedIndex
+          : undefined,
+      appended,
+    };
   }
 
   /**
    * Finds the last index up to which the log is unchanged. An entry that the Raft core has not replaced keeps its address in
    * memory, and the core only ever replaces a suffix of the log.
    */
-  #findLastUnchanged(first: LogIndex, last: LogIndex, shared: LogIndex): LogIndex {
-    let kept = shared;
+  #findLastUnchanged(first: LogIndex, last: LogIndex, lastSharedIndex: LogIndex): LogIndex {
+    let lastUnchangedIndex = lastSharedIndex;
     let step = 1;
-    while (kept >= first) {
-      const from = Math.max(first, kept - step + 1);
+    while (lastUnchangedIndex >= first) {
+      const from = Math.max(first, lastUnchangedIndex - step + 1);
       const tail = this.#node.tail(last - from + 1);
-      while (kept >= from && !isSame(at(tail, kept - from), at(this.#entries, kept - this.#first))) kept -= 1;
-      if (kept >= from) return kept;
+      while (
+        lastUnchangedIndex >= from &&
+        !isSame(at(tail, lastUnchangedIndex - from), at(this.#entries, lastUnchangedIndex - this.#firstIndex))
+      )
+        lastUnchangedIndex -= 1;
+      if (lastUnchangedIndex >= from) return lastUnchangedIndex;
       step *= 4;
     }
     return first - 1;

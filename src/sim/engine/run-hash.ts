@@ -11,20 +11,20 @@ export class RunHash {
 
   /** Adds the bit pattern of a number to the hash. */
   number(value: number): void {
-    if (value === (value | 0)) return this.#word(value);
+    if (value === (value | 0)) return this.#addWord(value);
     scratch.setFloat64(0, value);
-    this.#word(scratch.getInt32(0));
-    this.#word(scratch.getInt32(4));
+    this.#addWord(scratch.getInt32(0));
+    this.#addWord(scratch.getInt32(4));
   }
 
   text(value: string): void {
     let h = value.length;
     for (let i = 0; i < value.length; i++) h = Math.imul(h ^ value.charCodeAt(i), 0x01000193);
-    this.#word(h);
+    this.#addWord(h);
   }
 
   bytes(value: Uint8Array): void {
-    this.#word(crc32(value));
+    this.#addWord(crc32(value));
   }
 
   /** Returns the hash as sixteen hexadecimal digits. */
@@ -32,7 +32,7 @@ export class RunHash {
     return hex32(this.#a) + hex32(this.#b);
   }
 
-  #word(word: number): void {
+  #addWord(word: number): void {
     const k = Math.imul(word, 0xcc9e2d51);
     this.#a = Math.imul(this.#a ^ ((k << 15) | (k >>> 17)), 0x85ebca6b) + 0x1b873593;
     this.#a ^= this.#a >>> 13;

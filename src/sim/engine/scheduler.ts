@@ -69,10 +69,10 @@ interface PendingRequest extends QueuedRequest {
 const TURNS_AT_ONE_TIME_MAX = 10_000;
 /** This margin is added to deadlines, so that rounding never starts a turn too early. */
 const ROUNDING_MS = 1e-6;
-/** Lost frames are kept for display, for about as long as they would have travelled. `LOST_MAX` limits their number. */
-const LOST_MS = 5;
-const LOST_MAX = 40;
-const REFUSED: Reply = {
+/** Lost frames are kept for display, for about as long as they would have travelled. `LOST_FRAMES_MAX` limits their number. */
+const LOST_FRAME_MS = 5;
+const LOST_FRAMES_MAX = 40;
+const CONNECTION_REFUSED: Reply = {
   kind: 'error',
   code: 'unavailable',
   message: 'Connection refused: the node is down',
@@ -91,10 +91,10 @@ export class Scheduler {
   steps = 0;
   /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
   readonly messages: MessageControl<InFlightMessage> = new MessageControl({
-    extract: (choice, which) => {
-      const seized = removeMessages(this.#frames, choice, which);
-      for (const { from, to } of seized) this.hash.text(`seize ${from}>${to}`);
-      return seized;
+    extract: (filter, which) => {
+      const extractedMessages = removeMessages(this.#frames, filter, which);
+      for (const { from, to } of extractedMessages) this.hash.text(`seize ${from}>${to}`);
+      return extractedMessages;
     },
     deliver: (messages) => {
       for (const { from, to, envelope } of messages) this.deliver(from, to, [envelope]);
@@ -111,8 +111,8 @@ export class Scheduler {
   readonly #random: Random;
   readonly #pending: InFlight<PendingRequest> = new InFlight();
   #requestCount = 0;
-  #turnsNow = 0;
-  #lost: readonly Frame[] = [];
+  #turnsAtThisInstant = 0;
+  #lostFrames: readonly Frame[] = [];
 
   /** The constructor does not start any node. The caller is responsible for closing the host. */
   constructor(options: {
@@ -232,7 +232,7 @@ export class Scheduler {
 
   /** The messages that the network lost a moment ago. Their `atMs` is roughly when they would have arrived. */
   get lost(): readonly InFlightMessage[] {
-    return this.#lost.filter(({ atMs = 0 }) => atMs > this.nowMs).flatMap(decodeFrameMessages);
+    return this.#lostFrames.filter(({ atMs = 0 }) => atMs > this.nowMs).flatMap(decodeFrameMessages);
   }
 
   get #frames(): readonly FrameInFlight[] {
@@ -247,10 +247,10 @@ export class Scheduler {
     options: SubmitOptions = { forward: true },
   ): number {
     if (this.#timing.isInstant === true) this.#queue.prune(isCancelled);
-    this.#turnsNow = 0;
+    this.#turnsAtThisInstant = 0;
     this.#requestCount += 1;
     const pending = { id: this.#requestCount, request, options, done };
-    this.after(this.#generateClientLatencyMs(), () => this.#arriveRequest(node, pending));
+    this.after(this.#generateClientLatencyMs(), () => this.#handleRequestArrival(node, pending));
     return pending.id;
   }
 
@@ -292,12 +292,12 @@ export class Scheduler {
 
   /** Ends the process of a node. Its memory is lost, and its disk stays as it is. */
   crash(id: NodeId): void {
-    this.#end(id, { kind: 'crash' });
+    this.#endProcess(id, { kind: 'crash' });
   }
 
   /** Cuts the power of a node. Its memory is lost, and `mode` decides what happens to unsynced writes. */
   cutPower(id: NodeId, mode: CrashMode): void {
-    this.#end(id, { kind: 'cutPower', mode });
+    this.#endProcess(id, { kind: 'cutPower', mode });
   }
 
   /**
@@ -306,7 +306,7 @@ export class Scheduler {
    */
   wipe(id: NodeId, isReplaced: boolean): void {
     this.node(id).joinedLater ||= isReplaced;
-    this.#end(id, { kind: 'wipe' });
+    this.#endProcess(id, { kind: 'wipe' });
   }
 
   /** Copies, swaps or damages a node's disk, and returns a description of what was done. */
@@ -327,8 +327,8 @@ export class Scheduler {
     this.setDisk(id, HEALTHY_DISK);
     const node = this.node(id);
     node.busyUntilMs = Math.min(node.busyUntilMs, this.nowMs);
-    for (const batch of node.delayed) this.#release(node, batch);
-    if (node.isUp) this.#schedule(node);
+    for (const batch of node.delayed) this.#sendBatch(node, batch);
+    if (node.isUp) this.#scheduleTurn(node);
   }
 
   /** Pauses a node, but not its clock. Its input is queued. */
@@ -348,21 +348,21 @@ export class Scheduler {
     if (node.busyUntilMs > this.nowMs || node.pausedUntilMs > this.nowMs) return this.pause(id, durationMs);
     node.turnInput ??= node.takeInput(this.nowMs);
     node.pausedUntilMs = this.nowMs + durationMs;
-    this.#schedule(node);
+    this.#scheduleTurn(node);
   }
 
   /** Ends a pause at once. */
   resume(id: NodeId): void {
     const node = this.node(id);
     node.pausedUntilMs = this.nowMs;
-    this.#schedule(node);
+    this.#scheduleTurn(node);
   }
 
   /** Fires the election timer of a running node at once, or as soon as the node has finished its current turn. */
   fireElectionTimer(id: NodeId): void {
     const node = this.node(id);
     node.timesOut = true;
-    this.#turn(node, (node.stamp += 1));
+    this.#runTurn(node, (node.stamp += 1));
   }
 
   /** Breaks the connection between two nodes, and opens a new one. */
@@ -382,7 +382,7 @@ export class Scheduler {
       from,
       bytes: encodeFrameMessages(envelopes.map((envelope) => ({ from, to, envelope }))),
     });
-    this.#schedule(node);
+    this.#scheduleTurn(node);
   }
 
   /** Adds a comment to the trace and the hash. */
@@ -395,8 +395,8 @@ export class Scheduler {
     if (this.#timing.dropsOldFrames) this.#disconnect(one, other);
     one.connected.add(other.id);
     other.connected.add(one.id);
-    this.#schedule(one);
-    this.#schedule(other);
+    this.#scheduleTurn(one);
+    this.#scheduleTurn(other);
   }
 
   /** Drops the messages in flight between two nodes, including those that wait for a slow sync. */
@@ -410,36 +410,36 @@ export class Scheduler {
   #step(): void {
     const atMs = this.#queue.nextMs;
     const event = defined(this.#queue.pop(), 'event');
-    if (atMs > this.nowMs) this.#turnsNow = 0;
+    if (atMs > this.nowMs) this.#turnsAtThisInstant = 0;
     this.nowMs = Math.max(this.nowMs, atMs);
     if (event.kind !== 'alarm') this.steps += 1;
-    if (event.kind === 'frame') this.#arrive(event);
-    else if (event.kind === 'turn') this.#turn(event.node, event.stamp);
+    if (event.kind === 'frame') this.#handleFrameArrival(event);
+    else if (event.kind === 'turn') this.#runTurn(event.node, event.stamp);
     else event.run();
     if (event.kind !== 'alarm') this.#observer.stepped?.();
   }
 
-  #count(kind: number, detail: number): void {
+  #countEvent(kind: number, detail: number): void {
     this.events += 1;
     this.hash.number(this.nowMs);
     this.hash.number(kind);
     this.hash.number(detail);
   }
 
-  #arrive({ from, to, frame, bytes }: FrameInFlight): void {
+  #handleFrameArrival({ from, to, frame, bytes }: FrameInFlight): void {
     const isDelivered = this.network.arrive(from, to, frame);
     const node = this.node(to);
     if (!isDelivered || bytes.length === 0 || !node.isUp) return;
-    this.#count(1, from * 256 + to);
+    this.#countEvent(1, from * 256 + to);
     this.#trace?.(formatTraceLine(this.nowMs, `n${from}→n${to}`, formatFrame(bytes)));
     node.frames.push({ from, bytes });
-    this.#schedule(node);
+    this.#scheduleTurn(node);
   }
 
-  #arriveRequest(to: NodeId, pending: PendingRequest): void {
+  #handleRequestArrival(to: NodeId, pending: PendingRequest): void {
     const node = this.node(to);
-    this.#count(2, pending.id);
-    if (!node.isUp) return this.#reply(pending, REFUSED);
+    this.#countEvent(2, pending.id);
+    if (!node.isUp) return this.#reply(pending, CONNECTION_REFUSED);
     this.#observer.submitted(pending.id, to, pending.request);
     this.#trace?.(
       formatTraceLine(this.nowMs, `n${to}`, `receives ${formatMessage(pending.request)} (#${pending.id})`),
@@ -448,12 +448,12 @@ export class Scheduler {
     node.unanswered.add(pending.id);
     const { id, request, options } = pending;
     node.requests.push({ id, request, options });
-    this.#schedule(node);
+    this.#scheduleTurn(node);
   }
 
   #reply(pending: PendingRequest, response: ClientResponse): void {
     this.after(this.#generateClientLatencyMs(), () => {
-      this.#count(4, pending.id);
+      this.#countEvent(4, pending.id);
       pending.done(response);
     });
   }
@@ -462,7 +462,7 @@ export class Scheduler {
     return this.#timing.clientMs * (0.5 + this.#random.ratio());
   }
 
-  #schedule(node: ScheduledNode): void {
+  #scheduleTurn(node: ScheduledNode): void {
     const turnMs = node.nextTurnMs(this.nowMs);
     // The queued turn is kept if the next one is due later, because most timers are reset before they fire.
     if (turnMs >= node.turnMs) return;
@@ -470,13 +470,16 @@ export class Scheduler {
     this.#queue.push(turnMs, { kind: 'turn', node, stamp: (node.stamp += 1) });
   }
 
-  #turn(node: ScheduledNode, stamp: number): void {
+  #runTurn(node: ScheduledNode, stamp: number): void {
     if (stamp !== node.stamp || !node.isUp) return;
-    this.#turnsNow += 1;
-    assert(this.#turnsNow < TURNS_AT_ONE_TIME_MAX, 'Too many turns at one moment: time does not advance');
+    this.#turnsAtThisInstant += 1;
+    assert(
+      this.#turnsAtThisInstant < TURNS_AT_ONE_TIME_MAX,
+      'Too many turns at one moment: time does not advance',
+    );
     node.turnMs = Infinity;
-    if (node.nextTurnMs(this.nowMs) > this.nowMs) return this.#schedule(node);
-    this.#count(3, node.id);
+    if (node.nextTurnMs(this.nowMs) > this.nowMs) return this.#scheduleTurn(node);
+    this.#countEvent(3, node.id);
     const isTimersOnly = node.wasPaused && this.#timing.timersFirst && node.hasInput;
     node.wasPaused = false;
     const call = isTimersOnly ? this.#buildTimersTurn(node) : this.#buildFullTurn(node);
@@ -508,8 +511,8 @@ export class Scheduler {
     this.#record(node, result);
     for (const batch of groupOutputBatches(result)) {
       node.delayed.add(batch);
-      if (batch.afterMs === 0) this.#release(node, batch);
-      else this.after(batch.afterMs, () => this.#release(node, batch));
+      if (batch.afterMs === 0) this.#sendBatch(node, batch);
+      else this.after(batch.afterMs, () => this.#sendBatch(node, batch));
     }
     if (result.kind === 'down') {
       // The node sent these replies before it crashed.
@@ -524,14 +527,14 @@ export class Scheduler {
       node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MS,
       this.nowMs + TIMER_MS_MIN,
     );
-    this.#schedule(node);
+    this.#scheduleTurn(node);
     this.#observer.observed(node.id, result);
   }
 
-  #release(node: ScheduledNode, batch: OutputBatch): void {
+  #sendBatch(node: ScheduledNode, batch: OutputBatch): void {
     if (!node.delayed.delete(batch)) return;
     const { afterMs, sent, replies } = batch;
-    if (afterMs > 0) this.#count(5, node.id);
+    if (afterMs > 0) this.#countEvent(5, node.id);
     for (const { to, bytes } of sent) this.#send(node.id, to, bytes);
     for (const { id, reply } of replies) {
       this.#observer.replied(id, reply);
@@ -551,18 +554,18 @@ export class Scheduler {
     for (const arrival of arrivals)
       this.#queue.push(arrival.atMs, { kind: 'frame', from, to, frame, sentMs: this.nowMs, ...arrival });
     if (arrivals.length > 0) return;
-    const lost = { from, to, bytes, sentMs: this.nowMs, atMs: this.nowMs + LOST_MS };
-    this.#lost = [...this.#lost.slice(1 - LOST_MAX), lost];
+    const lost = { from, to, bytes, sentMs: this.nowMs, atMs: this.nowMs + LOST_FRAME_MS };
+    this.#lostFrames = [...this.#lostFrames.slice(1 - LOST_FRAMES_MAX), lost];
   }
 
   /** Returns the frame without the messages that are held or dropped. */
   #filterFrame(from: NodeId, to: NodeId, bytes: Uint8Array): Uint8Array {
     const all = decodeFrameMessages({ from, to, bytes });
-    const passing = all.filter((message) => this.messages.admit(message));
-    return passing.length === all.length ? bytes : encodeFrameMessages(passing);
+    const admittedMessages = all.filter((message) => this.messages.admit(message));
+    return admittedMessages.length === all.length ? bytes : encodeFrameMessages(admittedMessages);
   }
 
-  #end(
+  #endProcess(
     id: NodeId,
     call: { readonly kind: 'crash' | 'wipe' } | { readonly kind: 'cutPower'; readonly mode: CrashMode },
   ): void {

@@ -16,7 +16,12 @@ import { type DiskState, HEALTHY_DISK, type HostCall } from './host.ts';
 export const DATA_DIRECTORY = 'data';
 
 /** Calls that need a file descriptor. */
-const OPENING: ReadonlySet<CallKind> = new Set<CallKind>(['create', 'open', 'list', 'syncDirectory']);
+const DESCRIPTOR_CALLS: ReadonlySet<CallKind> = new Set<CallKind>([
+  'create',
+  'open',
+  'list',
+  'syncDirectory',
+]);
 
 /** A real directory that mirrors the durable contents of a simulated disk. */
 export interface DiskMirror extends DurableListener {
@@ -50,13 +55,13 @@ export class SimDisk {
    * @param options.mirror the real directory that mirrors the disk; by default the disk is empty and exists only in memory
    */
   constructor(options: { readonly seed: string; readonly mirror?: DiskMirror | undefined }) {
-    const { seed, mirror: home } = options;
+    const { seed, mirror: mirrorDirectory } = options;
     this.#random = new Random(seed);
-    this.#mirror = home;
-    const image = home?.load();
+    this.#mirror = mirrorDirectory;
+    const image = mirrorDirectory?.load();
     this.fs = new CrashFileSystem(image === undefined ? {} : { image });
-    home?.adopt(this.fs.image.root);
-    this.#attach();
+    mirrorDirectory?.adopt(this.fs.image.root);
+    this.#configureFileSystem();
   }
 
   /** Executes a call and returns a description of what was done. */
@@ -74,7 +79,7 @@ export class SimDisk {
         this.#state = call.state;
         this.#calls = 0;
         this.#capacityBytes = this.fs.usedBytes + call.state.freeBytes;
-        this.#attach();
+        this.#configureFileSystem();
         return 'the disk is changed';
       case 'damage': {
         this.fs.intercept = undefined;
@@ -106,11 +111,11 @@ export class SimDisk {
   #replace(fs: CrashFileSystem): void {
     this.fs = fs;
     this.#mirror?.directorySynced(fs.image.root);
-    this.#attach();
+    this.#configureFileSystem();
   }
 
   /** Applies the capacity and the faults to the current file system. */
-  #attach(): void {
+  #configureFileSystem(): void {
     const { faults, syncMs, lies, noDescriptors } = this.#state;
     this.fs.listener = this.#mirror;
     this.fs.capacityBytes = this.#capacityBytes;
@@ -122,19 +127,19 @@ export class SimDisk {
     const filesMax = this.fs.openFiles;
     this.fs.intercept = ({ kind }): Fault | undefined => {
       this.#calls += 1;
-      const needsDescriptor = noDescriptors && OPENING.has(kind);
+      const needsDescriptor = noDescriptors && DESCRIPTOR_CALLS.has(kind);
       if (needsDescriptor && this.fs.openFiles >= filesMax) return { kind: 'error', errno: 'EMFILE' };
       const isSync = kind === 'sync' || kind === 'syncDirectory';
       if (isSync) this.busyMs += syncMs;
       if (isSync && lies) return { kind: 'lie' };
-      const due = this.#state.faults.find((fault) =>
+      const dueFault = this.#state.faults.find((fault) =>
         fault.kind === undefined
           ? fault.atCall === this.#calls
           : fault.kind === kind && fault.atCall <= this.#calls,
       );
-      if (due === undefined) return undefined;
-      this.#state = { ...this.#state, faults: this.#state.faults.filter((fault) => fault !== due) };
-      return due.fault;
+      if (dueFault === undefined) return undefined;
+      this.#state = { ...this.#state, faults: this.#state.faults.filter((fault) => fault !== dueFault) };
+      return dueFault.fault;
     };
   }
 }

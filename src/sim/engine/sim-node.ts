@@ -38,12 +38,12 @@ export class SimNode {
   #observer: NodeObserver | undefined;
   #lastStart: Start | undefined;
   #bootId = 0;
-  #isAwake = false;
+  #needsTurn = false;
   /** The time and rate of the node's clock at the beginning of this call, and how long the thread has been paused since. */
   #clock: Pick<Turn, 'nowMs' | 'clockRate' | 'stalledMs'> = { nowMs: 0, clockRate: 1, stalledMs: 0 };
   #output = createEmptyOutput();
   /** The ids of the requests that have no reply yet. */
-  readonly #open: Set<number> = new Set();
+  readonly #unansweredIds: Set<number> = new Set();
 
   /** How much unsynced data survives a power cut during a call. */
   crashMode: CrashMode = 'any';
@@ -87,10 +87,10 @@ export class SimNode {
     switch (call.kind) {
       case 'start':
         this.#lastStart = call;
-        return this.#attempt(() => this.#start(call));
+        return this.#runCatchingFailures(() => this.#start(call));
       case 'turn':
         assert(this.#node !== undefined, 'The node is not running');
-        return this.#attempt(() => this.#turn(call));
+        return this.#runCatchingFailures(() => this.#turn(call));
       case 'crash':
         return this.#goDown('requested', 'crashed');
       case 'cutPower':
@@ -112,9 +112,9 @@ export class SimNode {
     }
   }
 
-  #attempt(run: () => void): HostResult {
+  #runCatchingFailures(run: () => void): HostResult {
     this.disk.busyMs = 0;
-    this.#isAwake = false;
+    this.#needsTurn = false;
     try {
       run();
     } catch (error) {
@@ -153,7 +153,7 @@ export class SimNode {
       // A slow sync blocks the thread in the middle of a turn.
       nowMs: () => this.#clock.nowMs + this.#clock.stalledMs + this.#clock.clockRate * this.disk.busyMs,
       wake: () => {
-        if (this.#bootId === bootId) this.#isAwake = true;
+        if (this.#bootId === bootId) this.#needsTurn = true;
       },
       flushReplies: () => undefined,
     };
@@ -164,7 +164,7 @@ export class SimNode {
     );
     this.#node = node;
     this.#observer = new NodeObserver(node);
-    this.#isAwake = true;
+    this.#needsTurn = true;
   }
 
   #turn(turn: Turn): void {
@@ -174,13 +174,13 @@ export class SimNode {
     for (const peer of turn.connected) node.connected(peer);
     for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES.decode(bytes));
     for (const { id, request, options } of turn.requests) {
-      this.#open.add(id);
+      this.#unansweredIds.add(id);
       node.submit(request, options, (reply) => {
-        assert(this.#open.delete(id), `Request ${id} was answered twice`);
+        assert(this.#unansweredIds.delete(id), `Request ${id} was answered twice`);
         this.#output.replies.push({ id, reply, afterMs: this.disk.busyMs });
       });
     }
-    this.#isAwake = false;
+    this.#needsTurn = false;
     node.turn(turn.nowMs, turn.heardEverything);
   }
 
@@ -203,7 +203,7 @@ export class SimNode {
     return {
       kind: 'up',
       ...this.#takeOutput(),
-      deadlineMs: this.#isAwake ? this.#clock.nowMs : node.deadlineMs,
+      deadlineMs: this.#needsTurn ? this.#clock.nowMs : node.deadlineMs,
       diskMs: this.disk.busyMs,
       events: node.takeEvents(),
       seen: defined(this.#observer, 'observer').observe(),
@@ -215,7 +215,7 @@ export class SimNode {
     this.#observer = undefined;
     this.#bootId += 1; // Whatever the old node still sends is now ignored.
     this.fs.openFiles = 0; // The operating system closes the files of a process that ends.
-    this.#open.clear();
+    this.#unansweredIds.clear();
     return { kind: 'down', reason, cause, ...this.#takeOutput() };
   }
 

@@ -4,7 +4,7 @@ import { ENVELOPES } from '../../net/codec.ts';
 import type { RunResult } from './host.ts';
 
 /** Longer values are shown by their length only. */
-const SHOWN_MAX = 40;
+const SHOWN_BYTES_MAX = 40;
 
 export function formatTraceLine(atMs: number, who: string, what: string): string {
   return `${atMs.toFixed(3).padStart(10)}  ${who.padEnd(6)} ${what}`;
@@ -41,13 +41,13 @@ export function formatMessage(message: { readonly kind: string }): string {
 
 function formatValue(value: unknown): string {
   if (value instanceof Uint8Array)
-    return value.length > SHOWN_MAX ? `${value.length} bytes` : decodeUtf8Lossy(value);
+    return value.length > SHOWN_BYTES_MAX ? `${value.length} bytes` : decodeUtf8Lossy(value);
   if (Array.isArray(value)) return `[${value.length}]`;
   if (typeof value !== 'object' || value === null) return String(value);
   if ('index' in value && 'term' in value) return `${String(value.index)}@${String(value.term)}`;
   if ('kind' in value && typeof value.kind === 'string')
     return `(${formatMessage({ ...value, kind: value.kind })})`;
   return `{${Object.entries(value)
-    .map(([name, of]) => `${name} ${formatValue(of)}`)
+    .map(([name, fieldValue]) => `${name} ${formatValue(fieldValue)}`)
     .join(', ')}}`;
 }

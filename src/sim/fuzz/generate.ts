@@ -10,7 +10,7 @@ import type { LsmOptions } from '../../storage/lsm/table-format.ts';
 import { computeClockSpread } from '../engine/clock.ts';
 import type { PlannedFault } from './fault-schedule.ts';
 import type { NodePlan } from '../engine/host.ts';
-import { FAULTLESS, type LinkQuality } from '../engine/network.ts';
+import { FAULTLESS_LINK, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
 
@@ -145,7 +145,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
   const healthyLinks: LinkQuality = {
     latencyMsMin: 0.02 + random.ratio() * 0.2,
     jitterMs: random.ratio() * Math.min(5, heartbeatMs / 4),
-    ...FAULTLESS,
+    ...FAULTLESS_LINK,
   };
   const commonFaults = FAULTS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
   const share = profile === 'damage' ? 0.15 : 0.5;

@@ -24,27 +24,27 @@ export const RUN_MS_MAX = 10_000;
 export const NEEDS_SIMULATION = 'This needs a simulated cluster: run "oxide-kv demo --simulated"';
 
 /** `node` may be {@link LEADER}, which stands for the current leader. */
-interface OnNode {
+interface NodeTarget {
   readonly node: number;
 }
 
 /** The fields of each kind of action. */
 interface ActionFields {
-  readonly crash: OnNode;
-  readonly restart: OnNode;
-  readonly freeze: OnNode;
-  readonly thaw: OnNode;
+  readonly crash: NodeTarget;
+  readonly restart: NodeTarget;
+  readonly freeze: NodeTarget;
+  readonly thaw: NodeTarget;
   /** Crashes the node and deletes its data directory. */
-  readonly wipe: OnNode;
+  readonly wipe: NodeTarget;
   /** All nodes crash, and their disks lose unsynced writes. */
   readonly cutPower: object;
   /** The election timer of the node fires now. */
-  readonly timeout: OnNode;
-  readonly isolate: OnNode;
-  readonly rejoin: OnNode;
+  readonly timeout: NodeTarget;
+  readonly isolate: NodeTarget;
+  readonly rejoin: NodeTarget;
   /** Injects a fault into the disk or the clock of a node, or ends it. */
-  readonly disk: OnNode & Pick<Hardware, 'disk'>;
-  readonly clock: OnNode & Pick<Hardware, 'clock'>;
+  readonly disk: NodeTarget & Pick<Hardware, 'disk'>;
+  readonly clock: NodeTarget & Pick<Hardware, 'clock'>;
   readonly restartAll: object;
   readonly partition: { readonly groups: Groups };
   readonly heal: object;
@@ -180,8 +180,8 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   restartAll: {
     text: () => 'restart all',
     async perform(_, { cluster }) {
-      const down = cluster.nodes.filter(({ state }) => state === 'crashed' || state === 'stopped');
-      await Promise.all(down.map((node) => node.restart()));
+      const stoppedNodes = cluster.nodes.filter(({ state }) => state === 'crashed' || state === 'stopped');
+      await Promise.all(stoppedNodes.map((node) => node.restart()));
     },
   },
   partition: {

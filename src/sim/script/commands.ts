@@ -118,7 +118,7 @@ export const COMMANDS: readonly CommandDefinition[] = [
 ];
 
 /** The commands that need the screen of the demo, or would take the clock of the test server out of step with its clients. */
-const DEMO_ONLY: ReadonlySet<string> = new Set([
+const DEMO_ONLY_COMMANDS: ReadonlySet<string> = new Set([
   ...Object.values(TIME_COMMANDS).filter((form) => form !== 'run' && form !== 'stop'),
   'undo',
   'tour',
@@ -134,17 +134,17 @@ export const TEST_SERVER_COMMANDS: readonly CommandDefinition[] = [
   defineWatchCommand('release', 'let held watches catch up, or fail if they are behind a compaction'),
   defineCommand('compact', 'compact the history up to the current revision', { kind: 'compact' }),
   { form: 'compact 42', does: 'compact it up to this revision', parse: parseCompaction },
-  { form: 'lose response', does: 'apply the next write, and lose its response', parse: parseLoss },
+  { form: 'lose response', does: 'apply the next write, and lose its response', parse: parseResponseLoss },
   {
     form: 'lose response /jobs/',
     does: 'the same, for the next write with this key prefix',
-    parse: parseLoss,
+    parse: parseResponseLoss,
   },
   { form: 'fail 3', does: 'fail the next 3 requests with Unavailable, without effect', parse: parseFailure },
   { form: 'fail 3 /jobs/', does: 'the same, for requests with this key prefix', parse: parseFailure },
   { form: 'delay 3 2s', does: "delay the next 3 requests by 2s of the store's clock", parse: parseDelay },
   { form: 'delay 3 2s /jobs/', does: 'the same, for requests with this key prefix', parse: parseDelay },
-  ...COMMANDS.filter(({ form }) => form !== 'reset' && !DEMO_ONLY.has(form)),
+  ...COMMANDS.filter(({ form }) => form !== 'reset' && !DEMO_ONLY_COMMANDS.has(form)),
 ];
 
 /** Error messages truncate longer words, because the file might not be a script at all. */
@@ -164,20 +164,22 @@ export function parseCommand(text: string, commands: readonly CommandDefinition[
   if (name === '') return { kind: 'error', why: 'Type a command, such as: crash n1' };
   const forms: string[] = [];
   for (const { form, parse } of commands) {
-    const [word, behind] = splitFirstWord(form);
+    const [word, exampleArguments] = splitFirstWord(form);
     if (word !== name) continue;
     const action = parse(rest);
     if (action !== undefined) return { kind: 'ok', action };
-    forms.push(behind === '' ? word : form);
+    forms.push(exampleArguments === '' ? word : form);
   }
   if (forms.length > 0) return { kind: 'error', why: suggestSyntax(name, rest, forms) };
-  const near = findNearestWord(
+  const nearestMatch = findNearestWord(
     name,
     commands.map(({ form }) => splitFirstWord(form)[0]),
   );
   const list = commands === COMMANDS ? 'in the demo, ? lists the commands' : '"help" lists the commands';
   const hint =
-    near === undefined ? list : `did you mean "${near}"?${commands === COMMANDS ? '' : ` ${list}`}`;
+    nearestMatch === undefined
+      ? list
+      : `did you mean "${nearestMatch}"?${commands === COMMANDS ? '' : ` ${list}`}`;
   return { kind: 'error', why: `There is no command "${name.slice(0, WORD_CHARACTERS_MAX)}": ${hint}` };
 }
 
@@ -191,19 +193,22 @@ export function matchesCommand({ form, parse }: CommandDefinition, text: string)
 function suggestSyntax(name: string, rest: string, forms: readonly string[]): string {
   const [, condition = ''] =
     (name === 'expect' ? /^(.+)$/ : /^until\s+(.+?)(?:\s+within\s.*)?$/).exec(rest) ?? [];
-  const meant = findNearestWord(
+  const nearestCondition = findNearestWord(
     condition,
     CONDITIONS.map(({ form }) => form),
   );
-  if (meant !== undefined && parseCondition(condition) === undefined)
-    return `There is no condition "${condition.slice(0, WORD_CHARACTERS_MAX)}": did you mean "${meant}"?`;
+  if (nearestCondition !== undefined && parseCondition(condition) === undefined)
+    return `There is no condition "${condition.slice(0, WORD_CHARACTERS_MAX)}": did you mean "${nearestCondition}"?`;
   if (forms.length <= 3) return `Type it like this: ${forms.join(', or ')}`;
-  const near = findNearestWord(`${name} ${rest}`, forms);
-  if (near !== undefined) return `Type it like this: ${near}`;
+  const nearestMatch = findNearestWord(`${name} ${rest}`, forms);
+  if (nearestMatch !== undefined) return `Type it like this: ${nearestMatch}`;
   // Long forms, and those with a number, are suggested once their beginning is typed.
   const others = forms
     .map((form) => splitFirstWord(form)[1])
-    .filter((behind) => !/\d/.test(behind) && behind.length <= SUGGESTED_CHARACTERS_MAX);
+    .filter(
+      (exampleArguments) =>
+        !/\d/.test(exampleArguments) && exampleArguments.length <= SUGGESTED_CHARACTERS_MAX,
+    );
   return `Type "${name}" and one of these: ${others.join(', ')}`;
 }
 
@@ -239,11 +244,11 @@ function defineHardwareCommand(
   does: string,
   to: Omit<Action<'disk'>, 'node'> | Omit<Action<'clock'>, 'node'>,
 ): CommandDefinition {
-  const wanted = form.split(' ').at(-1);
+  const expectedState = form.split(' ').at(-1);
   const parse = (rest: string): Action | undefined => {
     const [name, state] = splitFirstWord(rest);
     const node = parseNodeOrLeader(name);
-    return node === undefined || state !== wanted ? undefined : { ...to, node };
+    return node === undefined || state !== expectedState ? undefined : { ...to, node };
   };
   return { form, does, parse };
 }
@@ -313,7 +318,7 @@ function parseCompaction(rest: string): Action | undefined {
   return /^[1-9]\d{0,14}$/.test(rest) ? { kind: 'compact', revision: Number(rest) } : undefined;
 }
 
-function parseLoss(rest: string): Action | undefined {
+function parseResponseLoss(rest: string): Action | undefined {
   const [word, prefix] = splitFirstWord(rest);
   if (word !== 'response' || /\s/.test(prefix)) return undefined;
   return { kind: 'requestFault', fault: { effect: 'loseResponse', count: 1, prefix } };
@@ -332,8 +337,8 @@ function parseDelay(rest: string): Action | undefined {
   return { kind: 'requestFault', fault: { effect: 'delay', count: Number(count), delayMs, prefix } };
 }
 
-function createChangeAction(of: ClusterChange): Action {
-  return { kind: 'change', change: of };
+function createChangeAction(change: ClusterChange): Action {
+  return { kind: 'change', change: change };
 }
 
 function parseLoad(rest: string): Action | undefined {

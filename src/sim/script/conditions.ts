@@ -63,7 +63,7 @@ interface ConditionDefinition {
  * Matches the example numbers in the syntax of a condition. The numbers of one condition must differ from each other, so that
  * each can also be replaced in `says`.
  */
-const NUMBER = /[1-9]\d{0,14}/g;
+const NUMBER_PATTERN = /[1-9]\d{0,14}/g;
 
 const DEFINITIONS: readonly ConditionDefinition[] = [
   {
@@ -105,17 +105,17 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     form: 'committed 9',
     says: 'the log is committed up to 9',
-    check({ view }, wanted) {
+    check({ view }, expected) {
       const index = Math.max(0, ...view.nodes.map(({ status }) => status?.raft.commit ?? 0));
-      return index >= wanted ? undefined : `committed ${index}`;
+      return index >= expected ? undefined : `committed ${index}`;
     },
   },
   {
     form: 'copies 3',
     says: '3 servers have the last write',
-    check({ view, write }, wanted) {
+    check({ view, write }, expected) {
       const count = write === undefined ? 0 : listHolders(write, view.nodes).length;
-      return count === wanted ? undefined : `copies ${count}`;
+      return count === expected ? undefined : `copies ${count}`;
     },
   },
   {
@@ -207,9 +207,9 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     form: '3 copies of entry 2 of term 4',
     says: 'at least 3 logs have an entry of term 4 at index 2',
-    check({ view }, wanted, index, term) {
+    check({ view }, expected, index, term) {
       const count = view.nodes.filter(({ id }) => findTermAt(view, id, index) === term).length;
-      return count >= wanted ? undefined : `copies ${count}`;
+      return count >= expected ? undefined : `copies ${count}`;
     },
   },
   defineLeaderCondition(
@@ -255,14 +255,14 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   defineResultCondition('waiting', 'the last request has no answer yet'),
 ];
 
-/** Defines a condition that holds while `fact` returns a text. `otherwise` is the mismatch when it does not. */
+/** Defines a condition that holds while `fact` returns a text. `mismatchText` is the mismatch when it does not. */
 function defineFactCondition(
   form: string,
   says: string,
-  otherwise: string,
+  mismatchText: string,
   fact: NonNullable<ConditionDefinition['fact']>,
 ): ConditionDefinition {
-  return { form, says, fact, check: (context) => (fact(context) === undefined ? otherwise : undefined) };
+  return { form, says, fact, check: (context) => (fact(context) === undefined ? mismatchText : undefined) };
 }
 
 /** Defines a condition that holds once the given property, or any property, has been violated. */
@@ -391,19 +391,23 @@ export const CONDITIONS: readonly { readonly form: string; readonly says: string
 
 /** Parses a condition, and returns undefined if the text is not one. */
 export function parseCondition(text: string): Condition | undefined {
-  const [, key, value, on = ''] = /^(\S+)\s+=\s+(.+?)(?:\s+on\s+(n?\d+))?$/.exec(text) ?? [];
-  if (key !== undefined && value !== undefined) return createValueCondition(key, value, parseNodeId(on) ?? 0);
+  const [, key, value, nodeText = ''] = /^(\S+)\s+=\s+(.+?)(?:\s+on\s+(n?\d+))?$/.exec(text) ?? [];
+  if (key !== undefined && value !== undefined)
+    return createValueCondition(key, value, parseNodeId(nodeText) ?? 0);
   const words = text
     .split(/\s+/)
     .join(' ')
     .replace(/^leader (?=\d)/, 'leader n');
   const found = DEFINITIONS.find(
-    ({ form }) => form.replaceAll(NUMBER, '1') === words.replaceAll(NUMBER, '1'),
+    ({ form }) => form.replaceAll(NUMBER_PATTERN, '1') === words.replaceAll(NUMBER_PATTERN, '1'),
   );
   if (found === undefined) return undefined;
-  const examples: readonly string[] = found.form.match(NUMBER) ?? [];
-  const numbers: readonly string[] = words.match(NUMBER) ?? [];
-  const says = found.says.replaceAll(NUMBER, (example) => numbers[examples.indexOf(example)] ?? example);
+  const examples: readonly string[] = found.form.match(NUMBER_PATTERN) ?? [];
+  const numbers: readonly string[] = words.match(NUMBER_PATTERN) ?? [];
+  const says = found.says.replaceAll(
+    NUMBER_PATTERN,
+    (example) => numbers[examples.indexOf(example)] ?? example,
+  );
   const [a = 0, b = 0, c = 0] = numbers.map(Number);
   return createCondition({ text: words, says }, (context) => found.check(context, a, b, c), found.fact);
 }
@@ -438,7 +442,7 @@ function createValueCondition(key: string, value: string, node: number): Conditi
     if (id === 0) return 'no leader';
     const status = nodes.find((each) => each.id === id)?.status;
     if (status === undefined) return `no data of n${id}`;
-    const found = status.local.recentKeys.find((row) => row.key === key)?.value;
+    const found = status.local.recentKeys.find((keyValue) => keyValue.key === key)?.value;
     if (found === value) return undefined;
     return found === undefined ? `no ${key} on n${id}` : `${key} = ${found} on n${id}`;
   };

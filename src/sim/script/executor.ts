@@ -65,7 +65,7 @@ export class Executor implements ActionContext {
   readonly history: History;
   /** The same object as {@link history} if the cluster reports all requests, as a simulated one does. */
   readonly #fullHistory: ClientHistory | undefined;
-  readonly #acknowledged: RewindableCounter = new RewindableCounter();
+  readonly #acknowledgedPuts: RewindableCounter = new RewindableCounter();
   readonly #loadClient: LogClient;
   /** The clients, keyed by their target node (0 for the leader) and by whether they send a write only once. */
   readonly #clients: Map<string, LogClient> = new Map();
@@ -95,7 +95,7 @@ export class Executor implements ActionContext {
       getClient: () => (isTraced(cluster) ? this.#getClient(0, { kind: 'set' }) : this.#loadClient),
       clock: this.clock,
       history: this.history,
-      onOk: () => this.#acknowledged.add(this.clock.nowMs()),
+      onOk: () => this.#acknowledgedPuts.add(this.clock.nowMs()),
     });
   }
 
@@ -103,7 +103,7 @@ export class Executor implements ActionContext {
   get summary(): HistorySummary {
     const { contradiction, unsure } = this.history.verdict;
     const { atMs, time } = this.cluster.view();
-    const acknowledgedCount = this.#acknowledged.countUntil(time?.isPast === true ? atMs : Infinity);
+    const acknowledgedCount = this.#acknowledgedPuts.countUntil(time?.isPast === true ? atMs : Infinity);
     if (contradiction !== undefined) return { acknowledgedCount, verdict: 'violated' };
     return {
       acknowledgedCount,
@@ -134,11 +134,11 @@ export class Executor implements ActionContext {
   }
 
   /** Resolves when the action has begun. If the view shows the past, the run is first replayed up to that moment. */
-  async begin(wanted: Action): Promise<{ readonly result: Promise<ActionResult> }> {
-    const action = resolveLeader(wanted, this.cluster.view().leader);
-    const replayed = isReadOnly(action) ? undefined : this.cluster.time?.begin(formatAction(action));
-    if (replayed !== undefined) {
-      await replayed;
+  async begin(requestedAction: Action): Promise<{ readonly result: Promise<ActionResult> }> {
+    const action = resolveLeader(requestedAction, this.cluster.view().leader);
+    const replay = isReadOnly(action) ? undefined : this.cluster.time?.begin(formatAction(action));
+    if (replay !== undefined) {
+      await replay;
       this.resume();
     }
     return { result: performAction(action, this) };
@@ -169,7 +169,7 @@ export class Executor implements ActionContext {
   resume(): void {
     const atMs = this.clock.nowMs();
     if ((this.#lastRequest?.atMs ?? 0) >= atMs) this.#lastRequest = undefined;
-    this.#acknowledged.rewind(atMs);
+    this.#acknowledgedPuts.rewind(atMs);
     this.#fullHistory?.rewind(atMs);
     this.workload.rewind(atMs);
     const command = this.cluster.time?.commands().findLast(({ text }) => text.startsWith('load '));
@@ -179,9 +179,9 @@ export class Executor implements ActionContext {
 
   /** Rewinds the run to just before the last command. */
   async undo(): Promise<ActionResult> {
-    const undone = await this.time.undo();
+    const undoneCommand = await this.time.undo();
     this.resume();
-    return { text: `Undone: ${undone}` };
+    return { text: `Undone: ${undoneCommand}` };
   }
 
   async reset(): Promise<void> {
@@ -204,16 +204,16 @@ export class Executor implements ActionContext {
   /** @param via the node that receives the request, or 0 for the leader */
   async request(request: ClientRequest, via: number): Promise<ActionResult> {
     const write = request.kind === 'get' ? undefined : followWrite(request, this.cluster.view());
-    const own: LastRequest = { atMs: this.clock.nowMs(), verdict: 'waiting', write };
-    this.#lastRequest = own;
+    const trackedRequest: LastRequest = { atMs: this.clock.nowMs(), verdict: 'waiting', write };
+    this.#lastRequest = trackedRequest;
     this.#requestCount += 1;
     try {
       const text = await sendRequest(request, this.#getClient(via, request), this.history);
-      own.verdict = 'ok';
-      if (request.kind === 'set') this.#acknowledged.add(this.clock.nowMs());
+      trackedRequest.verdict = 'ok';
+      if (request.kind === 'set') this.#acknowledgedPuts.add(this.clock.nowMs());
       return { text };
     } catch (error) {
-      own.verdict = classifyRequestError(error);
+      trackedRequest.verdict = classifyRequestError(error);
       throw error;
     } finally {
       this.#responseCount += 1;

@@ -9,12 +9,18 @@ import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** The maximum number of requests that all pending faults together may affect. It also bounds the memory of delayed requests. */
 const REQUESTS_MAX = 100_000;
-const FAILED = createErrorReply('unavailable', 'the test has failed this request, which had no effect');
-const LOST = createErrorReply(
+const INJECTED_FAILURE_REPLY = createErrorReply(
+  'unavailable',
+  'the test has failed this request, which had no effect',
+);
+const RESPONSE_LOST_REPLY = createErrorReply(
   'unknown',
   'The test has dropped the response: the write may or may not have happened',
 );
-const NO_SPACE = createErrorReply('storage_full', 'The alarm NOSPACE is raised: run "etcdctl alarm disarm"');
+const NO_SPACE_REPLY = createErrorReply(
+  'storage_full',
+  'The alarm NOSPACE is raised: run "etcdctl alarm disarm"',
+);
 
 /** A fault for the next `count` requests. If `prefix` is not empty, only requests that may touch a key with that prefix count. */
 export type RequestFault = { readonly count: number; readonly prefix: string } & (
@@ -43,7 +49,10 @@ export class RequestFaults {
 
   /** @throws OxideError `bad_request` if the faults would affect too many requests */
   add(fault: RequestFault): void {
-    const count = [...this.#pending.values()].reduce((sum, left) => sum + left, this.#delayed.size);
+    const count = [...this.#pending.values()].reduce(
+      (sum, remainingCount) => sum + remainingCount,
+      this.#delayed.size,
+    );
     if (count + fault.count > REQUESTS_MAX)
       throwBadRequest(`Faults can wait for at most ${REQUESTS_MAX} requests: choose fewer, or send "reset"`);
     this.#pending.set({ ...fault }, fault.count);
@@ -60,7 +69,7 @@ export class RequestFaults {
   wrap(service: NodeService): NodeService['submit'] {
     return (request, options, onReply) => {
       if (this.noSpaceAlarms.size > 0 && needsSpace(decodeWriteOperation(request)?.operation))
-        return onReply(NO_SPACE);
+        return onReply(NO_SPACE_REPLY);
       const writeCount = request.kind === 'write' ? 1 : 0;
       this.#pendingWriteCount += writeCount;
       const done = (reply: Reply): void => {
@@ -73,12 +82,12 @@ export class RequestFaults {
         return service.submit(request, options, (reply) => {
           // If the write was not applied, the fault is kept for the next write.
           const isApplied = reply.kind === 'done' && reply.result.kind !== 'refused';
-          done(isApplied && this.#take(fault) ? LOST : reply);
+          done(isApplied && this.#consumeFault(fault) ? RESPONSE_LOST_REPLY : reply);
         });
-      this.#take(fault);
+      this.#consumeFault(fault);
       if (fault.effect === 'delay')
         this.#delay(fault.delayMs, () => service.submit(request, options, done), done);
-      else done(FAILED);
+      else done(INJECTED_FAILURE_REPLY);
     };
   }
 
@@ -97,11 +106,11 @@ export class RequestFaults {
   }
 
   /** Counts a request against a fault. Returns false if the fault is used up. */
-  #take(fault: RequestFault): boolean {
-    const left = this.#pending.get(fault) ?? 0;
-    if (left > 1) this.#pending.set(fault, left - 1);
+  #consumeFault(fault: RequestFault): boolean {
+    const remainingCount = this.#pending.get(fault) ?? 0;
+    if (remainingCount > 1) this.#pending.set(fault, remainingCount - 1);
     else this.#pending.delete(fault);
-    return left > 0;
+    return remainingCount > 0;
   }
 
   #delay(delayMs: number, submit: () => void, done: (reply: Reply) => void): void {
@@ -110,7 +119,7 @@ export class RequestFaults {
       this.#delayed.delete(fail);
       then();
     };
-    const fail = (): void => end(() => done(FAILED));
+    const fail = (): void => end(() => done(INJECTED_FAILURE_REPLY));
     const stop = this.#clock.every(delayMs, () => end(submit), false);
     this.#delayed.add(fail);
   }

@@ -26,14 +26,14 @@ import {
 const PUTS_MAX = 1000;
 
 /** A reply, and the revision that it proves. */
-interface Proof {
+interface RevisionEvidence {
   readonly revision: number;
   readonly line: ExplanationLine;
 }
 
 interface KeyState {
   /** No later read may find a value that is older than this revision. */
-  oldest: Proof | undefined;
+  oldest: RevisionEvidence | undefined;
   /** The value of the key at the revision `oldest`. It is undefined if the key may be absent, and after a compare-and-set. */
   value: string | undefined;
   /** How many deletions and compare-and-sets were sent, and how many have certainly ended. Their replies carry no revision. */
@@ -45,19 +45,19 @@ interface KeyState {
 
 /** What was known when a request was sent. */
 interface StateAtSend extends Readonly<KeyState> {
-  readonly newest: Proof | undefined;
+  readonly newest: RevisionEvidence | undefined;
 }
 
 /** A history that sees only some of the clients of a cluster. */
 export class RevisionHistory implements History {
   readonly #clock: Clock;
-  readonly #stamps = new HistoryClock();
+  readonly #historyClock = new HistoryClock();
   /** The keys are ordered from least to most recently used. */
   readonly #keys = new Map<string, KeyState>();
   /** The latest acknowledged puts, by revision. */
-  readonly #puts = new Map<number, Proof>();
+  readonly #puts = new Map<number, RevisionEvidence>();
   /** The highest revision in any reply. */
-  #newest: Proof | undefined;
+  #newest: RevisionEvidence | undefined;
   #responseCount = 0;
   #contradiction: Explanation | undefined;
 
@@ -66,9 +66,9 @@ export class RevisionHistory implements History {
   }
 
   get verdict(): HistoryStatus {
-    const unsure: string[] = [];
-    for (const [key, { isUnsure }] of this.#keys) if (isUnsure) unsure.push(key);
-    return { answerCount: this.#responseCount, contradiction: this.#contradiction, unsure };
+    const unsureKeys: string[] = [];
+    for (const [key, { isUnsure }] of this.#keys) if (isUnsure) unsureKeys.push(key);
+    return { answerCount: this.#responseCount, contradiction: this.#contradiction, unsure: unsureKeys };
   }
 
   async record<T>(
@@ -79,7 +79,7 @@ export class RevisionHistory implements History {
   ): Promise<T> {
     const state = this.#useKey(shortenStep(step).key);
     const before: StateAtSend = { ...state, newest: this.#newest };
-    const start = this.#stamps.stamp(this.#clock.nowMs());
+    const start = this.#historyClock.stamp(this.#clock.nowMs());
     const unversionedCount = step.kind === 'delete' || step.kind === 'cas' ? 1 : 0;
     state.unversionedSent += unversionedCount;
     let response: T;
@@ -95,9 +95,9 @@ export class RevisionHistory implements History {
     this.#responseCount += 1;
     state.unversionedEnded += unversionedCount;
     const action = shortenStep(observe(response));
-    const end = this.#stamps.stamp(this.#clock.nowMs());
+    const end = this.#historyClock.stamp(this.#clock.nowMs());
     const operation = { process: PROCESSES[source], action, start, end, outcome: 'ok' } as const;
-    this.#check(action, { operation, text: describe(action) }, before, state);
+    this.#check(action, { operation, text: describeReply(action) }, before, state);
     return response;
   }
 
@@ -114,7 +114,7 @@ export class RevisionHistory implements History {
           );
         this.#addPut({ revision, line });
         state.isUnsure = false;
-        learn(state, { revision, line }, reply.value);
+        updateKeyState(state, { revision, line }, reply.value);
         break;
       case 'get':
         if (newest !== undefined && revision < newest.revision)
@@ -124,8 +124,8 @@ export class RevisionHistory implements History {
             '#2 was read from an older state of the store than #1 had seen',
           );
         this.#checkValue(reply, line, before, state);
-        if (reply.value !== undefined) learn(state, { revision: modRevision, line }, reply.value);
-        else learn(state, { revision: revision + 1, line }, undefined);
+        if (reply.value !== undefined) updateKeyState(state, { revision: modRevision, line }, reply.value);
+        else updateKeyState(state, { revision: revision + 1, line }, undefined);
         break;
       case 'delete':
       case 'cas': {
@@ -136,7 +136,7 @@ export class RevisionHistory implements History {
         if (isValueKnown(before, state, 1) && !isAsExpected) state.isUnsure = true;
         // Whatever the key holds from now on was written after this request was sent.
         if (reply.kind === 'delete' || reply.swapped === true) {
-          learn(state, { revision: (newest?.revision ?? 0) + 1, line }, undefined);
+          updateKeyState(state, { revision: (newest?.revision ?? 0) + 1, line }, undefined);
           state.value = undefined;
         }
         break;
@@ -179,7 +179,7 @@ export class RevisionHistory implements History {
     return true;
   }
 
-  #addPut(put: Proof): void {
+  #addPut(put: RevisionEvidence): void {
     const duplicate = this.#puts.get(put.revision);
     if (duplicate !== undefined)
       this.#reportViolation(duplicate, put.line, '#1 and #2 have the same revision, so one of them is lost');
@@ -187,7 +187,7 @@ export class RevisionHistory implements History {
     dropOldest(this.#puts, PUTS_MAX);
   }
 
-  #reportViolation(earlier: Proof, line: ExplanationLine, reason: string): void {
+  #reportViolation(earlier: RevisionEvidence, line: ExplanationLine, reason: string): void {
     this.#contradiction ??= { lines: [earlier.line, line], reason };
   }
 
@@ -206,9 +206,9 @@ export class RevisionHistory implements History {
   }
 }
 
-function learn(state: KeyState, proof: Proof, value: string | undefined): void {
-  if (proof.revision < (state.oldest?.revision ?? 0)) return;
-  state.oldest = proof;
+function updateKeyState(state: KeyState, evidence: RevisionEvidence, value: string | undefined): void {
+  if (evidence.revision < (state.oldest?.revision ?? 0)) return;
+  state.oldest = evidence;
   state.value = value;
 }
 
@@ -233,14 +233,14 @@ function dropOldest<K>(map: Map<K, unknown>, sizeMax: number): void {
   }
 }
 
-function describe(reply: ObservedStep): string {
-  const at = reply.revision === undefined ? '' : ` at revision ${reply.revision}`;
+function describeReply(reply: ObservedStep): string {
+  const revisionText = reply.revision === undefined ? '' : ` at revision ${reply.revision}`;
   switch (reply.kind) {
     case 'set':
     case 'cas':
-      return `set "${reply.key}" to "${reply.value}"${at}`;
+      return `set "${reply.key}" to "${reply.value}"${revisionText}`;
     case 'get':
-      return `get "${reply.key}" saw ${reply.value === undefined ? 'nothing' : `"${reply.value}"`}${at}`;
+      return `get "${reply.key}" saw ${reply.value === undefined ? 'nothing' : `"${reply.value}"`}${revisionText}`;
     case 'delete':
       return `delete "${reply.key}"`;
     default:

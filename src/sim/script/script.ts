@@ -54,10 +54,10 @@ export async function runScript(
   report: (item: ScriptLine | ClusterEvent) => void,
 ): Promise<void> {
   const executor = new Executor(cluster);
-  let isOn = false;
+  let isReporting = false;
   // `onEvent` first delivers all earlier events synchronously, and these are skipped.
-  const stopListening = cluster.onEvent((event) => isOn && report(event));
-  isOn = true;
+  const stopListening = cluster.onEvent((event) => isReporting && report(event));
+  isReporting = true;
   try {
     for (const line of script) {
       report(line);
@@ -88,9 +88,9 @@ async function perform(
 /** Resolves when the next line can run, without waiting for actions that take virtual time. Rejects if the script has to stop. */
 export async function waitForNextLine(action: Action, result: Promise<unknown>): Promise<void> {
   // The next line depends on the result of these actions.
-  const isMomentary = action.kind === 'runFor' || action.kind === 'expect' || action.kind === 'undo';
+  const mustComplete = action.kind === 'runFor' || action.kind === 'expect' || action.kind === 'undo';
   try {
-    await (isMomentary ? result : Promise.race([result, waitForImmediate()]));
+    await (mustComplete ? result : Promise.race([result, waitForImmediate()]));
   } catch (error) {
     if (!hasResponse(action)) throw error;
   }

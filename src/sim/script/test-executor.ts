@@ -13,7 +13,7 @@ import { Executor } from './executor.ts';
 import { RequestFaults } from './request-faults.ts';
 
 /** How long `reset` waits for requests that a fault has held up. */
-const SETTLE_MS = 2000;
+const DRAIN_TIMEOUT_MS = 2000;
 const POLL_MS = 20;
 /** How many writes are sent together to raise the revision of new nodes. */
 const BATCH_WRITES = 2000;
@@ -123,11 +123,11 @@ export class TestExecutor implements TestServerContext {
   }
 
   async reset(): Promise<void> {
-    const needed = Object.values(UNDONE_BY);
+    const neededSteps = Object.values(UNDONE_BY);
     // While time is stopped, an election takes no real time.
     this.#cluster.time.steer('stop');
     try {
-      for (const step of RESET_STEPS) if (needed.includes(step)) await this.#resetSteps[step]();
+      for (const step of RESET_STEPS) if (neededSteps.includes(step)) await this.#resetSteps[step]();
     } finally {
       this.#executor = new Executor(this.#cluster, this);
     }
@@ -144,7 +144,7 @@ export class TestExecutor implements TestServerContext {
     if (!(await this.#repairNodes())) await this.#rebuildCluster();
     if (!wasBusy) return;
     // A write that has waited for a leader may be applied after the keys were deleted.
-    for (let ms = 0; ms < SETTLE_MS && isBusy(); ms += POLL_MS) await pause(time, POLL_MS);
+    for (let ms = 0; ms < DRAIN_TIMEOUT_MS && isBusy(); ms += POLL_MS) await pause(time, POLL_MS);
     await this.#cluster.reset();
   }
 

@@ -41,7 +41,7 @@ export class TestStore {
   readonly #servers: NodeServer[] = [];
   readonly #executor: TestExecutor;
   /** Settles when the last script is done. Scripts from several clients run one after the other. */
-  #last: Promise<unknown> = Promise.resolve();
+  #lastScript: Promise<unknown> = Promise.resolve();
 
   /**
    * Resolves once a leader is elected and all ports are open.
@@ -83,8 +83,8 @@ export class TestStore {
       if (!(error instanceof ScriptFailure)) throw error;
       return Promise.resolve({ kind: 'unreadable', text: error.message });
     }
-    const outcome = this.#last.then(() => this.#perform(lines));
-    this.#last = outcome;
+    const outcome = this.#lastScript.then(() => this.#perform(lines));
+    this.#lastScript = outcome;
     return outcome;
   }
 

@@ -25,12 +25,12 @@ export class DemoLoad {
   readonly #clock: Clock;
   readonly #history: History;
   readonly #onOk: () => void;
-  #stop: (() => void) | undefined;
+  #stopTimer: (() => void) | undefined;
   #rate = 0;
   #keys: readonly string[] = KEYS;
   #inFlight = 0;
   /** The count of sent writes determines the key and value of the next one, so that a replay sends the same writes. */
-  readonly #sent = new RewindableCounter();
+  readonly #sentWrites = new RewindableCounter();
 
   /**
    * @param options.getClient returns the client for the next request; the caller closes it
@@ -78,8 +78,8 @@ export class DemoLoad {
     this.#keys = keys;
     if (rate === this.#rate) return;
     this.#rate = rate;
-    this.#stop?.();
-    this.#stop = undefined;
+    this.#stopTimer?.();
+    this.#stopTimer = undefined;
     if (rate === 0) return;
     const ticksPerSecond = Math.min(rate, 1000 / INTERVAL_MS_MIN);
     let credit = 0;
@@ -87,20 +87,20 @@ export class DemoLoad {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
     };
     // Nobody waits for the load, so it does not move a clock that is stopped.
-    this.#stop = this.#clock.every(1000 / ticksPerSecond, tick, false);
+    this.#stopTimer = this.#clock.every(1000 / ticksPerSecond, tick, false);
   }
 
   /** Resets the count of writes to what it was at `atMs`. */
   rewind(atMs: number): void {
-    this.#sent.rewind(atMs);
+    this.#sentWrites.rewind(atMs);
   }
 
   /** Never rejects, because the history records every failure. */
   async #write(): Promise<void> {
     if (this.#inFlight >= IN_FLIGHT_MAX) return;
     this.#inFlight += 1;
-    this.#sent.add(this.#clock.nowMs());
-    const number = this.#sent.count;
+    this.#sentWrites.add(this.#clock.nowMs());
+    const number = this.#sentWrites.count;
     const key = at(this.#keys, number % this.#keys.length);
     if (number % WRITES_PER_READ === 0) void this.#read(key);
     const write = { kind: 'set', key, value: String(number) } as const;

@@ -8,7 +8,7 @@ import { at, unreachable } from '../../lib/assert.ts';
 import type { ClientRequest } from './client-request.ts';
 
 /** A `logged` write is in some node's log but is not committed. A `dropped` write is in no log, and can never be committed. */
-type Fate = 'logged' | 'committed' | 'dropped';
+type WriteOutcome = 'logged' | 'committed' | 'dropped';
 
 /** Index and term identify an entry (Log Matching, Raft §5.3). */
 type EntryId = Pick<LogEntrySummary, 'index' | 'term'>;
@@ -21,13 +21,13 @@ export interface FollowedWrite {
   /** The log entries of the write. There are several if the client has retried it. */
   readonly entries: readonly EntryId[];
   /** This is undefined until a view shows the write in a log. */
-  readonly fate: Fate | undefined;
+  readonly fate: WriteOutcome | undefined;
 }
 
 /** Starts to follow a write that is about to be sent. */
 export function followWrite(request: ClientRequest, { nodes }: Pick<ShownView, 'nodes'>): FollowedWrite {
-  const ends = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
-  return { request, ends, entries: [], fate: undefined };
+  const lastIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
+  return { request, ends: lastIndexes, entries: [], fate: undefined };
 }
 
 /** Updates the write from one more view. The fates `committed` and `dropped` are final. */
@@ -38,26 +38,29 @@ export function updateFollowedWrite(
   if (write.fate === 'committed' || write.fate === 'dropped') return write;
   const entries = [...write.entries];
   for (const { id, status } of nodes) {
-    for (const cell of status?.local.log ?? []) {
-      const isKnown = entries.some((entry) => isSame(entry, cell));
-      const isNew = cell.index > (write.ends.get(id) ?? 0) && matchesSummary(write.request, cell.summary);
-      if (isNew && !isKnown) entries.push({ index: cell.index, term: cell.term });
+    for (const logEntry of status?.local.log ?? []) {
+      const isKnown = entries.some((entry) => isSame(entry, logEntry));
+      const isNew =
+        logEntry.index > (write.ends.get(id) ?? 0) && matchesSummary(write.request, logEntry.summary);
+      if (isNew && !isKnown) entries.push({ index: logEntry.index, term: logEntry.term });
     }
   }
-  return { ...write, entries, fate: findFate(entries, nodes) ?? write.fate };
+  return { ...write, entries, fate: findOutcome(entries, nodes) ?? write.fate };
 }
 
 /** Returns undefined if the log entries in the view do not reveal the outcome of the write. */
-function findFate(entries: readonly EntryId[], nodes: readonly NodeView[]): Fate | undefined {
+function findOutcome(entries: readonly EntryId[], nodes: readonly NodeView[]): WriteOutcome | undefined {
   const committed = nodes.flatMap(
     ({ status }) => status?.local.log.filter(({ index }) => index <= status.raft.commit) ?? [],
   );
-  if (entries.some((entry) => committed.some((cell) => isSame(cell, entry)))) return 'committed';
+  if (entries.some((entry) => committed.some((logEntry) => isSame(logEntry, entry)))) return 'committed';
   if (listHolders({ entries }, nodes).length > 0) return 'logged';
   // Terms never decrease along a log, so a committed entry at another index can rule an entry out, too.
   const isRuledOut = ({ index, term }: EntryId): boolean =>
     committed.some(
-      (cell) => (cell.index <= index && cell.term > term) || (cell.index >= index && cell.term < term),
+      (logEntry) =>
+        (logEntry.index <= index && logEntry.term > term) ||
+        (logEntry.index >= index && logEntry.term < term),
     );
   return entries.length > 0 && entries.every(isRuledOut) ? 'dropped' : undefined;
 }
@@ -68,7 +71,7 @@ export function listHolders(
   nodes: readonly NodeView[],
 ): readonly number[] {
   const hasEntry = ({ status }: NodeView): boolean =>
-    status?.local.log.some((cell) => entries.some((entry) => isSame(entry, cell))) === true;
+    status?.local.log.some((logEntry) => entries.some((entry) => isSame(entry, logEntry))) === true;
   return nodes.filter(hasEntry).map(({ id }) => id);
 }
 
@@ -79,11 +82,11 @@ function isSame(a: EntryId, b: EntryId): boolean {
 /** Whether the entry with this summary may belong to the request. In long summaries, `…` stands for omitted text. */
 function matchesSummary(request: ClientRequest, summary: string): boolean {
   const parts = summary.split('…');
-  const whole = summarizeRequest(request);
-  if (parts.length === 1 || !whole.startsWith(at(parts, 0))) return whole === summary;
+  const fullSummary = summarizeRequest(request);
+  if (parts.length === 1 || !fullSummary.startsWith(at(parts, 0))) return fullSummary === summary;
   let from = 0;
   for (const part of parts) {
-    const found = whole.indexOf(part, from);
+    const found = fullSummary.indexOf(part, from);
     if (found === -1) return false;
     from = found + part.length;
   }

@@ -154,5 +154,5 @@ export interface ShownCluster extends Omit<
    */
   onClientRequest?(listener: ClientRequestListener): () => void;
   /** Applies an action to single messages between nodes. It exists only in virtual time. */
-  handle?(act: MessageAction, which: Selector): void;
+  handle?(action: MessageAction, which: Selector): void;
 }

@@ -25,10 +25,11 @@ export class ClusterDirectory implements ClusterData {
     this.run = identity.countRun();
     this.#lock = lock;
     this.#initialIds = identity.ids;
-    const kept = this.#initialIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
-    if (kept.length === 0) return;
+    const idsWithData = this.#initialIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
+    if (idsWithData.length === 0) return;
     this.#initialCopy = makeTemporaryDirectory();
-    for (const id of kept) copyData(identity.getNodeDirectory(id), join(this.#initialCopy, String(id)));
+    for (const id of idsWithData)
+      copyData(identity.getNodeDirectory(id), join(this.#initialCopy, String(id)));
   }
 
   /**
@@ -85,8 +86,8 @@ export class ClusterDirectory implements ClusterData {
 
   async match(ids: readonly number[]): Promise<void> {
     this.identity.keepOnly(ids);
-    const free = ids.filter((id) => !this.#nodeLocks.has(id));
-    await Promise.all(free.map((id) => this.lockNode(id)));
+    const unlockedIds = ids.filter((id) => !this.#nodeLocks.has(id));
+    await Promise.all(unlockedIds.map((id) => this.lockNode(id)));
   }
 
   close(): void {

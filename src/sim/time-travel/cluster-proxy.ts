@@ -39,9 +39,9 @@ const TIMEOUT_MS = 10_000;
 const ELECTION_GRACE_MS = 1500;
 const RETRY_MS = 20;
 /** After these errors, another node or a later attempt may succeed. */
-const RETRYABLE: ReadonlySet<string> = new Set(['unavailable', 'unknown', 'storage_failed', 'closed']);
-const LOST = createErrorReply('unknown', 'The node crashed before it answered');
-const ALL_DOWN = createErrorReply('unavailable', 'No node is running');
+const RETRYABLE_CODES: ReadonlySet<string> = new Set(['unavailable', 'unknown', 'storage_failed', 'closed']);
+const NODE_CRASHED_REPLY = createErrorReply('unknown', 'The node crashed before it answered');
+const ALL_DOWN_REPLY = createErrorReply('unavailable', 'No node is running');
 
 interface ProxyOptions {
   readonly clock: VirtualTime;
@@ -93,7 +93,7 @@ export class ClusterProxy implements NodeService {
   readonly #watches: Set<OpenWatch> = new Set();
   #stopTimer: (() => void) | undefined;
   /** The id, term and revisions of the node that was selected last. */
-  #last: Omit<NodeFacts, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+  #lastFacts: Omit<NodeFacts, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
   /** The highest revision so far. A node that takes over may be behind it for a moment. */
   #revision = 0;
   /** The current leader, or 0 if there is none. */
@@ -107,16 +107,16 @@ export class ClusterProxy implements NodeService {
 
   get facts(): NodeFacts {
     this.#selectNode();
-    const leader = this.#leader === 0 && !this.#isInGrace ? 0 : this.#last.id;
-    return { ...this.#last, cluster: this.#cluster, leader, revision: this.#revision };
+    const leader = this.#leader === 0 && !this.#isInGrace ? 0 : this.#lastFacts.id;
+    return { ...this.#lastFacts, cluster: this.#cluster, leader, revision: this.#revision };
   }
 
   submit(request: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
     this.#options.clock.admit(() => this.#accept(request, options, done));
   }
 
-  #accept(outer: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
-    const request = this.#unmaskSession(outer);
+  #accept(clientRequest: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
+    const request = this.#unmaskSession(clientRequest);
     const recordReply = this.#options.onClientRequest(request);
     const onReply = (reply: Reply): void => {
       recordReply(reply);
@@ -155,7 +155,7 @@ export class ClusterProxy implements NodeService {
   backup(): Backup {
     const node = this.#selectNode();
     const backup = node === 0 ? undefined : this.#options.openBackup(node);
-    return backup ?? { next: () => ALL_DOWN, close: () => undefined };
+    return backup ?? { next: () => ALL_DOWN_REPLY, close: () => undefined };
   }
 
   /** Moves requests and watches to the leader. It must be called after each event of the cluster. */
@@ -182,15 +182,15 @@ export class ClusterProxy implements NodeService {
   /** Returns the leader of the highest term, or else the node with the newest data. Returns 0 if no node works. */
   #selectNode(): number {
     const { clock, listWorking } = this.#options;
-    const [best] = listWorking().toSorted(
+    const [bestNode] = listWorking().toSorted(
       (a, b) => getLeaderTerm(b) - getLeaderTerm(a) || b.revision - a.revision,
     );
-    const leader = best !== undefined && best.leader === best.id ? best.id : 0;
+    const leader = bestNode !== undefined && bestNode.leader === bestNode.id ? bestNode.id : 0;
     if (leader !== this.#leader) this.#graceUntilMs = clock.nowMs() + ELECTION_GRACE_MS;
     this.#leader = leader;
-    this.#last = best ?? this.#last;
-    this.#revision = Math.max(this.#revision, best?.revision ?? 0);
-    return best?.id ?? 0;
+    this.#lastFacts = bestNode ?? this.#lastFacts;
+    this.#revision = Math.max(this.#revision, bestNode?.revision ?? 0);
+    return bestNode?.id ?? 0;
   }
 
   #enqueue(request: Request, { timeoutMs = TIMEOUT_MS }: SubmitOptions, done: (reply: Reply) => void): void {
@@ -222,13 +222,13 @@ export class ClusterProxy implements NodeService {
   #send(pending: PendingRequest, node: number): void {
     const { request } = pending;
     if (isLocal(request)) {
-      if (this.#isInGrace && (this.#leader === 0 || this.#last.revision < this.#revision)) return;
-      if (node === 0) return this.#finish(pending, ALL_DOWN);
+      if (this.#isInGrace && (this.#leader === 0 || this.#lastFacts.revision < this.#revision)) return;
+      if (node === 0) return this.#finish(pending, ALL_DOWN_REPLY);
     } else if (this.#leader === 0) return;
     const onResponse = (response: ClientResponse): void => {
-      const reply = response === 'lost' ? LOST : response;
+      const reply = response === 'lost' ? NODE_CRASHED_REPLY : response;
       pending.attempt = undefined;
-      if (reply.kind !== 'error' || !RETRYABLE.has(reply.code) || !isRepeatable(request))
+      if (reply.kind !== 'error' || !RETRYABLE_CODES.has(reply.code) || !isRepeatable(request))
         return this.#finish(pending, reply);
       if (isLocal(request) && !this.#isInGrace) return this.#finish(pending, reply);
       pending.mayHaveHappened ||= reply.code === 'unknown';

@@ -36,7 +36,7 @@ export class DiskDirectory implements DiskMirror {
   /** The mirrored files, by path. */
   #files: ReadonlyMap<string, DiskFile> = new Map();
   /** The last written file stays open, because the next write usually goes to the same file. */
-  #open: { readonly file: DiskFile; readonly descriptors: readonly number[] } | undefined;
+  #openFile: { readonly file: DiskFile; readonly descriptors: readonly number[] } | undefined;
 
   /** @param path the directory, which need not exist yet */
   constructor(path: string) {
@@ -55,14 +55,14 @@ export class DiskDirectory implements DiskMirror {
 
   fileSynced(file: DiskFile, changes: readonly DataChange[]): void {
     if (changes.length === 0) return;
-    this.#attempt(() => {
+    this.#wrapErrors(() => {
       for (const descriptor of this.#openDescriptors(file))
         for (const change of changes) write(descriptor, change);
     });
   }
 
   directorySynced(root: Directory): void {
-    this.#attempt(() => {
+    this.#wrapErrors(() => {
       this.#close();
       if (!root.durable.has(DATA_DIRECTORY)) emptyDirectory(this.#path);
       const files = new Map(this.#walkDataFiles(root));
@@ -82,16 +82,16 @@ export class DiskDirectory implements DiskMirror {
 
   /** Opens a descriptor for each name of a file. A file may have two names after a power cut. */
   #openDescriptors(file: DiskFile): readonly number[] {
-    if (this.#open?.file === file) return this.#open.descriptors;
+    if (this.#openFile?.file === file) return this.#openFile.descriptors;
     this.#close();
     const paths = [...this.#files].flatMap(([path, each]) => (each === file ? [path] : []));
-    this.#open = { file, descriptors: paths.map((path) => openSync(path, 'r+')) };
-    return this.#open.descriptors;
+    this.#openFile = { file, descriptors: paths.map((path) => openSync(path, 'r+')) };
+    return this.#openFile.descriptors;
   }
 
   #close(): void {
-    for (const descriptor of this.#open?.descriptors ?? []) closeSync(descriptor);
-    this.#open = undefined;
+    for (const descriptor of this.#openFile?.descriptors ?? []) closeSync(descriptor);
+    this.#openFile = undefined;
   }
 
   *#walkDataFiles(root: Directory): Iterable<readonly [string, DiskFile]> {
@@ -99,7 +99,7 @@ export class DiskDirectory implements DiskMirror {
     if (data?.kind === 'directory') yield* walkFiles(this.#path, data);
   }
 
-  #attempt(run: () => void): void {
+  #wrapErrors(run: () => void): void {
     try {
       run();
     } catch (error) {
@@ -112,9 +112,15 @@ export class DiskDirectory implements DiskMirror {
 
 function write(descriptor: number, change: DataChange): void {
   if (change.kind === 'truncate') return ftruncateSync(descriptor, change.size);
-  let done = 0;
-  while (done < change.bytes.length)
-    done += writeSync(descriptor, change.bytes, done, change.bytes.length - done, change.offset + done);
+  let writtenBytes = 0;
+  while (writtenBytes < change.bytes.length)
+    writtenBytes += writeSync(
+      descriptor,
+      change.bytes,
+      writtenBytes,
+      change.bytes.length - writtenBytes,
+      change.offset + writtenBytes,
+    );
 }
 
 function* walkFiles(path: string, { durable }: Directory): Iterable<readonly [string, DiskFile]> {

@@ -39,13 +39,13 @@ export class PastViews {
   /** Adds the newest view. A second view of the same moment replaces the first. */
   add(view: ShownView, { position, isEvent }: Pick<StoredView, 'position' | 'isEvent'>): void {
     const last = this.#views.at(-1);
-    const isAgain = last !== undefined && last.view.atMs === view.atMs;
-    if (isAgain) this.#views.pop();
+    const isSameMoment = last !== undefined && last.view.atMs === view.atMs;
+    if (isSameMoment) this.#views.pop();
     const nodes = view.nodes.map((node, i) => shareUnchangedParts(last?.view.nodes[i], node));
     this.#views.push({
       view: { ...view, nodes },
       position,
-      isEvent: isEvent || (isAgain && last.isEvent),
+      isEvent: isEvent || (isSameMoment && last.isEvent),
     });
     if (this.#views.length > VIEWS_MAX) this.#views = this.#views.slice(VIEWS_MAX / 10);
   }

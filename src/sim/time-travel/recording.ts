@@ -111,36 +111,38 @@ type Step = typeof step extends Schema<infer T> ? T : never;
 /**
  * The schema of a list of actions. `actCount` counts from the first action in the list, which need not be the first of the run.
  */
-export const acts: Schema<readonly RecordedAction[]> = via(
+export const RECORDED_ACTIONS_SCHEMA: Schema<readonly RecordedAction[]> = via(
   array(step, ACTIONS_MAX),
   encodeSteps,
   decodeSteps,
 );
 
 function encodeSteps(recorded: readonly RecordedAction[]): readonly Step[] {
-  return recorded.map(({ position, act: done }, i) => {
+  return recorded.map(({ position, act: action }, i) => {
     const before = recorded[i - 1]?.position ?? START_POSITION;
     const passedMs = Math.round(position.atMs - before.atMs);
-    const isWhole = passedMs >= 0 && before.atMs + passedMs === position.atMs;
-    const time = isWhole ? { passedMs } : { atMs: position.atMs };
-    return { steps: position.step - before.step, ...time, hash: position.hash, act: done };
+    const isWholeMs = passedMs >= 0 && before.atMs + passedMs === position.atMs;
+    const time = isWholeMs ? { passedMs } : { atMs: position.atMs };
+    return { steps: position.step - before.step, ...time, hash: position.hash, act: action };
   });
 }
 
 function decodeSteps(steps: readonly Step[]): readonly RecordedAction[] {
   let before = START_POSITION;
-  return steps.map(({ steps: passed, passedMs = 0, atMs = before.atMs + passedMs, hash, act: done }, i) => {
-    before = { step: before.step + passed, atMs, actCount: i, hash };
-    return { position: before, act: done };
-  });
+  return steps.map(
+    ({ steps: stepCount, passedMs = 0, atMs = before.atMs + passedMs, hash, act: action }, i) => {
+      before = { step: before.step + stepCount, atMs, actCount: i, hash };
+      return { position: before, act: action };
+    },
+  );
 }
 
-const ACTIONS: Codec<readonly RecordedAction[]> = createCodec('acts', acts);
+const ACTIONS: Codec<readonly RecordedAction[]> = createCodec('acts', RECORDED_ACTIONS_SCHEMA);
 
 export class Recording {
   /** Older actions are encoded in frames of {@link ACTIONS_PER_FRAME}, because they would take ten times the memory as objects. */
   readonly #frames: Uint8Array[] = [];
-  #newest: RecordedAction[] = [];
+  #unencodedActions: RecordedAction[] = [];
   readonly #commands: RecordedCommand[] = [];
   #count = 0;
   #bytes = 0;
@@ -158,15 +160,15 @@ export class Recording {
   add(recorded: RecordedAction): void {
     const bytes = countRequestBytes(recorded.act);
     const { act, position } = recorded;
-    const isWhole = this.#keptCount === this.#count;
+    const isComplete = this.#keptCount === this.#count;
     this.#count += 1;
-    if (!isWhole || this.#keptCount >= ACTIONS_MAX || this.#bytes + bytes > BYTES_MAX) return;
-    this.#newest.push(recorded);
+    if (!isComplete || this.#keptCount >= ACTIONS_MAX || this.#bytes + bytes > BYTES_MAX) return;
+    this.#unencodedActions.push(recorded);
     this.#bytes += bytes;
     if (act.kind === 'command') this.#commands.push({ position, text: act.text });
-    if (this.#newest.length < ACTIONS_PER_FRAME) return;
-    this.#frames.push(ACTIONS.encode(this.#newest));
-    this.#newest = [];
+    if (this.#unencodedActions.length < ACTIONS_PER_FRAME) return;
+    this.#frames.push(ACTIONS.encode(this.#unencodedActions));
+    this.#unencodedActions = [];
   }
 
   /**
@@ -180,11 +182,11 @@ export class Recording {
         'too_large',
         `the recording is full: it ends after ${this.#keptCount} actions, before that moment`,
       );
-    return [...this.#frames.flatMap(decodeFrame), ...this.#newest].slice(0, position.actCount);
+    return [...this.#frames.flatMap(decodeFrame), ...this.#unencodedActions].slice(0, position.actCount);
   }
 
   get #keptCount(): number {
-    return this.#frames.length * ACTIONS_PER_FRAME + this.#newest.length;
+    return this.#frames.length * ACTIONS_PER_FRAME + this.#unencodedActions.length;
   }
 }
 
@@ -195,8 +197,8 @@ function decodeFrame(frame: Uint8Array, frameIndex: number): readonly RecordedAc
   }));
 }
 
-function countRequestBytes(act: VirtualAction): number {
-  if (act.kind !== 'request') return 0;
-  const fields: readonly unknown[] = Object.values(act.request);
+function countRequestBytes(action: VirtualAction): number {
+  if (action.kind !== 'request') return 0;
+  const fields: readonly unknown[] = Object.values(action.request);
   return fields.reduce((sum: number, field) => sum + (field instanceof Uint8Array ? field.length : 0), 0);
 }

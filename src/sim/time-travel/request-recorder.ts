@@ -37,7 +37,7 @@ export interface Attempt {
 export class RequestRecorder {
   readonly #history: ClientHistory;
   /** The operations of sessions, oldest first. */
-  readonly #tagged: Map<string, ClientOperation> = new Map();
+  readonly #sessionOperations: Map<string, ClientOperation> = new Map();
 
   constructor(history: ClientHistory) {
     this.#history = history;
@@ -57,15 +57,15 @@ export class RequestRecorder {
     const step = { ...parsed, request: id };
     const session = decodeWriteOperation(request)?.session;
     const tag = session && `${session.id}/${session.seq}`;
-    const operation = this.#tagged.get(tag ?? '') ?? {
+    const operation = this.#sessionOperations.get(tag ?? '') ?? {
       step,
       recording: this.#history.begin('others', step),
       attemptCount: 0,
       hasEnded: false,
     };
     operation.attemptCount += 1;
-    if (tag !== undefined) this.#tagged.set(tag, operation);
-    if (this.#tagged.size > TAGS_MAX) this.#forgetOldest();
+    if (tag !== undefined) this.#sessionOperations.set(tag, operation);
+    if (this.#sessionOperations.size > TAGS_MAX) this.#forgetOldest();
     const end = (response: ClientResponse): Step => {
       if (response !== 'lost' && response.kind !== 'error') {
         const result = addResult(step, response);
@@ -75,7 +75,7 @@ export class RequestRecorder {
       if (response !== 'lost' && response.code !== 'unknown' && operation.attemptCount === 1) {
         finish(operation, 'fail', step);
         // A retry after a failure without effect is a new operation.
-        this.#tagged.delete(tag ?? '');
+        this.#sessionOperations.delete(tag ?? '');
       } else if (tag === undefined) finish(operation, 'unknown', step);
       // Otherwise the operation stays open, because a retry may still get the reply.
       return step;
@@ -84,9 +84,9 @@ export class RequestRecorder {
   }
 
   #forgetOldest(): void {
-    const [tag, operation] = defined(this.#tagged.entries().next().value, 'oldest operation');
+    const [tag, operation] = defined(this.#sessionOperations.entries().next().value, 'oldest operation');
     finish(operation, 'unknown', operation.step);
-    this.#tagged.delete(tag);
+    this.#sessionOperations.delete(tag);
   }
 }
 
@@ -146,8 +146,8 @@ function addResult(step: Step, response: Exclude<ClientResponse, 'lost'>): Step 
   const result = response.kind === 'read' || response.kind === 'done' ? response.result : undefined;
   switch (step.kind) {
     case 'get': {
-      const row = result?.kind === 'row' ? result.row : undefined;
-      return { ...step, value: row && decodeUtf8Lossy(row.value) };
+      const keyValue = result?.kind === 'row' ? result.row : undefined;
+      return { ...step, value: keyValue && decodeUtf8Lossy(keyValue.value) };
     }
     case 'set':
       return step;

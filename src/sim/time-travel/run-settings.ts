@@ -106,7 +106,7 @@ export function deriveRunSeed(seed: number): string {
 }
 
 /** Builds the options of the scheduler. The same settings always give the same run. */
-export function buildSchedulerOptions(choice: RunSettings): SchedulerOptions {
+export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
   const {
     seed,
     nodes,
@@ -120,7 +120,7 @@ export function buildSchedulerOptions(choice: RunSettings): SchedulerOptions {
     extensions = EXTENSIONS,
     quiesceAfterMs = 0,
     isInstant = false,
-  } = choice;
+  } = settings;
   return {
     nodes,
     plan: {
@@ -132,7 +132,7 @@ export function buildSchedulerOptions(choice: RunSettings): SchedulerOptions {
         // server or of a jump in time.
         heartbeatMs: isInstant ? 100 : 50,
         quiesceAfterMs,
-        noop: choice.omitsNoop !== true,
+        noop: settings.omitsNoop !== true,
         preVote: extensions.includes('pre-vote'),
         checkQuorum: extensions.includes('check-quorum'),
         stickiness: extensions.includes('stickiness'),
@@ -156,10 +156,15 @@ export function buildSchedulerOptions(choice: RunSettings): SchedulerOptions {
   };
 }
 
-type Choices = Pick<RunSettings, 'seed' | 'eager' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'>;
+type SelectableSettings = Pick<
+  RunSettings,
+  'seed' | 'eager' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'
+>;
 
 /** Copies only those settings that a lesson or a shared run may choose. */
-export function pickChoices(from: Pick<Choices, 'seed'> & Partial<Choices>): Choices {
+export function pickSelectableSettings(
+  from: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
+): SelectableSettings {
   const { seed, eager = [], broken, singleEntries, omitsNoop, extensions } = from;
   return { seed, eager, broken, singleEntries, omitsNoop, extensions };
 }

@@ -21,7 +21,7 @@ import {
 import { line } from '../../net/watch-codec.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { type RunSetup, EXTENSIONS } from './api.ts';
-import { type Position, type RecordedAction, acts } from './recording.ts';
+import { type Position, type RecordedAction, RECORDED_ACTIONS_SCHEMA } from './recording.ts';
 
 export interface SharedRun extends RunSetup {
   /** The version of the program that recorded the run. Another version may behave differently. */
@@ -34,7 +34,7 @@ export interface SharedRun extends RunSetup {
   readonly position: Position;
 }
 
-const FORMAT = '1';
+const FORMAT_VERSION = '1';
 const TEXT_CHARS_MAX = 8 * 1024 * 1024;
 const FRAME_BYTES_MAX = 64 * 1024 * 1024;
 /** Hashes detect a replay that diverges. A hash takes as much space as two actions, so not every action has one. */
@@ -42,11 +42,11 @@ const ACTIONS_PER_HASH = 50;
 /** A longer run would take hours to replay. */
 const DAY_MS = 86_400_000;
 const STEPS_MAX = 1_000_000_000;
-const VERSION = /^\d+\.\d+\.\d+[\w.+-]{0,40}$/;
+const VERSION_PATTERN = /^\d+\.\d+\.\d+[\w.+-]{0,40}$/;
 const INITIAL_MEMBERS_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
 
-const RUN: Codec<SharedRun> = createCodec(
+const RUN_CODEC: Codec<SharedRun> = createCodec(
   'run',
   struct({
     version: line,
@@ -55,7 +55,7 @@ const RUN: Codec<SharedRun> = createCodec(
     eager: array(natural(1, INITIAL_MEMBERS_MAX), INITIAL_MEMBERS_MAX),
     engine: enumeration('memory', 'lsm'),
     quiesceAfterMs: optional(natural()),
-    acts,
+    acts: RECORDED_ACTIONS_SCHEMA,
     position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actCount: natural(), hash: line }),
     broken: optional(line),
     singleEntries: optional(mark),
@@ -70,13 +70,13 @@ const RUN: Codec<SharedRun> = createCodec(
  * @throws OxideError if the text would be too long
  */
 export async function encodeRun(run: SharedRun): Promise<string> {
-  const thinned = run.acts.map(({ position, act }, i) => {
+  const actionsWithFewerHashes = run.acts.map(({ position, act }, i) => {
     const hash = i % ACTIONS_PER_HASH === ACTIONS_PER_HASH - 1 ? position.hash : '';
     return { position: { ...position, hash }, act };
   });
-  const bytes = RUN.encode({ ...run, acts: thinned });
+  const bytes = RUN_CODEC.encode({ ...run, acts: actionsWithFewerHashes });
   const body = await packBytes(bytes);
-  const text = `okv${FORMAT}.${body}.${computeChecksum(body)}`;
+  const text = `okv${FORMAT_VERSION}.${body}.${computeChecksum(body)}`;
   if (text.length <= TEXT_CHARS_MAX) return text;
   throw new OxideError('too_large', `its text would have more than ${TEXT_CHARS_MAX} characters`);
 }
@@ -92,10 +92,12 @@ export async function decodeRun(text: string): Promise<SharedRun> {
     /okv(\d{1,4})\.([\w-]+)\.([0-9a-f]{8})/.exec(text.replaceAll(/[\s│|]+/g, '')) ?? [];
   if (format === undefined)
     throw createDecodeError('it does not look like "okv1.….…", or a part of it is missing');
-  if (format !== FORMAT)
-    throw createDecodeError(`it has format ${format}, and this version of oxide-kv knows format ${FORMAT}`);
+  if (format !== FORMAT_VERSION)
+    throw createDecodeError(
+      `it has format ${format}, and this version of oxide-kv knows format ${FORMAT_VERSION}`,
+    );
   if (computeChecksum(body) !== checksum) throw createDecodeError('it is damaged: its checksum is wrong');
-  const run = RUN.decodeIfValid(await inflateRunBody(body));
+  const run = RUN_CODEC.decodeIfValid(await inflateRunBody(body));
   if (run === undefined || !isValidRun(run)) throw createDecodeError('its contents are invalid');
   return run;
 }
@@ -155,11 +157,16 @@ function computeChecksum(body: string): string {
 }
 
 /** Whether the positions are in order and within the limits. */
-function isValidRun({ version, acts: done, position }: SharedRun): boolean {
-  const positions = [...done.map((each) => each.position), position];
+function isValidRun({ version, acts: actions, position }: SharedRun): boolean {
+  const positions = [...actions.map((each) => each.position), position];
   const isInOrder = positions.every(({ step, atMs }, i) => {
     const before = positions[i - 1];
     return before === undefined || (step >= before.step && atMs >= before.atMs);
   });
-  return VERSION.test(version) && isInOrder && position.actCount === done.length && position.atMs <= DAY_MS;
+  return (
+    VERSION_PATTERN.test(version) &&
+    isInOrder &&
+    position.actCount === actions.length &&
+    position.atMs <= DAY_MS
+  );
 }

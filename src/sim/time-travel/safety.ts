@@ -5,7 +5,7 @@ import type { Frame, LogEntry, SafetyProperty, ServerState, Trace, Violation } f
 const REMEMBERED_MAX = 20_000;
 
 /** An entry, with the first server that committed or applied it, and that server's term at the time. */
-interface Witness {
+interface EntrySighting {
   readonly entry: LogEntry;
   readonly server: number;
   readonly term: number;
@@ -29,8 +29,8 @@ export class SafetyChecker {
   /** The leader of each term. */
   readonly #leaders: Map<number, number> = new Map();
   /** The maps of committed and applied entries are keyed by log index. */
-  readonly #committed: Map<number, Witness> = new Map();
-  readonly #applied: Map<number, Witness> = new Map();
+  readonly #committed: Map<number, EntrySighting> = new Map();
+  readonly #applied: Map<number, EntrySighting> = new Map();
 
   /** Takes the next frame, and returns the violations that its step reveals, in the order of Figure 3 for each server. */
   check({ servers }: Frame, frameIndex: number): readonly Violation[] {
@@ -48,12 +48,12 @@ export class SafetyChecker {
         findings.push(checkCompleteness(server, this.#committed.values()));
       if (server.status === 'crashed') continue;
       // commitIndex and lastApplied are volatile, so a server that has restarted is checked from the start of its log.
-      const known = before?.status === 'crashed' ? undefined : before;
-      const committed = this.#noteCommitted(server, known?.commitIndex ?? 0);
+      const previousValue = before?.status === 'crashed' ? undefined : before;
+      const committed = this.#noteCommitted(server, previousValue?.commitIndex ?? 0);
       findings.push(
         ...servers.filter(isLeader).map((leader) => checkCompleteness(leader, committed, server.id)),
       );
-      findings.push(this.#checkApplied(server, known?.lastApplied ?? 0));
+      findings.push(this.#checkApplied(server, previousValue?.lastApplied ?? 0));
     }
     return findings.flatMap((finding) =>
       finding === undefined ? [] : [{ ...finding, frameIndex, requests: [] }],
@@ -62,27 +62,27 @@ export class SafetyChecker {
 
   /** Election Safety: at most one leader can be elected in a given term (§5.2). */
   #checkElection({ id, currentTerm }: ServerState): Finding | undefined {
-    const first = remember(this.#leaders, currentTerm, id);
+    const first = setIfAbsent(this.#leaders, currentTerm, id);
     if (first === id) return undefined;
     const text = `n${first} and n${id} were both elected leader in term ${currentTerm}.`;
     return { property: 'Election Safety', servers: [id, first], entry: undefined, text };
   }
 
   /** Returns the entries that this server is the first to commit. */
-  #noteCommitted(server: ServerState, after: number): readonly Witness[] {
-    return findWitnesses(server, after, server.commitIndex).filter(
-      (witness) => remember(this.#committed, witness.entry.index, witness) === witness,
+  #noteCommitted(server: ServerState, after: number): readonly EntrySighting[] {
+    return listSightings(server, after, server.commitIndex).filter(
+      (sighting) => setIfAbsent(this.#committed, sighting.entry.index, sighting) === sighting,
     );
   }
 
   /** State Machine Safety: if a server has applied an entry at an index, no other server ever applies a different one there (§5.4.3). */
   #checkApplied(server: ServerState, after: number): Finding | undefined {
     let finding: Finding | undefined;
-    for (const witness of findWitnesses(server, after, server.lastApplied)) {
-      const { entry } = witness;
-      const first = remember(this.#applied, entry.index, witness);
+    for (const sighting of listSightings(server, after, server.lastApplied)) {
+      const { entry } = sighting;
+      const first = setIfAbsent(this.#applied, entry.index, sighting);
       if (isSameEntry(first.entry, entry)) continue;
-      const text = `n${server.id} applied ${describe(entry)} at index ${entry.index}, where n${first.server} had applied ${describe(first.entry)}.`;
+      const text = `n${server.id} applied ${describeEntry(entry)} at index ${entry.index}, where n${first.server} had applied ${describeEntry(first.entry)}.`;
       finding ??= createFinding('State Machine Safety', [server.id, first.server], first.entry, text);
     }
     return finding;
@@ -93,18 +93,18 @@ export class SafetyChecker {
 function checkAppendOnly(before: ServerState, leader: ServerState): Finding | undefined {
   const entry = before.log.find((each) => !hasEntry(leader, each));
   if (entry === undefined) return undefined;
-  const text = `n${leader.id} removed ${describe(entry)} at index ${entry.index} from its log while it was the leader.`;
+  const text = `n${leader.id} removed ${describeEntry(entry)} at index ${entry.index} from its log while it was the leader.`;
   return createFinding('Leader Append-Only', [leader.id], entry, text);
 }
 
 /** Log Matching: if two logs contain an entry with the same index and term, they are identical up to that index (§5.3). */
 function checkLogMatching(server: ServerState, other: ServerState): Finding | undefined {
   if (other === server) return undefined;
-  const shared = server.log.findLast(({ index, term }) => findTerm(other, index) === term);
-  if (shared === undefined) return undefined;
-  const entry = server.log.find((each) => each.index <= shared.index && !hasEntry(other, each));
+  const lastSharedEntry = server.log.findLast(({ index, term }) => findTerm(other, index) === term);
+  if (lastSharedEntry === undefined) return undefined;
+  const entry = server.log.find((each) => each.index <= lastSharedEntry.index && !hasEntry(other, each));
   if (entry === undefined) return undefined;
-  const text = `n${server.id} and n${other.id} both have an entry of term ${shared.term} at index ${shared.index}, but their logs differ at index ${entry.index}.`;
+  const text = `n${server.id} and n${other.id} both have an entry of term ${lastSharedEntry.term} at index ${lastSharedEntry.index}, but their logs differ at index ${entry.index}.`;
   return createFinding('Log Matching', [server.id, other.id], entry, text);
 }
 
@@ -115,12 +115,12 @@ function checkLogMatching(server: ServerState, other: ServerState): Finding | un
  */
 function checkCompleteness(
   leader: ServerState,
-  committed: Iterable<Witness>,
+  committed: Iterable<EntrySighting>,
   actor = leader.id,
 ): Finding | undefined {
   for (const { entry, server, term } of committed) {
     if (term >= leader.currentTerm || hasEntry(leader, entry)) continue;
-    const text = `n${leader.id} is the leader of term ${leader.currentTerm} without ${describe(entry)} at index ${entry.index}, which n${server} committed in term ${term}.`;
+    const text = `n${leader.id} is the leader of term ${leader.currentTerm} without ${describeEntry(entry)} at index ${entry.index}, which n${server} committed in term ${term}.`;
     return createFinding('Leader Completeness', [actor, leader.id, server], entry, text);
   }
   return undefined;
@@ -155,20 +155,20 @@ function hasEntry(server: ServerState, entry: LogEntry): boolean {
   return entry.index < lastIncludedIndex || entry.term === lastIncludedTerm;
 }
 
-function findWitnesses(
+function listSightings(
   { id, log, currentTerm }: ServerState,
   after: number,
   upTo: number,
-): readonly Witness[] {
+): readonly EntrySighting[] {
   const base = (log[0]?.index ?? 1) - 1;
   const entries = log.slice(Math.max(0, after - base), Math.max(0, upTo - base));
   return entries.map((entry) => ({ entry, server: id, term: currentTerm }));
 }
 
 /** Stores a value unless the key has one already, and returns the value that the key has now. */
-function remember<T>(map: Map<number, T>, key: number, value: T): T {
-  const known = map.get(key);
-  if (known !== undefined) return known;
+function setIfAbsent<T>(map: Map<number, T>, key: number, value: T): T {
+  const previousValue = map.get(key);
+  if (previousValue !== undefined) return previousValue;
   map.set(key, value);
   if (map.size > REMEMBERED_MAX) map.delete(map.keys().next().value ?? key);
   return value;
@@ -187,6 +187,6 @@ function createFinding(
   return { property, servers: [...new Set(servers)], entry, text };
 }
 
-function describe({ command, term }: LogEntry): string {
+function describeEntry({ command, term }: LogEntry): string {
   return `${command} of term ${term}`;
 }

@@ -11,7 +11,7 @@ import type { MutantRegistry, NodeHost } from '../engine/host.ts';
 import type { RunSetup, TimeAction, TimeControl, TimedCommand, VirtualAction } from './api.ts';
 import type { PastViews } from './past-views.ts';
 import { START_POSITION, type Position } from './recording.ts';
-import { type RunSettings, pickChoices } from './run-settings.ts';
+import { type RunSettings, pickSelectableSettings } from './run-settings.ts';
 import { type SharedRun, encodeRun } from './run-text.ts';
 import type { SafetyProperty, Trace, Violation } from './trace.ts';
 import type { VirtualClients } from './virtual-clients.ts';
@@ -82,9 +82,9 @@ export class TimeTravel implements TimeControl {
     return this.#options.clock.waitForStep();
   }
 
-  perform(act: VirtualAction): void {
-    if ('node' in act) this.#options.nodes.get(act.node);
-    this.#options.run.perform(act);
+  perform(action: VirtualAction): void {
+    if ('node' in action) this.#options.nodes.get(action.node);
+    this.#options.run.perform(action);
   }
 
   runFor(ms: number, isDone: () => boolean): Promise<boolean> {
@@ -105,30 +105,30 @@ export class TimeTravel implements TimeControl {
   }
 
   /** Steps through the past views first, and advances the run only when the present is shown. */
-  steer(act: TimeAction): void {
+  steer(action: TimeAction): void {
     const { past, clock, onChange } = this.#options;
     if (this.#isRewinding || this.#isPlaying) return;
-    switch (act) {
+    switch (action) {
       case 'turnBack':
       case 'eventBack':
         this.#checkRecorded();
         clock.steer('stop');
-        past.back(act === 'turnBack' ? 'turn' : 'event');
+        past.back(action === 'turnBack' ? 'turn' : 'event');
         return onChange();
       case 'turn':
       case 'event':
-        if (past.shown === undefined) return clock.steer(act);
-        past.forward(act);
+        if (past.shown === undefined) return clock.steer(action);
+        past.forward(action);
         return onChange();
       case 'run':
       case 'stop':
         past.leave();
-        return clock.steer(act);
+        return clock.steer(action);
       case 'slower':
       case 'faster':
-        return clock.steer(act);
+        return clock.steer(action);
       default:
-        return unreachable(act);
+        return unreachable(action);
     }
   }
 
@@ -163,7 +163,7 @@ export class TimeTravel implements TimeControl {
     identity.markUsed(ids.length);
     const settings = {
       ...run.settings,
-      ...pickChoices(setup),
+      ...pickSelectableSettings(setup),
       isTraced: setup.isTraced,
       nodes: ids,
       founders: ids,
@@ -179,7 +179,7 @@ export class TimeTravel implements TimeControl {
     this.#checkRecorded();
     if (!identity.isNew)
       throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
-    const { seed, eager, ...choices } = pickChoices(run.settings);
+    const { seed, eager, ...choices } = pickSelectableSettings(run.settings);
     const { nodes, quiesceAfterMs } = run.settings;
     const position = past.position ?? run.position;
     return await encodeRun({
@@ -219,9 +219,9 @@ export class TimeTravel implements TimeControl {
       throw new OxideError('bad_request', 'this store does not record its run: use "reset" to start over');
   }
 
-  #goBack(to: Position, undone?: string): Promise<void> {
+  #goBack(to: Position, undoneCommand?: string): Promise<void> {
     const why = `The run branches off at ${(to.atMs / 1000).toFixed(3)} s`;
-    return this.#trackRewind(this.#rewind({ to, why, undone }));
+    return this.#trackRewind(this.#rewind({ to, why, undone: undoneCommand }));
   }
 
   #trackRewind(rewinding: Promise<void>): Promise<void> {

@@ -9,12 +9,12 @@ import type { LogEntry, Occurrence, Violation } from './trace.ts';
 import { type Attempt, RequestRecorder } from './request-recorder.ts';
 
 /** Only this many unanswered attempts are remembered, because a response comes either soon or never. */
-const OPEN_MAX = 1000;
+const OPEN_ATTEMPTS_MAX = 1000;
 
 export class TraceClients {
   readonly #history: ClientHistory;
   readonly #recorder: RequestRecorder;
-  readonly #open: Map<number, { readonly server: number; readonly attempt: Attempt }> = new Map();
+  readonly #openAttempts: Map<number, { readonly server: number; readonly attempt: Attempt }> = new Map();
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
     this.#history = new ClientHistory(clock);
@@ -25,8 +25,9 @@ export class TraceClients {
   begin(id: number, server: number, request: Request): Occurrence | undefined {
     const attempt = this.#recorder.begin(request, id);
     if (attempt === undefined) return undefined;
-    this.#open.set(id, { server, attempt });
-    if (this.#open.size > OPEN_MAX) this.#open.delete(this.#open.keys().next().value ?? id);
+    this.#openAttempts.set(id, { server, attempt });
+    if (this.#openAttempts.size > OPEN_ATTEMPTS_MAX)
+      this.#openAttempts.delete(this.#openAttempts.keys().next().value ?? id);
     const text = `${describeRequest(shortenStep(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
     return { kind: 'request', id, server, text };
   }
@@ -41,9 +42,9 @@ export class TraceClients {
     reply: ClientResponse,
     findEntry: (server: number, index: number) => LogEntry | undefined,
   ): Occurrence | undefined {
-    const open = this.#open.get(id);
+    const open = this.#openAttempts.get(id);
     if (open === undefined) return undefined;
-    this.#open.delete(id);
+    this.#openAttempts.delete(id);
     const { server, attempt } = open;
     const result = attempt.end(reply);
     const response = { kind: 'response', id, server, entry: undefined } as const;

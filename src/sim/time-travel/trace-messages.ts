@@ -90,10 +90,10 @@ export function describeEnvelope(
       return createContent('InstallSnapshot', kind, term, { outcome }, NOTES.snapshotReply);
     }
     case 'forward':
-      return createOther('Forwarded request', 'request', sender.term, NOTES.forward);
+      return createExtensionContent('Forwarded request', 'request', sender.term, NOTES.forward);
     case 'forwarded': {
       const kind = envelope.reply.kind === 'error' ? 'rejected' : 'accepted';
-      return createOther('Forwarded response', kind, sender.term, NOTES.forward);
+      return createExtensionContent('Forwarded response', kind, sender.term, NOTES.forward);
     }
     case 'hello':
     case 'refusal':
@@ -164,13 +164,19 @@ function describeRaftMessage(message: RaftMessage): MessageContent {
       if (message.round === 0) return createContent('AppendEntries', 'rejected', term, { success: false });
       return createContent('heartbeat', 'accepted', term, { success: true });
     case 'timeoutNow':
-      return createOther('TimeoutNow', 'request', term, NOTES.timeoutNow, { term });
+      return createExtensionContent('TimeoutNow', 'request', term, NOTES.timeoutNow, { term });
     case 'readRequest':
-      return createOther('ReadIndex', 'request', term, NOTES.read, { term });
+      return createExtensionContent('ReadIndex', 'request', term, NOTES.read, { term });
     case 'readReply':
-      return createOther('ReadIndex reply', 'accepted', term, NOTES.read, { term, readIndex: message.index });
+      return createExtensionContent('ReadIndex reply', 'accepted', term, NOTES.read, {
+        term,
+        readIndex: message.index,
+      });
     case 'lossNotice':
-      return createOther('Loss notice', 'request', term, NOTES.loss, { term, index: message.index });
+      return createExtensionContent('Loss notice', 'request', term, NOTES.loss, {
+        term,
+        index: message.index,
+      });
     default:
       return unreachable(message);
   }
@@ -187,7 +193,7 @@ function createContent(
   return { rpc, name, kind, term, fields: listFields({ term, ...fields }), entries: [], note };
 }
 
-function createOther(
+function createExtensionContent(
   name: string,
   kind: Message['kind'],
   term: number,

@@ -27,7 +27,7 @@ export class TraceRecorder {
   #violations: readonly Violation[] = [];
   #frames: Frame[] = [];
   /** A copy of the frames for readers, which never changes. It is undefined when it is out of date. */
-  #published: Trace | undefined;
+  #publishedTrace: Trace | undefined;
   #links: Frame['links'] = [];
   #recordedStep = 0;
 
@@ -41,8 +41,8 @@ export class TraceRecorder {
 
   /** See `TimeControl.trace`. */
   get trace(): Trace {
-    this.#published ??= [...this.#frames];
-    return this.#published;
+    this.#publishedTrace ??= [...this.#frames];
+    return this.#publishedTrace;
   }
 
   /** See `TimeControl.violation`. */
@@ -63,8 +63,8 @@ export class TraceRecorder {
   }
 
   /** Records the response to a request, when it reaches its client. */
-  recordResponse(id: number, answer: ClientResponse): void {
-    const response = this.#clients.end(id, answer, (serverId, index) => {
+  recordResponse(id: number, clientResponse: ClientResponse): void {
+    const response = this.#clients.end(id, clientResponse, (serverId, index) => {
       const server = this.#frames.at(-1)?.servers.find((each) => each.id === serverId);
       return server && findEntry(server, index);
     });
@@ -119,11 +119,11 @@ export class TraceRecorder {
       // gets one.
       const isArrival =
         cause !== 'act' && nodes.some((node) => node.frames.length > 0 && node.pausedUntilMs <= nowMs);
-      const changed = pending.filter((each) => !last.pending.includes(each));
-      if (changed.every(({ status }) => isArrival && status !== 'lost')) return;
+      const changedMessages = pending.filter((each) => !last.pending.includes(each));
+      if (changedMessages.every(({ status }) => isArrival && status !== 'lost')) return;
     }
     this.#frames.push(frame);
-    this.#published = undefined;
+    this.#publishedTrace = undefined;
     for (const violation of this.#checker.check(frame, this.#frames.length - 1)) this.#report(violation);
     const entryCount = Math.max(1, ...servers.map(({ log }) => log.length));
     const framesMax = Math.min(FRAMES_MAX, FRAMES_TIMES_ENTRIES_MAX / entryCount);
@@ -141,12 +141,12 @@ export class TraceRecorder {
     const isKept = (i: number): boolean =>
       i >= all.length - count ||
       this.#violations.some(({ frameIndex }) => i <= frameIndex && i > frameIndex - FRAMES_BEFORE_VIOLATION);
-    const kept = all.filter((_, i) => isKept(i));
+    const keptFrames = all.filter((_, i) => isKept(i));
     this.#violations = this.#violations.map((violation) => ({
       ...violation,
-      frameIndex: kept.findIndex((frame) => frame === all[violation.frameIndex]),
+      frameIndex: keptFrames.findIndex((frame) => frame === all[violation.frameIndex]),
     }));
-    this.#frames = kept;
+    this.#frames = keptFrames;
   }
 }
 

@@ -10,7 +10,7 @@ import { isSameEntry } from './safety.ts';
 import { describeEntry } from './trace-messages.ts';
 import type { LogEntry, Message, ServerState } from './trace.ts';
 
-interface Reading {
+interface CachedState {
   readonly state: ServerState;
   /** The state is read again only if one of these values has changed. */
   readonly sources: readonly unknown[];
@@ -18,7 +18,7 @@ interface Reading {
   readonly seen: ScheduledNode['observation'];
 }
 
-const EMPTY = {
+const EMPTY_RAFT_STATE = {
   role: 'follower',
   currentTerm: 0,
   votedFor: undefined,
@@ -32,7 +32,7 @@ const EMPTY = {
 export class TraceServers {
   readonly #scheduler: Scheduler;
   readonly #host: InProcessHost;
-  readonly #readings: Map<number, Reading> = new Map();
+  readonly #cachedStates: Map<number, CachedState> = new Map();
   /** When each follower last heard from the leader of its term, on its own clock. */
   readonly #heardMs: Map<number, number> = new Map();
 
@@ -49,7 +49,7 @@ export class TraceServers {
       const status = observation === undefined ? 'crashed' : pausedUntilMs > nowMs ? 'frozen' : 'running';
       const membership = findMembership(config ?? node.config, id);
       const sources = [observation ?? this.#host.node(id).fs, status, membership, clock.rate, syncMs];
-      const before = this.#readings.get(id);
+      const before = this.#cachedStates.get(id);
       if (before?.sources.every((source, i) => source === sources[i]) === true) return before.state;
       const read = {
         id,
@@ -59,42 +59,43 @@ export class TraceServers {
         ...this.#readRaft(node, before, received),
       } as const;
       const state = reuseUnchanged(before?.state, read);
-      this.#readings.set(id, { state, sources, seen: observation });
+      this.#cachedStates.set(id, { state, sources, seen: observation });
       return state;
     });
   }
 
   #readRaft(
     { id, observation, clock }: ScheduledNode,
-    before: Reading | undefined,
+    before: CachedState | undefined,
     received: readonly Message[],
   ): Omit<ServerState, 'id' | 'status' | 'membership' | 'faults'> {
     const { nowMs } = this.#scheduler;
-    const machine = this.#host.node(id);
-    const known = before?.state;
-    if (observation === undefined || machine.node === undefined) {
-      const stored = machine.recoverCopy();
-      if (stored === undefined) return { ...EMPTY, log: known?.log ?? [], electionTimer: undefined };
-      const log = stored.tail(Infinity).map(describeEntry);
-      return { ...describeRaft(stored.observe()), lastApplied: 0, log, electionTimer: undefined };
+    const simNode = this.#host.node(id);
+    const previousState = before?.state;
+    if (observation === undefined || simNode.node === undefined) {
+      const recoveredNode = simNode.recoverCopy();
+      if (recoveredNode === undefined)
+        return { ...EMPTY_RAFT_STATE, log: previousState?.log ?? [], electionTimer: undefined };
+      const log = recoveredNode.tail(Infinity).map(describeEntry);
+      return { ...describeRaft(recoveredNode.observe()), lastApplied: 0, log, electionTimer: undefined };
     }
     const { role, term, deadlineMs, config, last } = observation.raft;
     const isVoter = config.voters.includes(id) || config.outgoing.includes(id);
     const isSameTimer = before?.seen?.raft.deadlineMs === deadlineMs;
-    const startMs = (isSameTimer ? known?.electionTimer?.startMs : undefined) ?? nowMs;
+    const startMs = (isSameTimer ? previousState?.electionTimer?.startMs : undefined) ?? nowMs;
     const hasTimer = role !== 'leader' && isVoter && Number.isFinite(deadlineMs);
     const hearsLeader = received.some(
       (message) => message.to === id && message.term === term && isFromLeader(message),
     );
-    if (known?.currentTerm !== term || known.status === 'crashed' || role !== 'follower')
+    if (previousState?.currentTerm !== term || previousState.status === 'crashed' || role !== 'follower')
       this.#heardMs.delete(id);
     if (hearsLeader && role === 'follower') this.#heardMs.set(id, clock.read(nowMs));
     const heardMs = this.#heardMs.get(id);
-    const changed =
-      observation === before?.seen ? [] : machine.node.tail(observation.appended.length).map(describeEntry);
+    const changedEntries =
+      observation === before?.seen ? [] : simNode.node.tail(observation.appended.length).map(describeEntry);
     return {
       ...describeRaft(observation),
-      log: updateLog(known?.log ?? [], observation.base.index, last.index, changed),
+      log: updateLog(previousState?.log ?? [], observation.base.index, last.index, changedEntries),
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
       trustsLeaderUntilMs: heardMs === undefined ? undefined : clock.toTrueTime(heardMs + ELECTION_MS),
       isAbstaining: observation.isAbstaining,
@@ -102,7 +103,10 @@ export class TraceServers {
   }
 }
 
-function describeRaft({ raft, base }: ReturnType<Node['observe']>): Pick<ServerState, keyof typeof EMPTY> {
+function describeRaft({
+  raft,
+  base,
+}: ReturnType<Node['observe']>): Pick<ServerState, keyof typeof EMPTY_RAFT_STATE> {
   return {
     role: raft.role,
     currentTerm: raft.term,
@@ -115,20 +119,23 @@ function describeRaft({ raft, base }: ReturnType<Node['observe']>): Pick<ServerS
   };
 }
 
-/** Returns the log after `baseIndex` and up to `lastIndex`, which ends with the `changed` entries. */
+/** Returns the log after `baseIndex` and up to `lastIndex`, which ends with the `changedEntries` entries. */
 function updateLog(
   log: readonly LogEntry[],
   baseIndex: number,
   lastIndex: number,
-  changed: readonly LogEntry[],
+  changedEntries: readonly LogEntry[],
 ): readonly LogEntry[] {
   if (
-    changed.length === 0 &&
+    changedEntries.length === 0 &&
     log.length === lastIndex - baseIndex &&
     (log.at(-1)?.index ?? lastIndex) === lastIndex
   )
     return log;
-  return [...log.filter(({ index }) => index > baseIndex && index <= lastIndex - changed.length), ...changed];
+  return [
+    ...log.filter(({ index }) => index > baseIndex && index <= lastIndex - changedEntries.length),
+    ...changedEntries,
+  ];
 }
 
 /** Reuses the earlier state, or at least its log, if the new one is equal to it. */

@@ -19,7 +19,7 @@ export class TraceTraffic {
   readonly #sentMs: WeakMap<object, number> = new WeakMap();
   #pending: readonly PendingMessage[] = [];
   /** The ids of the messages that have arrived and wait for a turn of their receiver. */
-  #arrived: ReadonlySet<number> = new Set();
+  #arrivedIds: ReadonlySet<number> = new Set();
   #lastId = 0;
 
   constructor(scheduler: Scheduler, host: InProcessHost) {
@@ -49,13 +49,14 @@ export class TraceTraffic {
       if (message === undefined) return 0;
       if (isNew) sent.push(message);
       const selector = canSelect ? createSelector(raw, counts) : undefined;
-      const known = before.get(message.id);
+      const previous = before.get(message.id);
       before.delete(message.id);
       const lacksHandshake = this.#host.node(raw.to).node?.lacksHandshake(raw.from, raw.envelope) === true;
-      const isSame = known?.message === message && known.status === status && known.selector === selector;
+      const isSame =
+        previous?.message === message && previous.status === status && previous.selector === selector;
       pending.push(
-        isSame && known.lacksHandshake === lacksHandshake
-          ? known
+        isSame && previous.lacksHandshake === lacksHandshake
+          ? previous
           : { message, status, selector, lacksHandshake },
       );
       return message.id;
@@ -71,15 +72,15 @@ export class TraceTraffic {
     for (const raw of messages.held) add(raw, 'held', undefined, true);
     for (const raw of lost) add(raw, 'lost', raw.atMs, false);
     const received: Message[] = [];
-    for (const gone of before.values()) {
-      const { message, status } = gone;
-      if (message.to === actor && this.#arrived.has(message.id)) received.push(message);
+    for (const vanishedMessage of before.values()) {
+      const { message, status } = vanishedMessage;
+      if (message.to === actor && this.#arrivedIds.has(message.id)) received.push(message);
       else if (status !== 'lost') {
         const dueMs = message.dueMs ?? nowMs;
         pending.push({ message: { ...message, dueMs }, status: 'lost', selector: undefined });
-      } else if ((message.dueMs ?? 0) > nowMs) pending.push(gone);
+      } else if ((message.dueMs ?? 0) > nowMs) pending.push(vanishedMessage);
     }
-    this.#arrived = new Set(arrived);
+    this.#arrivedIds = new Set(arrived);
     this.#pending = pending;
     return { pending, received, sent };
   }

@@ -4,7 +4,7 @@ import type { HostResult, Observation } from '../engine/host.ts';
 /** Every turn is kept as a view for this long after an event, which is enough for a message and its reply. */
 const WATCH_MS = 12;
 /** Requests that are closer together than this count as a workload, and only the first of them gets views. */
-const LOAD_MS = 100;
+const WORKLOAD_GAP_MS = 100;
 
 /**
  * An `event` is a new role, a new term, a truncated log or a crash. A `request` is a commit or a reply. A `turn` is any other
@@ -14,7 +14,7 @@ export type TurnKind = 'event' | 'request' | 'turn';
 
 /** Classifies the turns of nodes. Most change nothing, such as those with heartbeats only. */
 export class TurnClassifier {
-  readonly #seen: Map<number, Observation> = new Map();
+  readonly #observations: Map<number, Observation> = new Map();
   /** The highest term and commit index of any node. */
   #term = 0;
   #commit = 0;
@@ -26,7 +26,7 @@ export class TurnClassifier {
   watch(kind: TurnKind, nowMs: number): boolean {
     const isWatching = nowMs < this.#watchUntilMs;
     if (kind === 'turn') return isWatching;
-    const isLoad = kind === 'request' && !isWatching && nowMs - this.#requestMs < LOAD_MS;
+    const isLoad = kind === 'request' && !isWatching && nowMs - this.#requestMs < WORKLOAD_GAP_MS;
     if (kind === 'request') this.#requestMs = nowMs;
     if (!isLoad) this.#watchUntilMs = nowMs + WATCH_MS;
     return !isLoad;
@@ -34,11 +34,11 @@ export class TurnClassifier {
 
   /** Returns undefined for a turn that has changed nothing. */
   classify(id: number, { events, seen }: Extract<HostResult, { readonly kind: 'up' }>): TurnKind | undefined {
-    const before = this.#seen.get(id);
+    const before = this.#observations.get(id);
     const { raft, cutAfter } = seen;
     const isNewTerm = raft.term > this.#term;
     const isCommitted = raft.commit > this.#commit;
-    this.#seen.set(id, seen);
+    this.#observations.set(id, seen);
     this.#term = Math.max(this.#term, raft.term);
     this.#commit = Math.max(this.#commit, raft.commit);
     if (isNewTerm || cutAfter !== undefined || (before !== undefined && before.raft.role !== raft.role))
@@ -49,7 +49,7 @@ export class TurnClassifier {
 
   /** Must be called when a node goes down. */
   forget(id: number): void {
-    this.#seen.delete(id);
+    this.#observations.delete(id);
   }
 }
 

@@ -45,12 +45,12 @@ const ALWAYS_CONNECTED: Program = { isConnected: true, deliver: (run) => run() }
 export class VirtualClients {
   readonly #run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'perform'>;
   readonly #time: VirtualTime;
-  readonly #open: Map<StoreClient, PortTransport> = new Map();
+  readonly #openClients: Map<StoreClient, PortTransport> = new Map();
   readonly #programs: Map<PortTransport, Program> = new Map();
   /** The clients for membership changes, which are closed when another run begins. */
-  readonly #bound: Set<StoreClient> = new Set();
+  readonly #runScopedClients: Set<StoreClient> = new Set();
   /** Unanswered requests with their callbacks and the times at which they were sent. */
-  readonly #waiting: Map<
+  readonly #pendingRequests: Map<
     number,
     { readonly onResponse: (response: ClientResponse) => void; readonly sentMs: number }
   > = new Map();
@@ -73,20 +73,20 @@ export class VirtualClients {
     this.#onRequest = onRequest;
   }
 
-  /** Opens a client, which the caller may close. If `isBound` is true, the client is closed when another run begins. */
-  open(options: ClientOptions, isBound = false): StoreClient {
+  /** Opens a client, which the caller may close. If `isRunScoped` is true, the client is closed when another run begins. */
+  open(options: ClientOptions, isRunScoped = false): StoreClient {
     const transport = new PortTransport(options.node);
     const client: StoreClient = new StoreClient(transport, {
       ...options,
       onClose: () => {
-        this.#open.delete(client);
-        this.#bound.delete(client);
+        this.#openClients.delete(client);
+        this.#runScopedClients.delete(client);
         this.#programs.delete(transport);
       },
       clock: this.#time,
     });
-    this.#open.set(client, transport);
-    if (isBound) this.#bound.add(client);
+    this.#openClients.set(client, transport);
+    if (isRunScoped) this.#runScopedClients.add(client);
     this.connect(transport, ALWAYS_CONNECTED);
     return client;
   }
@@ -125,8 +125,8 @@ export class VirtualClients {
   /** Replaces the connections of a program, so that its requests in flight are lost. */
   reconnect(program: Program): void {
     for (const { id } of this.#run.scheduler.up)
-      this.#updateTransports((transport, of) => {
-        if (of === program) transport.attach(id, this.#createPort(id, program));
+      this.#updateTransports((transport, owner) => {
+        if (owner === program) transport.attach(id, this.#createPort(id, program));
       });
   }
 
@@ -135,25 +135,25 @@ export class VirtualClients {
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#open.keys()].map((client) => client.close()));
+    await Promise.all([...this.#openClients.keys()].map((client) => client.close()));
   }
 
   /** Fails all requests with an unknown outcome and the message `why`, before the run is replayed. */
   async endRequests(why: string): Promise<void> {
     // A membership change that fails opens another client to undo itself, which must not reach the next run either.
-    while (this.#bound.size > 0) {
-      await Promise.all([...this.#bound].map((client) => client.close()));
+    while (this.#runScopedClients.size > 0) {
+      await Promise.all([...this.#runScopedClients].map((client) => client.close()));
       await yieldToEventLoop();
     }
-    for (const [client, transport] of this.#open) {
+    for (const [client, transport] of this.#openClients) {
       client.resetSession(why);
       transport.reset();
     }
     this.#leader = 0;
     for (const watches of this.#watches.values()) watches.close(createErrorReply('unavailable', why));
     this.#watches.clear();
-    const waiting = [...this.#waiting.values()];
-    this.#waiting.clear();
+    const waiting = [...this.#pendingRequests.values()];
+    this.#pendingRequests.clear();
     for (const { onResponse } of waiting) onResponse({ kind: 'error', code: 'unknown', message: why });
     // The callbacks of these requests must run before the clock changes to that of the new run.
     await yieldToEventLoop();
@@ -176,8 +176,8 @@ export class VirtualClients {
       return () => undefined;
     }
     // The user does not follow the status requests and session openings that clients send by themselves.
-    const isOpening = request.kind === 'write' && decodeWriteOperation(request) === undefined;
-    const isAwaited = request.kind !== 'status' && !isOpening;
+    const opensSession = request.kind === 'write' && decodeWriteOperation(request) === undefined;
+    const isAwaited = request.kind !== 'status' && !opensSession;
     if (isAwaited) this.#onRequest(false);
     const id = this.#run.nextRequestId;
     this.onReply(id, (response) => {
@@ -186,7 +186,7 @@ export class VirtualClients {
     });
     this.#run.perform({ kind: 'request', node, id, request, forward, ...(repeat ? { repeat } : {}) });
     this.#time.runWhileAwaited();
-    return () => void this.#waiting.delete(id);
+    return () => void this.#pendingRequests.delete(id);
   }
 
   /**
@@ -213,7 +213,7 @@ export class VirtualClients {
 
   /** Calls `onResponse` with the reply to a request, also in the replay of a shared run. */
   onReply(id: number, onResponse: (response: ClientResponse) => void): void {
-    this.#waiting.set(id, { onResponse, sentMs: this.#time.nowMs() });
+    this.#pendingRequests.set(id, { onResponse, sentMs: this.#time.nowMs() });
   }
 
   /**
@@ -222,14 +222,14 @@ export class VirtualClients {
    */
   get hasPending(): boolean {
     const sinceMs = this.#time.nowMs() - RESPONSE_MS_MAX;
-    for (const { sentMs } of this.#waiting.values()) if (sentMs > sinceMs) return true;
+    for (const { sentMs } of this.#pendingRequests.values()) if (sentMs > sinceMs) return true;
     return false;
   }
 
   /** Passes a response to the callback of its request. In a replay there may be no callback. */
   deliverResponse(id: number, response: ClientResponse): void {
-    const waiting = this.#waiting.get(id);
-    this.#waiting.delete(id);
+    const waiting = this.#pendingRequests.get(id);
+    this.#pendingRequests.delete(id);
     waiting?.onResponse(response);
   }
 
@@ -239,18 +239,18 @@ export class VirtualClients {
     const deliver: Program['deliver'] = (run, ...exchange) => {
       if (program.isConnected) program.deliver(run, ...exchange);
     };
-    const ask: NodeService['submit'] = (request, options, done) =>
+    const submitToNode: NodeService['submit'] = (request, options, done) =>
       this.submit(node, request, options, (response) => {
         // The client learns of a lost request when its connection closes.
         if (response !== 'lost') done(response);
       });
     const submit: NodeService['submit'] = (request, options, done) =>
-      ask(request, options, (reply) => deliver(() => done(reply), request, reply));
+      submitToNode(request, options, (reply) => deliver(() => done(reply), request, reply));
     const watch: NodeService['watch'] = (request, options, onEvent) => {
       const forward = (event: WatchEvent): void => deliver(() => onEvent(event));
       // `soon` defers the read until any replay has ended.
       return this.watch(node, request, forward, (read, done) =>
-        this.#time.soon(() => ask(read, options, done)),
+        this.#time.soon(() => submitToNode(read, options, done)),
       );
     };
     const onItems = (): void => {

@@ -44,15 +44,15 @@ import type { ShownView } from './view.ts';
 import { VirtualClients } from './virtual-clients.ts';
 import { VirtualNodes } from './virtual-nodes.ts';
 import { VirtualRun } from './virtual-run.ts';
-import { pickChoices, deriveRunSeed } from './run-settings.ts';
+import { pickSelectableSettings, deriveRunSeed } from './run-settings.ts';
 import { type TurnKind, TurnClassifier } from './turn-classifier.ts';
 import { VirtualTime } from './virtual-time.ts';
 import { toStartError } from '../../cluster/start-error.ts';
 
 const VIEW_EVERY_MS = 100;
 const COMPACT_TIMEOUT_MS = 30_000;
-const USER = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
-const QUIET = { kind: 'time', text: 'nothing happened for a second' } as const;
+const USER_EVENT = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
+const QUIET_EVENT = { kind: 'time', text: 'nothing happened for a second' } as const;
 
 /** The event text for each action on a message. The sender is the subject of the sentence, and the receiver is appended. */
 const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
@@ -108,7 +108,7 @@ export class VirtualCluster implements ShownCluster {
   readonly #clock: VirtualTime;
   readonly #past: PastViews = new PastViews();
   readonly #data: ClusterData;
-  readonly #travel: TimeTravel;
+  readonly #timeTravel: TimeTravel;
   #host: InProcessHost;
   readonly #run: VirtualRun;
   readonly #nodes: VirtualNodes;
@@ -116,7 +116,7 @@ export class VirtualCluster implements ShownCluster {
   readonly #events: EventStream = new EventStream(0);
   readonly #viewListeners: Listeners<ShownView> = new Listeners();
   readonly #clientRequestListeners: Set<ClientRequestListener> = new Set();
-  readonly #refresher: NodeJS.Timeout;
+  readonly #refreshTimer: NodeJS.Timeout;
   #classifier: TurnClassifier = new TurnClassifier();
   #shownAtMs = -1;
   /** Whether an event has happened since the last view. */
@@ -140,8 +140,8 @@ export class VirtualCluster implements ShownCluster {
       await cluster.stop();
       throw toStartError(error);
     }
-    const same = data.identity.isNew ? 'the same keys' : 'the same keys and data';
-    const text = `--seed ${options.seed} and ${same} give the same run`;
+    const sameInputText = data.identity.isNew ? 'the same keys' : 'the same keys and data';
+    const text = `--seed ${options.seed} and ${sameInputText} give the same run`;
     cluster.#log({ atMs: 0, node: 0, level: 1, kind: 'seed', text });
     return cluster;
   }
@@ -149,25 +149,25 @@ export class VirtualCluster implements ShownCluster {
   private constructor(options: VirtualClusterOptions, data: ClusterData) {
     const { ids, initialMembers, cluster, engine } = data.identity;
     const { seed, quiesceAfterMs, isTraced, isInstant } = options;
-    const chosen = { ...pickChoices(options), quiesceAfterMs, isTraced, isInstant };
+    const chosenSettings = { ...pickSelectableSettings(options), quiesceAfterMs, isTraced, isInstant };
     [this.#options, this.#data] = [options, data];
     this.#host = this.#createHost(seed);
     const run = new VirtualRun({
-      settings: { ...chosen, nodes: ids, founders: initialMembers, cluster, engine, run: data.run },
+      settings: { ...chosenSettings, nodes: ids, founders: initialMembers, cluster, engine, run: data.run },
       host: this.#host,
       observer: this.#createObserver(),
       onResponse: (id, response) => this.#clients.deliverResponse(id, response),
       logAction: (node, detail, text) => this.#logAction(node, detail, text),
-      beforeAction: (act) => this.#beforeAction(act),
-      afterTracedAction: () => this.#show(),
+      beforeAction: (action) => this.#beforeAction(action),
+      afterTracedAction: () => this.#publishView(),
     });
     this.#run = run;
     this.#clock = new VirtualTime({
       run,
       isInstant,
       onChange: (isQuiet) => {
-        if (isQuiet) this.#log({ atMs: this.time.nowMs(), node: 0, level: 1, ...QUIET });
-        this.#show();
+        if (isQuiet) this.#log({ atMs: this.time.nowMs(), node: 0, level: 1, ...QUIET_EVENT });
+        this.#publishView();
       },
       isAwaited:
         options.autoAdvances === true
@@ -182,10 +182,12 @@ export class VirtualCluster implements ShownCluster {
       this.#clock,
       (id, wake) => this.#host.node(id).node?.createDetachedWatches(wake),
       (isAnswered) =>
-        void (isAnswered ? this.#notice('request') : this.#classifier.watch('request', this.time.nowMs())),
+        void (isAnswered
+          ? this.#reportChange('request')
+          : this.#classifier.watch('request', this.time.nowMs())),
     );
     this.#nodes = this.#createNodes();
-    this.#travel = new TimeTravel({
+    this.#timeTravel = new TimeTravel({
       run,
       past: this.#past,
       clock: this.#clock,
@@ -198,19 +200,19 @@ export class VirtualCluster implements ShownCluster {
         this.#events.forgetAfter(this.time.nowMs());
         this.#logAction(0, { kind }, text);
       },
-      onChange: () => this.#show(),
+      onChange: () => this.#publishView(),
     });
-    this.time = this.#travel;
-    this.#refresher = setInterval(() => {
-      if (this.#shownAtMs !== this.time.nowMs()) this.#show();
+    this.time = this.#timeTravel;
+    this.#refreshTimer = setInterval(() => {
+      if (this.#shownAtMs !== this.time.nowMs()) this.#publishView();
     }, VIEW_EVERY_MS);
-    if (options.autoAdvances === true) this.#refresher.unref();
-    if (isInstant === true) clearInterval(this.#refresher);
+    if (options.autoAdvances === true) this.#refreshTimer.unref();
+    if (isInstant === true) clearInterval(this.#refreshTimer);
     if (options.isManual === true) this.#stopTimers();
   }
 
   #stopTimers(): void {
-    clearInterval(this.#refresher);
+    clearInterval(this.#refreshTimer);
     this.#clock.close();
   }
 
@@ -240,7 +242,7 @@ export class VirtualCluster implements ShownCluster {
    * @throws OxideError if the run diverges, or an action is impossible
    */
   async play(run: SharedRun): Promise<void> {
-    await this.#travel.play(run, this.#host);
+    await this.#timeTravel.play(run, this.#host);
     await this.#nodes.match();
   }
 
@@ -302,27 +304,27 @@ export class VirtualCluster implements ShownCluster {
     this.#run.perform({ kind: 'heal' });
   }
 
-  handle(act: MessageAction, which: Selector): void {
-    const found = act === 'release' ? this.#run.scheduler.messages.held : this.#run.find(which);
-    if (found.length === 0 && act !== 'hold' && act !== 'release')
+  handle(action: MessageAction, which: Selector): void {
+    const found = action === 'release' ? this.#run.scheduler.messages.held : this.#run.find(which);
+    if (found.length === 0 && action !== 'hold' && action !== 'release')
       throw new OxideError('bad_request', 'No such message is in flight');
-    this.#run.perform({ kind: 'message', act, which });
+    this.#run.perform({ kind: 'message', act: action, which });
     for (const { from, to, envelope } of found) {
       const name = describeEnvelope(envelope, { id: from, term: 0 })?.name;
       if (name === undefined) continue;
-      const text = `${MESSAGE_EVENT_TEXTS[act]} n${to}: ${name}`;
-      this.#log({ atMs: this.time.nowMs(), node: from, level: 1, kind: act, text });
+      const text = `${MESSAGE_EVENT_TEXTS[action]} n${to}: ${name}`;
+      this.#log({ atMs: this.time.nowMs(), node: from, level: 1, kind: action, text });
     }
-    this.#show();
+    this.#publishView();
   }
 
   /** See `ClusterHandle.reset`. */
   async reset(): Promise<void> {
-    const cleaner = this.client();
+    const resetClient = this.client();
     try {
-      await resetCluster(this, cleaner);
+      await resetCluster(this, resetClient);
     } finally {
-      await cleaner.close();
+      await resetClient.close();
     }
   }
 
@@ -397,7 +399,7 @@ export class VirtualCluster implements ShownCluster {
 
   async stop(): Promise<void> {
     this.#stopTimers();
-    await this.#travel.close();
+    await this.#timeTravel.close();
     await Promise.all([this.#clients.close(), this.#nodes.servers?.close()]);
     this.#data.close();
   }
@@ -414,9 +416,9 @@ export class VirtualCluster implements ShownCluster {
       logAction: (id, detail, text) => this.#logAction(id, detail, text),
       logPorts: (node, text) => {
         this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
-        this.#show();
+        this.#publishView();
       },
-      onChange: () => this.#show(),
+      onChange: () => this.#publishView(),
       compact: (id) => {
         const client = this.#clients.open({ timeoutMs: COMPACT_TIMEOUT_MS, node: id }, true);
         return client.compact().finally(() => void client.close());
@@ -449,16 +451,17 @@ export class VirtualCluster implements ShownCluster {
   }
 
   /** Called before each action, including those of a replay. */
-  #beforeAction(act: VirtualAction): void {
-    if (this.#travel.isPlaying) this.#logReplayedAction(act);
-    this.#nodes.beforeAction(act);
+  #beforeAction(action: VirtualAction): void {
+    if (this.#timeTravel.isPlaying) this.#logReplayedAction(action);
+    this.#nodes.beforeAction(action);
     this.#clock.runWhileAwaited();
   }
 
   /** Logs the input of a shared run, which is new to this user. */
-  #logReplayedAction(act: VirtualAction): void {
-    if (act.kind === 'command') this.#log({ ...USER, atMs: this.time.nowMs(), text: act.text });
-    if (act.kind === 'request') this.#clients.onReply(act.id, this.#reportClientRequest(act.request));
+  #logReplayedAction(action: VirtualAction): void {
+    if (action.kind === 'command') this.#log({ ...USER_EVENT, atMs: this.time.nowMs(), text: action.text });
+    if (action.kind === 'request')
+      this.#clients.onReply(action.id, this.#reportClientRequest(action.request));
   }
 
   #startOver(why: string): InProcessHost {
@@ -479,9 +482,9 @@ export class VirtualCluster implements ShownCluster {
       this.#clients.handleNodeUp(id);
     }
     const turnKind = this.#classifier.classify(id, result);
-    const isWatched = turnKind !== undefined && this.#notice(turnKind);
+    const isWatched = turnKind !== undefined && this.#reportChange(turnKind);
     // Showing the view also stores it, so that the user can step back to this moment.
-    if (isWatched || (this.#travel.isPlaying && turnKind === 'request')) this.#show();
+    if (isWatched || (this.#timeTravel.isPlaying && turnKind === 'request')) this.#publishView();
     this.#clients.setLeader(scheduler.leader);
     this.#clients.afterTurn(id);
   }
@@ -500,14 +503,14 @@ export class VirtualCluster implements ShownCluster {
       text: `is down: ${reason}`,
       detail,
     });
-    this.#notice('event');
+    this.#reportChange('event');
     this.#clients.handleNodeDown(id);
     this.#clients.setLeader(this.#run.scheduler.leader);
-    this.#show();
+    this.#publishView();
   }
 
   /** Reports a change to the clock, and returns whether a view of it should be stored. */
-  #notice(kind: TurnKind): boolean {
+  #reportChange(kind: TurnKind): boolean {
     this.#hasEvent ||= kind !== 'turn';
     this.#clock.notice(kind !== 'turn');
     if (this.#options.isInstant === true) return kind === 'event';
@@ -522,17 +525,17 @@ export class VirtualCluster implements ShownCluster {
 
   #logAction(node: number, detail: ActionDetail, text: string): void {
     this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: detail.kind, text, detail });
-    this.#show();
+    this.#publishView();
   }
 
   #log(event: Omit<PendingEvent, 'epochMs'> & Pick<ClusterEvent, 'atMs' | 'node'>): void {
-    if (this.#travel.isAlreadyShown) return;
+    if (this.#timeTravel.isAlreadyShown) return;
     this.#events.add(event.node, { ...event, epochMs: event.atMs });
     // Simulated events are already in order, so the stream can be flushed at once.
     this.#events.end();
   }
 
-  #show(): void {
+  #publishView(): void {
     this.#shownAtMs = this.time.nowMs();
     const past = this.#past.shown;
     const view = past ?? this.#buildPresentView();

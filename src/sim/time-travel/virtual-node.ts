@@ -23,7 +23,7 @@ export interface NodeContext {
   compact(node: number): Promise<number>;
 }
 
-interface Waiting {
+interface StartWaiter {
   readonly resolve: () => void;
   readonly reject: (error: OxideError) => void;
 }
@@ -41,7 +41,7 @@ export class VirtualNode implements ClusterNode {
   /** When the status was read. It cannot change before the next event. */
   #readAt: { readonly ms: number; readonly eventCount: number } | undefined;
   /** The callers that wait for the node to start. */
-  #waiting: Waiting[] = [];
+  #startWaiters: StartWaiter[] = [];
 
   constructor(id: number, context: NodeContext) {
     this.id = id;
@@ -77,10 +77,10 @@ export class VirtualNode implements ClusterNode {
 
   /** Resolves when the node is running, `bootMs` of virtual time later. */
   start(bootMs: number = BOOT_MS): Promise<void> {
-    const runs = this.#waitUntilRunning();
+    const startPromise = this.#waitUntilRunning();
     this.#context.run.perform({ kind: 'start', node: this.id, bootMs });
     this.#context.onChange();
-    return runs;
+    return startPromise;
   }
 
   freeze(): void {
@@ -124,10 +124,11 @@ export class VirtualNode implements ClusterNode {
   /** Called before each action on this node, including those of a replay. */
   beforeAction(action: VirtualAction): void {
     // The last status is saved now, because nothing refreshes views during a replay.
-    if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(action.kind)) this.#refresh();
-    if (action.kind === 'start') this.#enter('starting', '');
-    if (action.kind === 'freeze') this.#enter('frozen', 'frozen on purpose');
-    if (action.kind === 'thaw') this.#enter('running', '');
+    if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(action.kind))
+      this.#refreshStatus();
+    if (action.kind === 'start') this.#setState('starting', '');
+    if (action.kind === 'freeze') this.#setState('frozen', 'frozen on purpose');
+    if (action.kind === 'thaw') this.#setState('running', '');
     // The scheduler reports the crash of a running node.
     if (this.#state === 'starting' && (action.kind === 'crash' || action.kind === 'cutPower'))
       this.handleDown('crashed while it started');
@@ -142,19 +143,19 @@ export class VirtualNode implements ClusterNode {
 
   handleStarted(): void {
     if (this.#state !== 'starting') return;
-    this.#enter('running', '');
-    for (const { resolve } of this.#waiting.splice(0)) resolve();
+    this.#setState('running', '');
+    for (const { resolve } of this.#startWaiters.splice(0)) resolve();
   }
 
   handleDown(reason: string): void {
-    this.#enter('crashed', reason);
+    this.#setState('crashed', reason);
     const error = new OxideError('unavailable', `Node ${this.id} is not running: ${reason}`);
-    for (const { reject } of this.#waiting.splice(0)) reject(error);
+    for (const { reject } of this.#startWaiters.splice(0)) reject(error);
   }
 
   /** Returns the node's view, to which the cluster adds `isIsolated`, `group` and `memberRole`. */
   view(): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
-    if (this.#state === 'running') this.#refresh();
+    if (this.#state === 'running') this.#refreshStatus();
     // A failing disk fails only one write, so it is healthy again after that failure.
     if (this.#hardware.disk === 'failing' && this.#status?.storage === 'failed')
       this.#hardware = { ...this.#hardware, disk: 'healthy' };
@@ -174,7 +175,7 @@ export class VirtualNode implements ClusterNode {
     return this.#context.run.scheduler.nowMs;
   }
 
-  #refresh(): void {
+  #refreshStatus(): void {
     const now = { ms: this.#nowMs, eventCount: this.#context.run.scheduler.events };
     if (this.#readAt?.ms === now.ms && this.#readAt.eventCount === now.eventCount) return;
     this.#status = this.#context.readStatus(this.id);
@@ -182,13 +183,13 @@ export class VirtualNode implements ClusterNode {
   }
 
   #waitUntilRunning(): Promise<void> {
-    const runs = new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    const startPromise = new Promise<void>((resolve, reject) => this.#startWaiters.push({ resolve, reject }));
     // Not every caller awaits the promise, so its rejection must not count as unhandled.
-    runs.catch(() => undefined);
-    return runs;
+    startPromise.catch(() => undefined);
+    return startPromise;
   }
 
-  #enter(state: NodeState, reason: string): void {
+  #setState(state: NodeState, reason: string): void {
     this.#state = state;
     this.#reason = reason;
     this.#sinceMs = this.#nowMs;

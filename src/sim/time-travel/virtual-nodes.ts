@@ -71,10 +71,10 @@ export class VirtualNodes {
   }
 
   /** Called before each action, including those of a replay. */
-  beforeAction(act: VirtualAction): void {
-    if (act.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(act.node, this.#options)];
-    if (act.kind === 'remove') this.#nodes = this.#nodes.filter(({ id }) => id !== act.node);
-    if ('node' in act) this.find(act.node)?.beforeAction(act);
+  beforeAction(action: VirtualAction): void {
+    if (action.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(action.node, this.#options)];
+    if (action.kind === 'remove') this.#nodes = this.#nodes.filter(({ id }) => id !== action.node);
+    if ('node' in action) this.find(action.node)?.beforeAction(action);
   }
 
   /** Updates directories and ports to match the nodes that exist after a replay. */
@@ -109,13 +109,13 @@ export class VirtualNodes {
     const id = data.identity.takeId(NODES_MAX);
     run.perform({ kind: 'add', node: id });
     const node = this.get(id);
-    const runs = node.start();
-    const prepared = this.#prepareDirectory(id);
+    const startPromise = node.start();
+    const preparation = this.#prepareDirectory(id);
     // Virtual time waits for the preparation, because a replay could otherwise diverge.
-    clock.waitAt(clock.nowMs() + PREPARE_MS, prepared);
+    clock.waitAt(clock.nowMs() + PREPARE_MS, preparation);
     try {
-      await runs;
-      const failure = await prepared;
+      await startPromise;
+      const failure = await preparation;
       if (failure !== undefined) throw failure;
     } catch (error) {
       if (this.#nodes.includes(node)) await this.#forgetNode(id, false);

@@ -35,7 +35,7 @@ interface RunOptions {
   /** Logs an event about the network, or the hardware of a node. */
   readonly logAction: LogAction;
   /** Called before each action, including those of a replay. */
-  readonly beforeAction: (act: VirtualAction) => void;
+  readonly beforeAction: (action: VirtualAction) => void;
   /** Called after an action of a traced run has been added to the trace, except in a replay. */
   readonly afterTracedAction?: () => void;
 }
@@ -54,7 +54,7 @@ export class VirtualRun {
   #recorder: TraceRecorder | undefined;
   /** The recorder of the run that a replay replaces. Its trace is shown until the replay has ended. */
   #replacedRecorder: TraceRecorder | undefined;
-  #boots: Map<number, symbol> = new Map();
+  #pendingStarts: Map<number, symbol> = new Map();
   #isReplaying = false;
   #isClosed = false;
   /** The end of the present slice of {@link replay}. */
@@ -148,25 +148,25 @@ export class VirtualRun {
   /**
    * Replays the run with new nodes from its beginning to `position`, and drops all later actions.
    *
-   * @param acts all actions before the position, which are untrusted; by default the recorded ones
+   * @param actions all actions before the position, which are untrusted; by default the recorded ones
    * @throws OxideError if the recording lacks actions, in which case nothing has changed, or if the replay diverges from the
    * recorded run, in which case it stops at that point
    */
   async replay(
     host: NodeHost,
     position: Position,
-    acts: readonly RecordedAction[] = this.listActionsBefore(position),
+    actions: readonly RecordedAction[] = this.listActionsBefore(position),
   ): Promise<void> {
     this.#isReplaying = true;
     this.#replacedRecorder = this.#recorder;
     try {
       this.#recording = new Recording();
-      this.#boots = new Map();
+      this.#pendingStarts = new Map();
       this.#lastRequestId = 0;
       this.#scheduler = this.#createScheduler(host);
       this.#network = this.#createNetwork();
       this.#faultyLinks = [];
-      for (const recorded of acts) {
+      for (const recorded of actions) {
         await this.#goTo(recorded.position);
         const { act } = recorded;
         if (!this.#isPossible(act))
@@ -220,17 +220,17 @@ export class VirtualRun {
 
   #isPossible(action: VirtualAction): boolean {
     const { nodes } = this.#scheduler;
-    const isThere = (node: number): boolean => nodes.some(({ id }) => id === node);
-    if (action.kind === 'add') return !isThere(action.node);
-    if (action.kind === 'partition') return action.groups.flat().every(isThere);
+    const hasNode = (node: number): boolean => nodes.some(({ id }) => id === node);
+    if (action.kind === 'add') return !hasNode(action.node);
+    if (action.kind === 'partition') return action.groups.flat().every(hasNode);
     if (action.kind === 'link')
-      return action.from !== action.to && isThere(action.from) && isThere(action.to);
+      return action.from !== action.to && hasNode(action.from) && hasNode(action.to);
     if (!('node' in action)) return true;
-    const isUp = nodes.some(({ id, isUp: runs }) => id === action.node && runs);
+    const isUp = nodes.some(({ id, isUp: isRunning }) => id === action.node && isRunning);
     if (isUp && (action.kind === 'start' || action.kind === 'remove')) return false;
     if (!isUp && (action.kind === 'freeze' || action.kind === 'thaw' || action.kind === 'timeout'))
       return false;
-    return isThere(action.node) && (action.kind !== 'request' || action.id === this.nextRequestId);
+    return hasNode(action.node) && (action.kind !== 'request' || action.id === this.nextRequestId);
   }
 
   #createScheduler(host: NodeHost): Scheduler {
@@ -240,7 +240,7 @@ export class VirtualRun {
     if (this.#settings.isTraced !== true) return new Scheduler({ ...options, observer });
     assert(host instanceof InProcessHost, 'A traced run needs an in-process host');
     // The recorder runs first, so that the step is already in the trace when the observer notifies its listeners.
-    const recording: SchedulerObserver = {
+    const recordingObserver: SchedulerObserver = {
       ...observer,
       observed: (id, result) => {
         this.#recorder?.recordStep(id);
@@ -252,7 +252,7 @@ export class VirtualRun {
       },
       stepped: () => this.#recorder?.finishStep(),
     };
-    const scheduler = new Scheduler({ ...options, observer: recording });
+    const scheduler = new Scheduler({ ...options, observer: recordingObserver });
     this.#recorder = new TraceRecorder(scheduler, host, () => this.#network.faultyLinks);
     return scheduler;
   }
@@ -277,13 +277,13 @@ export class VirtualRun {
       case 'start':
         return this.#boot(action.node, action.bootMs);
       case 'crash':
-        this.#boots.delete(action.node);
+        this.#pendingStarts.delete(action.node);
         return scheduler.crash(action.node);
       case 'cutPower':
-        this.#boots.delete(action.node);
+        this.#pendingStarts.delete(action.node);
         return scheduler.cutPower(action.node, 'worst');
       case 'wipe':
-        this.#boots.delete(action.node);
+        this.#pendingStarts.delete(action.node);
         return scheduler.wipe(action.node, false);
       case 'freeze':
         return scheduler.pause(action.node, Infinity);
@@ -305,7 +305,7 @@ export class VirtualRun {
         this.#network.link(action.from, action.to, action.faults);
         return this.#applyFaults();
       case 'message':
-        return this.#handle(action.act, action.which);
+        return this.#performMessageAction(action.act, action.which);
       case 'disk':
         if (action.disk === 'healthy') scheduler.healDisk(action.node);
         else scheduler.setDisk(action.node, DISKS[action.disk]);
@@ -365,19 +365,19 @@ export class VirtualRun {
     return selectItems(which.which, [...inFlight, ...messages.held].filter(createMessageFilter(which)));
   }
 
-  #handle(action: MessageAction, which: Selector): void {
+  #performMessageAction(action: MessageAction, which: Selector): void {
     const { messages } = this.scheduler;
-    const choice = createMessageFilter(which);
+    const filter = createMessageFilter(which);
     switch (action) {
       case 'hold':
-        messages.pick(choice, which.which);
+        messages.pick(filter, which.which);
         // Later messages are held too, unless a single message was selected.
-        return which.which === 'all' ? messages.hold(choice) : undefined;
+        return which.which === 'all' ? messages.hold(filter) : undefined;
       case 'release':
         return messages.release();
       case 'drop':
       case 'deliver':
-        return messages[action](messages.pick(choice, which.which));
+        return messages[action](messages.pick(filter, which.which));
       case 'duplicate':
         // Copies are delivered, so that the originals stay where they are.
         return messages.deliver(
@@ -389,13 +389,13 @@ export class VirtualRun {
   }
 
   #boot(node: number, bootMs: number): void {
-    this.#boots.delete(node);
+    this.#pendingStarts.delete(node);
     if (bootMs === 0) return void this.#scheduler.start(node);
     const boot = Symbol(`start of node ${node}`);
-    this.#boots.set(node, boot);
+    this.#pendingStarts.set(node, boot);
     this.#scheduler.after(bootMs, () => {
-      if (this.#boots.get(node) !== boot) return;
-      this.#boots.delete(node);
+      if (this.#pendingStarts.get(node) !== boot) return;
+      this.#pendingStarts.delete(node);
       this.#scheduler.start(node);
     });
   }

@@ -10,8 +10,8 @@ import type { VirtualTime } from './virtual-time.ts';
 
 /** The linger time is short, because the last requests get no reply while time is stopped. */
 const LIMITS = { lingerMs: 100 };
-const PAUSED = 'Time is stopped in the demo: press Space there, and try again';
-const LOST = 'The node crashed before it answered: the request may still take effect';
+const PAUSED_MESSAGE = 'Time is stopped in the demo: press Space there, and try again';
+const NODE_CRASHED_MESSAGE = 'The node crashed before it answered: the request may still take effect';
 
 interface VirtualServersOptions {
   readonly time: VirtualTime;
@@ -76,10 +76,10 @@ export class VirtualServers {
 
   /** Opens and closes ports to match these nodes. */
   async match(ids: readonly number[]): Promise<void> {
-    const gone = [...this.#servers.keys()].filter((id) => !ids.includes(id));
-    const fresh = ids.filter((id) => !this.#servers.has(id));
-    await Promise.all(gone.map((id) => this.remove(id)));
-    for (const id of fresh) await this.add(id);
+    const removedIds = [...this.#servers.keys()].filter((id) => !ids.includes(id));
+    const addedIds = ids.filter((id) => !this.#servers.has(id));
+    await Promise.all(removedIds.map((id) => this.remove(id)));
+    for (const id of addedIds) await this.add(id);
   }
 
   /** Returns the client address of a node, or an empty string if it has no port. */
@@ -109,13 +109,13 @@ function createService(
   addresses: ReadonlyMap<number, string>,
 ): NodeService {
   const submit: NodeService['submit'] = (request, options, done) => {
-    if (!time.canRespond) return done({ kind: 'error', code: 'paused', message: PAUSED });
+    if (!time.canRespond) return done({ kind: 'error', code: 'paused', message: PAUSED_MESSAGE });
     if (getFacts(id) === undefined)
       return done({ kind: 'error', code: 'unavailable', message: `Node ${id} is down` });
     const reportResponse = onClientRequest(request);
     clients.submit(id, request, options, (response) => {
       reportResponse(response);
-      if (response === 'lost') return done({ kind: 'error', code: 'unknown', message: LOST });
+      if (response === 'lost') return done({ kind: 'error', code: 'unknown', message: NODE_CRASHED_MESSAGE });
       done(
         response.kind === 'status'
           ? { ...response, status: addClientAddresses(response.status, id, addresses) }

@@ -20,10 +20,10 @@ const LAG_MS_MAX = 100;
 /** A step ends after this much virtual time if nothing happens. */
 const STEP_MS_MAX = 1000;
 /** Smaller remainders are rounding errors. */
-const REST_MS = 0.001;
+const REMAINDER_MS_MIN = 0.001;
 
 /** A timer with a shorter interval than this means that a client is waiting for a response. */
-const WAITING_MS = 100;
+const AWAITED_INTERVAL_MS = 100;
 
 /** This margin is smaller than the time between any two events. */
 const EPSILON_MS = 1e-6;
@@ -40,7 +40,7 @@ interface PeriodicTimer {
   readonly isAwaited: boolean;
 }
 
-type Motion = 'stopped' | 'running' | 'toTurn' | 'toEvent' | 'toGoal';
+type ClockMode = 'stopped' | 'running' | 'toTurn' | 'toEvent' | 'toGoal';
 
 /** Lets the event loop handle keys, clients and the screen between two slices of work. */
 export async function yieldToEventLoop(): Promise<void> {
@@ -55,10 +55,10 @@ export class VirtualTime implements Clock {
   readonly #isInstant: boolean;
   /** Requests of other programs that wait for {@link #admitRequests}. */
   readonly #requests: (() => void)[] = [];
-  #isAwaitedSoon = false;
+  #isAutoAdvanceScheduled = false;
   readonly #timer: NodeJS.Timeout;
-  #isDue = false;
-  #motion: Motion = 'stopped';
+  #isAdvanceScheduled = false;
+  #mode: ClockMode = 'stopped';
   #speedIndex: number = SPEEDS.indexOf(1);
   /** The real time up to which virtual time has advanced. */
   #advancedToRealMs = 0;
@@ -66,11 +66,11 @@ export class VirtualTime implements Clock {
   #isStepDone = false;
   #hasRunClientCode = false;
   /** Maps each pending task outside the run to a virtual time. The clock must not reach that time before the task is done. */
-  readonly #holds: Map<Promise<unknown>, number> = new Map();
+  readonly #blockingTasks: Map<Promise<unknown>, number> = new Map();
   /** The periodic timers, oldest first. */
   readonly #timers: Set<PeriodicTimer> = new Set();
   /** The callbacks of {@link soon} that wait for the end of a replay. */
-  readonly #late: (() => void)[] = [];
+  readonly #deferredCallbacks: (() => void)[] = [];
 
   /**
    * @param options.onChange called when time starts, stops or changes its speed; `isQuiet` is true if a step found no event
@@ -93,7 +93,7 @@ export class VirtualTime implements Clock {
   }
 
   get isRunning(): boolean {
-    return this.#motion !== 'stopped';
+    return this.#mode !== 'stopped';
   }
 
   /** Whether a request that is sent now can get a response. */
@@ -113,18 +113,22 @@ export class VirtualTime implements Clock {
   /** The callback runs even while time is stopped, so that a request is recorded before the next command. */
   soon(run: () => void): void {
     queueMicrotask(() => {
-      if (this.#source.isReplaying) this.#late.push(run);
+      if (this.#source.isReplaying) this.#deferredCallbacks.push(run);
       else run();
     });
   }
 
-  every(ms: number, run: () => void, holds = true): () => void {
-    const call = { run, everyMs: ms, isAwaited: ms < WAITING_MS && (holds || !this.#isInstant) };
-    this.#timers.add(call);
+  every(ms: number, run: () => void, keepsProcessAlive = true): () => void {
+    const timer = {
+      run,
+      everyMs: ms,
+      isAwaited: ms < AWAITED_INTERVAL_MS && (keepsProcessAlive || !this.#isInstant),
+    };
+    this.#timers.add(timer);
     // During a replay, {@link adopt} schedules the timer when the replay ends.
-    if (!this.#source.isReplaying) this.#alarm(call, this.#lagMs);
+    if (!this.#source.isReplaying) this.#scheduleTimer(timer, this.#lagMs);
     this.runWhileAwaited();
-    return () => void this.#timers.delete(call);
+    return () => void this.#timers.delete(timer);
   }
 
   /**
@@ -132,17 +136,17 @@ export class VirtualTime implements Clock {
    * to date.
    */
   admit(send: () => void): void {
-    if (!this.#isInstant && this.#motion !== 'toGoal') return send();
+    if (!this.#isInstant && this.#mode !== 'toGoal') return send();
     this.#requests.push(send);
     this.runWhileAwaited();
   }
 
   /** Stops time and registers all timers with the new scheduler. It must be called after a replay. */
   adopt(): void {
-    this.#motion = 'stopped';
-    this.#holds.clear();
-    for (const call of this.#timers) this.#alarm(call);
-    for (const run of this.#late.splice(0)) run();
+    this.#mode = 'stopped';
+    this.#blockingTasks.clear();
+    for (const timer of this.#timers) this.#scheduleTimer(timer);
+    for (const run of this.#deferredCallbacks.splice(0)) run();
   }
 
   /** Runs client code, and then interrupts the advance of time so that the client's promises can continue. */
@@ -153,10 +157,10 @@ export class VirtualTime implements Clock {
 
   /** Holds time just before `atMs` until `work` is done. `work` is outside the run, and must not reject. */
   waitAt(atMs: number, work: Promise<unknown>): void {
-    this.#holds.set(work, atMs);
+    this.#blockingTasks.set(work, atMs);
     const resume = async (): Promise<void> => {
       await work;
-      this.#holds.delete(work);
+      this.#blockingTasks.delete(work);
       this.#advancedToRealMs = performance.now();
       this.#advance();
     };
@@ -168,25 +172,25 @@ export class VirtualTime implements Clock {
    * turn.
    */
   notice(isEvent: boolean): void {
-    this.#isStepDone ||= this.#motion === 'toTurn' || (this.#motion === 'toEvent' && isEvent);
+    this.#isStepDone ||= this.#mode === 'toTurn' || (this.#mode === 'toEvent' && isEvent);
     // Time waits while the caller of `runFor` checks its goal.
-    this.#hasRunClientCode ||= this.#motion === 'toGoal';
+    this.#hasRunClientCode ||= this.#mode === 'toGoal';
   }
 
   /** See `TimeControl.runFor`. */
   async runFor(ms: number, isDone: () => boolean): Promise<boolean> {
-    const runsOn = this.#isInstant && this.#motion === 'running';
+    const wasRunning = this.#isInstant && this.#mode === 'running';
     // In an instant run, nothing advances the clock after this call. Without the margin, a lease that is due at the last moment
     // would not expire.
     const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_MS : 0);
-    this.#motion = 'toGoal';
+    this.#mode = 'toGoal';
     let hasReached = isDone();
-    while (!hasReached && this.#motion === 'toGoal' && this.nowMs() < untilMs) {
-      this.#advanceTo(Math.min(untilMs, this.#holdMs), performance.now() + SLICE_MS, () => false);
+    while (!hasReached && this.#mode === 'toGoal' && this.nowMs() < untilMs) {
+      this.#advanceTo(Math.min(untilMs, this.#limitMs), performance.now() + SLICE_MS, () => false);
       await yieldToEventLoop();
       hasReached = isDone();
     }
-    if (this.#motion === 'toGoal') this.steer(runsOn ? 'run' : 'stop');
+    if (this.#mode === 'toGoal') this.steer(wasRunning ? 'run' : 'stop');
     this.soon(() => this.#admitRequests());
     this.runWhileAwaited();
     return hasReached;
@@ -194,16 +198,16 @@ export class VirtualTime implements Clock {
 
   /** See `TimeControl.waitForStep`. */
   async waitForStep(): Promise<void> {
-    const step = this.#motion;
+    const step = this.#mode;
     if (step !== 'toTurn' && step !== 'toEvent') return;
-    while (this.#motion === step) await yieldToEventLoop();
+    while (this.#mode === step) await yieldToEventLoop();
   }
 
   steer(action: Exclude<TimeAction, 'turnBack' | 'eventBack'>): void {
     switch (action) {
       case 'run':
       case 'stop':
-        this.#motion = action === 'run' ? 'running' : 'stopped';
+        this.#mode = action === 'run' ? 'running' : 'stopped';
         this.#advancedToRealMs = performance.now();
         return this.#onChange(false);
       case 'turn':
@@ -222,32 +226,32 @@ export class VirtualTime implements Clock {
   }
 
   close(): void {
-    this.#motion = 'stopped';
+    this.#mode = 'stopped';
     clearInterval(this.#timer);
   }
 
   /** Advances stopped time for as long as a client waits. Does nothing without the option `isAwaited`. */
   runWhileAwaited(): void {
     const isAwaited = this.#isAwaited;
-    if (isAwaited === undefined || this.#isAwaitedSoon) return;
-    this.#isAwaitedSoon = true;
+    if (isAwaited === undefined || this.#isAutoAdvanceScheduled) return;
+    this.#isAutoAdvanceScheduled = true;
     setImmediate(() => {
-      this.#isAwaitedSoon = false;
-      if (this.#isInstant && this.#motion !== 'toGoal' && this.#serve()) return this.runWhileAwaited();
-      if (this.#motion !== 'stopped') return;
-      const isAsked = [...this.#timers].some((call) => call.isAwaited);
-      if (!isAsked && !isAwaited()) return;
+      this.#isAutoAdvanceScheduled = false;
+      if (this.#isInstant && this.#mode !== 'toGoal' && this.#serveRequests()) return this.runWhileAwaited();
+      if (this.#mode !== 'stopped') return;
+      const hasAwaitedTimer = [...this.#timers].some((timer) => timer.isAwaited);
+      if (!hasAwaitedTimer && !isAwaited()) return;
       this.#advanceTo(
-        this.nowMs() + WAITING_MS,
+        this.nowMs() + AWAITED_INTERVAL_MS,
         performance.now() + SLICE_MS,
-        () => !isAsked && !isAwaited(),
+        () => !hasAwaitedTimer && !isAwaited(),
       );
       this.runWhileAwaited();
     });
   }
 
   /** Sends the waiting requests, and runs the events that are due without letting time pass. Returns whether any event ran. */
-  #serve(): boolean {
+  #serveRequests(): boolean {
     this.#advance();
     const scheduler = this.#scheduler;
     const { steps } = scheduler;
@@ -263,7 +267,7 @@ export class VirtualTime implements Clock {
   }
 
   #admitRequests(): void {
-    if (this.#motion !== 'toGoal') for (const send of this.#requests.splice(0)) send();
+    if (this.#mode !== 'toGoal') for (const send of this.#requests.splice(0)) send();
   }
 
   /**
@@ -271,27 +275,27 @@ export class VirtualTime implements Clock {
    * not too short.
    */
   get #lagMs(): number {
-    return this.#isInstant && this.#motion === 'running' ? performance.now() - this.#advancedToRealMs : 0;
+    return this.#isInstant && this.#mode === 'running' ? performance.now() - this.#advancedToRealMs : 0;
   }
 
   get #scheduler(): Scheduler {
     return this.#source.scheduler;
   }
 
-  #alarm(call: PeriodicTimer, lagMs = 0): void {
-    const { run, everyMs } = call;
-    const isStopped = (): boolean => !this.#timers.has(call);
+  #scheduleTimer(timer: PeriodicTimer, lagMs = 0): void {
+    const { run, everyMs } = timer;
+    const isStopped = (): boolean => !this.#timers.has(timer);
     const fire = (): void => {
       if (isStopped()) return;
       this.runClientCode(run);
-      this.#alarm(call);
+      this.#scheduleTimer(timer);
     };
     this.#scheduler.alarm(lagMs + everyMs, fire, isStopped);
   }
 
   /** Runs until {@link notice} reports a turn or an event. */
   #step(to: 'toTurn' | 'toEvent'): void {
-    this.#motion = to;
+    this.#mode = to;
     this.#isStepDone = false;
     this.#stepUntilMs = this.nowMs() + STEP_MS_MAX;
     this.#advance();
@@ -299,18 +303,18 @@ export class VirtualTime implements Clock {
 
   /** Advances time at most once per iteration of the event loop, which leaves room for other work. */
   #advanceSoon(): void {
-    if (this.#isDue) return;
-    this.#isDue = true;
+    if (this.#isAdvanceScheduled) return;
+    this.#isAdvanceScheduled = true;
     setImmediate(() => {
-      this.#isDue = false;
+      this.#isAdvanceScheduled = false;
       this.#advance();
     });
   }
 
   #advance(): void {
-    if (this.#motion === 'stopped' || this.#motion === 'toGoal' || this.nowMs() >= this.#holdMs) return;
+    if (this.#mode === 'stopped' || this.#mode === 'toGoal' || this.nowMs() >= this.#limitMs) return;
     const sliceEndMs = performance.now() + SLICE_MS;
-    if (this.#motion === 'running') this.#run(sliceEndMs);
+    if (this.#mode === 'running') this.#run(sliceEndMs);
     else this.#continueStep(sliceEndMs);
   }
 
@@ -321,28 +325,28 @@ export class VirtualTime implements Clock {
     const untilMs =
       this.nowMs() +
       speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, nowMs - this.#advancedToRealMs);
-    this.#advanceTo(Math.min(untilMs, this.#holdMs), sliceEndMs, () => false);
+    this.#advanceTo(Math.min(untilMs, this.#limitMs), sliceEndMs, () => false);
     // Client code or the end of the slice may have stopped the clock early. The remaining time is then due at once.
-    const restMs = Math.max(0, untilMs - this.nowMs()) / speed;
-    this.#advancedToRealMs = nowMs - restMs;
-    if (restMs > REST_MS || this.#hasRunClientCode) this.#advanceSoon();
+    const remainingMs = Math.max(0, untilMs - this.nowMs()) / speed;
+    this.#advancedToRealMs = nowMs - remainingMs;
+    if (remainingMs > REMAINDER_MS_MIN || this.#hasRunClientCode) this.#advanceSoon();
   }
 
   #continueStep(sliceEndMs: number): void {
-    this.#advanceTo(Math.min(this.#stepUntilMs, this.#holdMs), sliceEndMs, () => this.#isStepDone);
+    this.#advanceTo(Math.min(this.#stepUntilMs, this.#limitMs), sliceEndMs, () => this.#isStepDone);
     const isQuiet = !this.#isStepDone && this.nowMs() >= this.#stepUntilMs;
     if (!this.#isStepDone && !isQuiet) {
       this.#advanceSoon();
       return;
     }
-    this.#motion = 'stopped';
+    this.#mode = 'stopped';
     this.#onChange(isQuiet);
   }
 
   /** The virtual time beyond which the clock must not advance. */
-  get #holdMs(): number {
+  get #limitMs(): number {
     // Time stops just before the held moment, because the events of that moment have to wait.
-    return this.#holds.size === 0 ? Infinity : Math.min(...this.#holds.values()) - EPSILON_MS;
+    return this.#blockingTasks.size === 0 ? Infinity : Math.min(...this.#blockingTasks.values()) - EPSILON_MS;
   }
 
   #advanceTo(untilMs: number, sliceEndMs: number, isDone: () => boolean): void {

@@ -35,7 +35,7 @@ export class FakeNode {
   baseTerm: Term | undefined;
   /** The whole log, including the entries that a snapshot has replaced. */
   entries: FakeEntry[] = [];
-  #shown: FakeEntry[] = [];
+  #observedEntries: FakeEntry[] = [];
   #isNew = true;
 
   constructor(id: NodeId, voters: readonly NodeId[] = [1, 2, 3]) {
@@ -92,12 +92,12 @@ export class FakeNode {
   /** Returns the node's state, with the changes since the last call. */
   show(): Observation {
     const base = this.first - 1;
-    const kept = this.#isNew ? base : Math.max(base, this.#shared());
-    const isCut = !this.#isNew && kept < this.#shown.length;
+    const unchangedCount = this.#isNew ? base : Math.max(base, this.#countUnchangedEntries());
+    const isCut = !this.#isNew && unchangedCount < this.#observedEntries.length;
     const appended = this.entries
-      .slice(kept)
-      .map(({ term, what }, i) => ({ index: kept + i + 1, term, crc: what.charCodeAt(0) }));
-    this.#shown = [...this.entries];
+      .slice(unchangedCount)
+      .map(({ term, what }, i) => ({ index: unchangedCount + i + 1, term, crc: what.charCodeAt(0) }));
+    this.#observedEntries = [...this.entries];
     this.#isNew = false;
     const last = this.entries.length;
     return {
@@ -124,7 +124,7 @@ export class FakeNode {
       storage: this.storage,
       isAbstaining: this.isAbstaining,
       base: { index: base, term: this.baseTerm ?? this.#termAt(base) },
-      cutAfter: isCut ? kept : undefined,
+      cutAfter: isCut ? unchangedCount : undefined,
       appended,
       snapshotIndex: this.snapshotIndex,
       stateHash:
@@ -140,9 +140,14 @@ export class FakeNode {
     return index === 0 ? 0 : at(this.entries, index - 1).term;
   }
 
-  #shared(): number {
+  #countUnchangedEntries(): number {
     let i = 0;
-    while (i < this.#shown.length && i < this.entries.length && this.#shown[i] === this.entries[i]) i += 1;
+    while (
+      i < this.#observedEntries.length &&
+      i < this.entries.length &&
+      this.#observedEntries[i] === this.entries[i]
+    )
+      i += 1;
     return i;
   }
 }

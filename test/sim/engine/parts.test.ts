@@ -8,7 +8,7 @@ import { flipBit } from '../../../src/sim/engine/damage.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { EventQueue } from '../../../src/sim/engine/event-queue.ts';
 import {
-  FAULTLESS,
+  FAULTLESS_LINK,
   type LinkQuality,
   Network,
   PARTITIONS,
@@ -20,10 +20,10 @@ import { ENVELOPES } from '../../../src/net/codec.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 
 const NODES = [1, 2, 3, 4, 5];
-const CALM: LinkQuality = {
+const HEALTHY_LINK: LinkQuality = {
   latencyMsMin: 1,
   jitterMs: 1,
-  ...FAULTLESS,
+  ...FAULTLESS_LINK,
 };
 const HEARTBEAT = ENVELOPES.encode([
   { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
@@ -33,7 +33,7 @@ const FORWARD = ENVELOPES.encode([
 ]);
 
 function createNetwork(quality: Partial<LinkQuality>): Network {
-  return new Network({ nodes: NODES, seed: 'test', quality: { ...CALM, ...quality } });
+  return new Network({ nodes: NODES, seed: 'test', quality: { ...HEALTHY_LINK, ...quality } });
 }
 
 describe('EventQueue', () => {
@@ -153,19 +153,21 @@ describe('generatePartition()', () => {
   });
 
   test('a bridge connects two halves only through the center node', () => {
-    const cut = new Set(generatePartition('bridge', NODES, 3, new Random(1)).map(String));
+    const cutPairs = new Set(generatePartition('bridge', NODES, 3, new Random(1)).map(String));
     for (const id of [1, 2, 4, 5]) {
-      expect(cut.has(`3,${id}`)).toBe(false);
-      expect(cut.has(`${id},3`)).toBe(false);
+      expect(cutPairs.has(`3,${id}`)).toBe(false);
+      expect(cutPairs.has(`${id},3`)).toBe(false);
     }
-    expect(cut.size).toBe(8);
+    expect(cutPairs.size).toBe(8);
   });
 
   test('a ring gives every node a different majority', () => {
-    const cut = new Set(generatePartition('ring', NODES, 3, new Random(1)).map(String));
-    const seen = NODES.map((from) => NODES.filter((to) => to === from || !cut.has(`${from},${to}`)));
-    for (const group of seen) expect(group.length).toBe(3);
-    expect(new Set(seen.map(String)).size).toBe(NODES.length);
+    const cutPairs = new Set(generatePartition('ring', NODES, 3, new Random(1)).map(String));
+    const reachableGroups = NODES.map((from) =>
+      NODES.filter((to) => to === from || !cutPairs.has(`${from},${to}`)),
+    );
+    for (const group of reachableGroups) expect(group.length).toBe(3);
+    expect(new Set(reachableGroups.map(String)).size).toBe(NODES.length);
   });
 });
 
@@ -192,7 +194,7 @@ describe('flipBit()', () => {
   });
 });
 
-function digest(feed: (hash: RunHash) => void): string {
+function computeHash(feed: (hash: RunHash) => void): string {
   const hash = new RunHash();
   feed(hash);
   return hash.hex();
@@ -201,18 +203,18 @@ function digest(feed: (hash: RunHash) => void): string {
 describe('RunHash', () => {
   test('depends on every number, text and byte, and on their order', () => {
     const all = new Set([
-      digest(() => undefined),
-      digest((hash) => hash.number(1)),
-      digest((hash) => hash.number(1.5)),
-      digest((hash) => hash.number(-1)),
-      digest((hash) => hash.text('a')),
-      digest((hash) => hash.text('b')),
-      digest((hash) => hash.bytes(new Uint8Array([1]))),
-      digest((hash) => {
+      computeHash(() => undefined),
+      computeHash((hash) => hash.number(1)),
+      computeHash((hash) => hash.number(1.5)),
+      computeHash((hash) => hash.number(-1)),
+      computeHash((hash) => hash.text('a')),
+      computeHash((hash) => hash.text('b')),
+      computeHash((hash) => hash.bytes(new Uint8Array([1]))),
+      computeHash((hash) => {
         hash.number(1);
         hash.number(2);
       }),
-      digest((hash) => {
+      computeHash((hash) => {
         hash.number(2);
         hash.number(1);
       }),

@@ -33,14 +33,14 @@ const PLAN: NodePlan = {
   broken: undefined,
 };
 
-type Up = Extract<HostResult, { readonly kind: 'up' }>;
+type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
 
 /** A node together with its clock. */
-class Rig {
+class NodeDriver {
   readonly #node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
   readonly #plan: NodePlan;
   #nowMs = 0;
-  #life = 0;
+  #bootId = 0;
   #nextId = 1;
 
   constructor(plan: Partial<NodePlan> = {}) {
@@ -48,11 +48,11 @@ class Rig {
   }
 
   start(): HostResult {
-    this.#life += 1;
+    this.#bootId += 1;
     return this.#node.call({
       kind: 'start',
       plan: this.#plan,
-      bootId: this.#life,
+      bootId: this.#bootId,
       nowMs: this.#nowMs,
       clockRate: 1,
     });
@@ -89,111 +89,121 @@ class Rig {
   }
 }
 
-function expectUp(result: HostResult): Up {
+function expectUp(result: HostResult): UpResult {
   if (result.kind !== 'up') throw new Error(`The node is ${JSON.stringify(result)}`);
   return result;
 }
 
-function set(key: string, value: string): Request {
+function createPutRequest(key: string, value: string): Request {
   return createWriteRequest(createPut(key, value));
 }
 
-function describeReply({ replies }: Up): string {
+function describeReply({ replies }: UpResult): string {
   return extractValue(at(replies, 0).reply);
 }
 
 describe('SimNode', () => {
   test('responds to requests in its turns, and reports the appended entries', () => {
-    const rig = new Rig();
-    rig.lead();
-    const wrote = expectUp(rig.turn([set('a', '1')]));
-    expect(wrote.replies).toMatchObject([{ id: 1, reply: { kind: 'done' } }]);
-    const { appended, raft, stateHash } = wrote.seen;
+    const driver = new NodeDriver();
+    driver.lead();
+    const writeResult = expectUp(driver.turn([createPutRequest('a', '1')]));
+    expect(writeResult.replies).toMatchObject([{ id: 1, reply: { kind: 'done' } }]);
+    const { appended, raft, stateHash } = writeResult.seen;
     expect(appended).toMatchObject([{ index: raft.last.index, term: raft.term }]);
-    const idle = expectUp(rig.turn());
+    const idle = expectUp(driver.turn());
     expect(idle.seen).toMatchObject({ appended: [], cutAfter: undefined, stateHash });
-    expect(describeReply(expectUp(rig.turn([createGetRequest('a')])))).toBe('1');
+    expect(describeReply(expectUp(driver.turn([createGetRequest('a')])))).toBe('1');
   });
 
   test('keeps acknowledged writes through a power cut that loses all unsynced data', () => {
-    const rig = new Rig();
-    rig.lead();
-    expectUp(rig.turn([set('a', '1')]));
-    expect(rig.call({ kind: 'cutPower', mode: 'worst' })).toMatchObject({ kind: 'down', cause: 'requested' });
-    rig.lead();
-    expect(describeReply(expectUp(rig.turn([createGetRequest('a')])))).toBe('1');
+    const driver = new NodeDriver();
+    driver.lead();
+    expectUp(driver.turn([createPutRequest('a', '1')]));
+    expect(driver.call({ kind: 'cutPower', mode: 'worst' })).toMatchObject({
+      kind: 'down',
+      cause: 'requested',
+    });
+    driver.lead();
+    expect(describeReply(expectUp(driver.turn([createGetRequest('a')])))).toBe('1');
   });
 
   test('reports its whole log in the first observation after a start', () => {
-    const rig = new Rig();
-    rig.lead();
-    const before = expectUp(rig.turn([set('a', '1'), set('b', '2')])).seen.raft.last.index;
-    rig.call({ kind: 'crash' });
-    const { seen } = expectUp(rig.start());
+    const driver = new NodeDriver();
+    driver.lead();
+    const before = expectUp(driver.turn([createPutRequest('a', '1'), createPutRequest('b', '2')])).seen.raft
+      .last.index;
+    driver.call({ kind: 'crash' });
+    const { seen } = expectUp(driver.start());
     expect(seen.appended.map(({ index }) => index)).toEqual(Array.from({ length: before }, (_, i) => i + 1));
   });
 
   test('is empty after a wipe', () => {
-    const rig = new Rig();
-    rig.lead();
-    rig.call({ kind: 'wipe' });
-    expect(expectUp(rig.start()).seen.raft).toMatchObject({ term: 0, last: { index: 0 } });
+    const driver = new NodeDriver();
+    driver.lead();
+    driver.call({ kind: 'wipe' });
+    expect(expectUp(driver.start()).seen.raft).toMatchObject({ term: 0, last: { index: 0 } });
   });
 
   test('goes down in the call during which the power is cut', () => {
-    const rig = new Rig();
-    rig.lead();
-    rig.disk({ faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] });
-    expect(rig.turn([set('a', '1')])).toMatchObject({ kind: 'down', cause: 'powerCut', replies: [] });
-    expectUp(rig.start());
+    const driver = new NodeDriver();
+    driver.lead();
+    driver.disk({ faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] });
+    expect(driver.turn([createPutRequest('a', '1')])).toMatchObject({
+      kind: 'down',
+      cause: 'powerCut',
+      replies: [],
+    });
+    expectUp(driver.start());
   });
 
   test('reports a failed disk after one I/O error, and recovers after a restart', () => {
-    const rig = new Rig();
-    rig.lead();
-    rig.disk({ faults: [{ atCall: 1, kind: 'write', fault: { kind: 'error', errno: 'EIO' } }] });
-    const failed = expectUp(rig.turn([set('a', '1')]));
+    const driver = new NodeDriver();
+    driver.lead();
+    driver.disk({ faults: [{ atCall: 1, kind: 'write', fault: { kind: 'error', errno: 'EIO' } }] });
+    const failed = expectUp(driver.turn([createPutRequest('a', '1')]));
     expect(failed.seen.storage).toBe('failed');
     expect(failed.replies).toMatchObject([{ reply: { kind: 'error' } }]);
-    rig.call({ kind: 'crash' });
-    rig.lead();
-    expect(expectUp(rig.turn([set('a', '2')])).replies).toMatchObject([{ reply: { kind: 'done' } }]);
+    driver.call({ kind: 'crash' });
+    driver.lead();
+    expect(expectUp(driver.turn([createPutRequest('a', '2')])).replies).toMatchObject([
+      { reply: { kind: 'done' } },
+    ]);
   });
 
   test('reports a full disk, and becomes leader again once there is free space', () => {
-    const rig = new Rig();
-    rig.lead();
-    rig.disk({ freeBytes: 20 });
-    expect(expectUp(rig.turn([set('a', 'x'.repeat(100))])).seen.storage).toBe('full');
-    rig.call({ kind: 'crash' });
-    rig.disk({});
-    rig.lead();
+    const driver = new NodeDriver();
+    driver.lead();
+    driver.disk({ freeBytes: 20 });
+    expect(expectUp(driver.turn([createPutRequest('a', 'x'.repeat(100))])).seen.storage).toBe('full');
+    driver.call({ kind: 'crash' });
+    driver.disk({});
+    driver.lead();
   });
 
   test('reports how long a slow disk blocked it', () => {
-    const rig = new Rig();
-    rig.lead();
-    expect(expectUp(rig.turn([set('a', '1')])).diskMs).toBe(0);
-    rig.disk({ syncMs: 30 });
-    expect(expectUp(rig.turn([set('a', '2')])).diskMs).toBeGreaterThanOrEqual(30);
-    rig.disk({});
-    expect(expectUp(rig.turn([set('a', '3')])).diskMs).toBe(0);
+    const driver = new NodeDriver();
+    driver.lead();
+    expect(expectUp(driver.turn([createPutRequest('a', '1')])).diskMs).toBe(0);
+    driver.disk({ syncMs: 30 });
+    expect(expectUp(driver.turn([createPutRequest('a', '2')])).diskMs).toBeGreaterThanOrEqual(30);
+    driver.disk({});
+    expect(expectUp(driver.turn([createPutRequest('a', '3')])).diskMs).toBe(0);
   });
 
   test('refuses to start from a disk with a flipped bit', () => {
-    const rig = new Rig();
-    rig.lead();
-    for (let i = 0; i < 20; i++) expectUp(rig.turn([set(`key ${i}`, 'value')]));
-    rig.call({ kind: 'crash' });
-    const done = rig.call({ kind: 'damage', how: 'flip' });
+    const driver = new NodeDriver();
+    driver.lead();
+    for (let i = 0; i < 20; i++) expectUp(driver.turn([createPutRequest(`key ${i}`, 'value')]));
+    driver.call({ kind: 'crash' });
+    const done = driver.call({ kind: 'damage', how: 'flip' });
     expect(done).toMatchObject({ kind: 'done', what: expect.stringMatching(/^flipped bit/) });
-    expect(rig.start()).toMatchObject({ kind: 'down', cause: 'corruption' });
+    expect(driver.start()).toMatchObject({ kind: 'down', cause: 'corruption' });
   });
 
   test('reports an error that is not a disk fault as a bug', () => {
-    const rig = new Rig();
-    rig.lead();
-    const bad = { from: 2, bytes: new Uint8Array([1, 2, 3]) };
+    const driver = new NodeDriver();
+    driver.lead();
+    const malformedFrame = { from: 2, bytes: new Uint8Array([1, 2, 3]) };
     const turn = {
       kind: 'turn',
       nowMs: 5000,
@@ -203,14 +213,14 @@ describe('SimNode', () => {
       connected: [],
       requests: [],
     } as const;
-    expect(rig.call({ ...turn, frames: [bad] })).toMatchObject({ kind: 'down', cause: 'bug' });
+    expect(driver.call({ ...turn, frames: [malformedFrame] })).toMatchObject({ kind: 'down', cause: 'bug' });
   });
 
   test('runs the given mutant, and reports the votes that it sent before going down', () => {
-    const fell = { kind: 'down', cause: 'powerCut' };
-    expect(voteDuringPowerCut(undefined)).toMatchObject({ ...fell, granted: [] });
+    const powerCutResult = { kind: 'down', cause: 'powerCut' };
+    expect(voteDuringPowerCut(undefined)).toMatchObject({ ...powerCutResult, granted: [] });
     expect(voteDuringPowerCut('promises-before-the-disk')).toMatchObject({
-      ...fell,
+      ...powerCutResult,
       granted: [{ term: 8, candidate: 2 }],
     });
   });
@@ -258,8 +268,8 @@ function voteDuringPowerCut(broken: string | undefined): HostResult {
     nowMs: 0,
     clockRate: 1,
   });
-  const greeting = node.call(createVoteTurn(6, [HELLO]));
-  const sent = greeting.kind === 'up' ? greeting.sent : [];
+  const handshakeResult = node.call(createVoteTurn(6, [HELLO]));
+  const sent = handshakeResult.kind === 'up' ? handshakeResult.sent : [];
   const [first] = sent.flatMap(({ bytes }) => ENVELOPES.decode(bytes));
   const greeted = first?.kind === 'hello' ? at(first.lives, 0).run : 0;
   expect(node.call(createVoteTurn(7, [{ ...HELLO, greeted }]))).toMatchObject({

@@ -3,26 +3,26 @@ import { describe, expect, test } from 'vitest';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { groupOutputBatches } from '../../../src/sim/engine/scheduled-node.ts';
 import type { HostCall, HostResult, NodeHost } from '../../../src/sim/engine/host.ts';
-import { FAULTLESS } from '../../../src/sim/engine/network.ts';
+import { FAULTLESS_LINK } from '../../../src/sim/engine/network.ts';
 import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
 import type { SchedulerObserver } from '../../../src/sim/engine/scheduler-observer.ts';
 import { FakeNode } from './fake-node.ts';
 import { OPEN_SESSION } from '../../../src/net/request-kinds.ts';
 
-const CALM = {
+const HEALTHY_LINK = {
   latencyMsMin: 1,
   jitterMs: 0,
-  ...FAULTLESS,
+  ...FAULTLESS_LINK,
 };
 const FRAME = new Uint8Array([1]);
-const IGNORED = (): void => undefined;
+const ignore = (): void => undefined;
 const OBSERVER: SchedulerObserver = {
-  started: IGNORED,
-  observed: IGNORED,
-  wentDown: IGNORED,
-  submitted: IGNORED,
-  replied: IGNORED,
-  lost: IGNORED,
+  started: ignore,
+  observed: ignore,
+  wentDown: ignore,
+  submitted: ignore,
+  replied: ignore,
+  lost: ignore,
 };
 
 /** Node 1 responds to a request and sends a frame to node 2 after its disk has blocked it for `afterMs`. */
@@ -36,11 +36,11 @@ class SlowHost implements NodeHost {
   }
 
   call(node: number, call: HostCall): HostResult {
-    const none = { sent: [], replies: [], granted: [], messages: 0 };
-    if (call.kind === 'crash') return { kind: 'down', reason: 'crashed', cause: 'requested', ...none };
+    const emptyOutput = { sent: [], replies: [], granted: [], messages: 0 };
+    if (call.kind === 'crash') return { kind: 'down', reason: 'crashed', cause: 'requested', ...emptyOutput };
     const afterMs = this.#afterMs;
     const seen = new FakeNode(node).show();
-    const up = { kind: 'up', deadlineMs: Infinity, diskMs: 0, events: [], seen, ...none } as const;
+    const up = { kind: 'up', deadlineMs: Infinity, diskMs: 0, events: [], seen, ...emptyOutput } as const;
     if (call.kind !== 'turn') return up;
     if (node === 2 && call.frames.length > 0) this.arrived.push(call.nowMs);
     if (node === 2 || call.requests.length === 0) return up;
@@ -77,7 +77,7 @@ function createCluster(afterMs: number): {
       broken: undefined,
     },
     pace: { turnMs: 0.1, turnJitterMs: 0, clientMs: 0.1, timersFirst: false, dropsOldFrames: true },
-    quality: CALM,
+    quality: HEALTHY_LINK,
     host,
     observer: OBSERVER,
     trace: undefined,
@@ -85,7 +85,11 @@ function createCluster(afterMs: number): {
   scheduler.start(1);
   scheduler.start(2);
   scheduler.run(10);
-  scheduler.submit(1, OPEN_SESSION, (answer) => void answers.push(answer === 'lost' ? answer : answer.kind));
+  scheduler.submit(
+    1,
+    OPEN_SESSION,
+    (response) => void answers.push(response === 'lost' ? response : response.kind),
+  );
   return { host, scheduler, answers };
 }
 

@@ -19,7 +19,7 @@ import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
 
-function newHistory(): ClientHistory {
+function createHistory(): ClientHistory {
   return new ClientHistory(CLOCK);
 }
 
@@ -40,16 +40,16 @@ function play(history: ClientHistory, operations: readonly Operation[]): void {
 
 describe('the verdict', () => {
   test('lists exactly the responses that contradict each other', () => {
-    const history = newHistory();
+    const history = createHistory();
     play(history, script('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'));
     expect(history.verdict).toEqual({ answerCount: 4, contradiction: undefined, unsure: [] });
     play(history, script('1 get k red 8-9'));
-    const story = defined(history.verdict.contradiction, 'contradiction');
-    expect(story.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
+    const contradiction = defined(history.verdict.contradiction, 'contradiction');
+    expect(contradiction.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
   });
 
   test('allows for a pending write to have taken effect', () => {
-    const history = newHistory();
+    const history = createHistory();
     play(history, script('1 set k red 0-1'));
     const write = history.begin('screen', { kind: 'set', key: 'k', value: 'blue' });
     play(history, script('1 get k blue 0-1 \n 1 get k blue 2-3'));
@@ -60,7 +60,7 @@ describe('the verdict', () => {
   });
 
   test('reports no violation if other programs may write unseen', () => {
-    const history = newHistory();
+    const history = createHistory();
     history.missedWrite();
     play(history, script('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'));
     expect(history.verdict).toEqual({ answerCount: 4, contradiction: undefined, unsure: ['k'] });
@@ -76,7 +76,7 @@ describe('a long history', () => {
         processes: 3,
         values: seed % 2 === 0 ? 3 : 0,
       });
-      const history = newHistory();
+      const history = createHistory();
       play(history, operations);
       expect(history.verdict, `seed ${seed}`).toMatchObject({ contradiction: undefined, unsure: [] });
       const { key } = at(listSteps(at(operations, 0).action), 0);
@@ -87,7 +87,7 @@ describe('a long history', () => {
 
   test('is checked quickly after heavy load, even without a majority', () => {
     const ms = measureMinCpuMs(50, () => {
-      const history = newHistory();
+      const history = createHistory();
       for (let i = 0; i < 20_000; i++) {
         const write = { kind: 'set', key: `k${i % 5}`, value: `${i}` } as const;
         history.begin('load', write).end(i % 40 < 20 ? 'ok' : 'unknown', write);
@@ -107,7 +107,7 @@ describe('requests of external clients', () => {
     createWriteRequest(createPut('k', value), session);
 
   test('account for the values that the user reads', () => {
-    const history = newHistory();
+    const history = createHistory();
     play(history, script('1 set k red 0-1'));
     createRequestListener(history)(set('blue'))(createPutReply(2));
     play(history, script('1 get k blue 0-1'));
@@ -115,27 +115,27 @@ describe('requests of external clients', () => {
   });
 
   test('count as one write, however often they are retried', () => {
-    const history = newHistory();
-    const visit = createRequestListener(history);
-    visit(set('red'))('lost');
+    const history = createHistory();
+    const recordRequest = createRequestListener(history);
+    recordRequest(set('red'))('lost');
     play(history, script('1 get k red 0-1 \n 1 set k blue 2-3'));
-    visit(set('red'))(createPutReply(2));
+    recordRequest(set('red'))(createPutReply(2));
     play(history, script('1 get k blue 0-1'));
     expect(history.verdict.contradiction).toBeUndefined();
   });
 
   test('may take effect if they were rejected and then retried', () => {
-    const history = newHistory();
-    const visit = createRequestListener(history);
-    visit(set('red'))({ kind: 'error', code: 'not_leader', message: '' });
+    const history = createHistory();
+    const recordRequest = createRequestListener(history);
+    recordRequest(set('red'))({ kind: 'error', code: 'not_leader', message: '' });
     play(history, script('1 set k blue 2-3'));
-    visit(set('red'))(createPutReply(2));
+    recordRequest(set('red'))(createPutReply(2));
     play(history, script('1 get k red 0-1'));
     expect(history.verdict.contradiction).toBeUndefined();
   });
 
   test('leave the result unchecked if the history cannot express them', () => {
-    const history = newHistory();
+    const history = createHistory();
     play(history, script('1 set k red 0-1'));
     createRequestListener(history)(createWriteRequest({ kind: 'leaseRevoke', id: 1n }));
     play(history, script('1 get k blue 0-1'));

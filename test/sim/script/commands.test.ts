@@ -13,9 +13,9 @@ describe('parseCommand()', () => {
   test.each(COMMANDS.map(({ form }) => form))(
     'parses "%s", and formats the action as the same text',
     (form) => {
-      const act = parseAction(form);
-      expect(formatAction(act)).toBe(form);
-      expect(JSON.stringify(parseAction(formatAction(act)))).toBe(JSON.stringify(act));
+      const action = parseAction(form);
+      expect(formatAction(action)).toBe(form);
+      expect(JSON.stringify(parseAction(formatAction(action)))).toBe(JSON.stringify(action));
     },
   );
 

@@ -39,21 +39,21 @@ describe('parseCondition()', () => {
 
 describe('a condition', () => {
   let cluster: VirtualCluster;
-  let stage: Executor;
+  let executor: Executor;
 
-  async function act(text: string): Promise<ActionResult> {
+  async function runCommand(text: string): Promise<ActionResult> {
     const parsed = parseCommand(text);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    return await stage.perform(parsed.action);
+    return await executor.perform(parsed.action);
   }
 
   beforeAll(async () => {
     cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
-    stage = new Executor(cluster);
+    executor = new Executor(cluster);
   });
 
   afterAll(async () => {
-    await stage.close();
+    await executor.close();
     await cluster.stop();
   });
 
@@ -61,45 +61,45 @@ describe('a condition', () => {
     expect(findMismatch('leader', cluster.view())).toBe('no leader');
     expect(findMismatch('no leader', cluster.view())).toBeUndefined();
     expect(findMismatch('ok', cluster.view())).toBe('no request');
-    await act('run until leader');
+    await runCommand('run until leader');
     const { leader } = cluster.view();
     const other = (leader % 3) + 1;
     expect(findMismatch(`leader n${leader}`, cluster.view())).toBeUndefined();
     expect(findMismatch(`leader n${other}`, cluster.view())).toBe(`leader n${leader}`);
     expect(findMismatch('two leaders', cluster.view())).toBe(`only n${leader}`);
     expect(findMismatch('color = red', cluster.view())).toBe(`no color on n${leader}`);
-    const written = act('set color red');
-    await act('expect waiting');
-    await act('run until ok');
+    const written = runCommand('set color red');
+    await runCommand('expect waiting');
+    await runCommand('run until ok');
     await written;
-    await act(`expect color = red on n${leader}`);
-    await expect(act('expect color = blue')).rejects.toThrow(
+    await runCommand(`expect color = red on n${leader}`);
+    await expect(runCommand('expect color = blue')).rejects.toThrow(
       `Expected color = blue, found color = red on n${leader}`,
     );
-    await act('run until equal');
-    await act('expect committed 3');
-    await expect(act('run until committed 99 within 100ms')).rejects.toThrow(/found committed \d/);
+    await runCommand('run until equal');
+    await runCommand('expect committed 3');
+    await expect(runCommand('run until committed 99 within 100ms')).rejects.toThrow(/found committed \d/);
   });
 
   test('counts a frozen leader as a leader until it learns of a newer term', async () => {
     const { leader } = cluster.view();
-    await act(`freeze n${leader}`);
-    await act('run until two leaders');
-    await act(`thaw n${leader}`);
-    await act('run 1s');
-    await expect(act('expect two leaders')).rejects.toThrow(/found only n\d/);
+    await runCommand(`freeze n${leader}`);
+    await runCommand('run until two leaders');
+    await runCommand(`thaw n${leader}`);
+    await runCommand('run 1s');
+    await expect(runCommand('expect two leaders')).rejects.toThrow(/found only n\d/);
   });
 
   test('counts a write as lost once no node has it any more', async () => {
     const { leader } = cluster.view();
-    await act(`isolate n${leader}`);
-    const written = expect(act(`set color pink via n${leader}`)).rejects.toThrow(/may or may not/);
-    await act('run until copies 1');
-    await expect(act('expect lost')).rejects.toThrow('a node still has it');
-    await act('run 2s');
-    await expect(act('expect lost')).rejects.toThrow('found a node still has it');
-    await act('heal');
-    await act('run until lost');
+    await runCommand(`isolate n${leader}`);
+    const written = expect(runCommand(`set color pink via n${leader}`)).rejects.toThrow(/may or may not/);
+    await runCommand('run until copies 1');
+    await expect(runCommand('expect lost')).rejects.toThrow('a node still has it');
+    await runCommand('run 2s');
+    await expect(runCommand('expect lost')).rejects.toThrow('found a node still has it');
+    await runCommand('heal');
+    await runCommand('run until lost');
     await written;
   });
 });

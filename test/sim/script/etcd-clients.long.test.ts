@@ -35,12 +35,12 @@ let server: Cli;
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-clients-'));
   address = `127.0.0.1:${await findFreePorts(1)}`;
-  const words = [
+  const args = [
     join(ROOT, 'dist/bin/oxide-etcd.js'),
     `--listen-client-urls=http://${address}`,
     '--log-outputs=stdout',
   ];
-  server = new Cli(words, { program: process.execPath });
+  server = new Cli(args, { program: process.execPath });
   await server.waitForOutput(/ready to serve client requests/);
 }, 60_000);
 
@@ -57,8 +57,8 @@ test(
     expect(steps.length).toBeGreaterThan(15);
     for (const step of steps) {
       const [command = '', ...lines] = step.split('\n');
-      const words = ['-ec', command.replace('localhost:2379', address)];
-      const printed = await run(words, folder, { binary: 'sh', env: { ETCDCTL_ENDPOINTS: address } });
+      const args = ['-ec', command.replace('localhost:2379', address)];
+      const printed = await run(args, folder, { binary: 'sh', env: { ETCDCTL_ENDPOINTS: address } });
       expect(printed, command).toBe(lines.join('\n'));
     }
   },

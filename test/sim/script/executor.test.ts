@@ -8,7 +8,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { sharedCluster, startCluster, until } from '../../cluster/support.ts';
 import { LONG } from '../../support/long.ts';
 
-const healthy = sharedCluster({ clientPorts: true });
+const getSharedCluster = sharedCluster({ clientPorts: true });
 
 function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: string) => Promise<string> } {
   const executor = new Executor(cluster);
@@ -22,7 +22,7 @@ function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: 
 }
 
 test('actions that need virtual time fail with a message that suggests the simulated demo', async () => {
-  const { run } = openExecutor(await healthy());
+  const { run } = openExecutor(await getSharedCluster());
   const time = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
   const messages = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
   for (const line of [...time, ...messages, 'power cut'])

@@ -6,10 +6,10 @@ import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ActionResult } from '../../../src/sim/script/action.ts';
 
-const undo: (() => Promise<unknown>)[] = [];
+const cleanups: (() => Promise<unknown>)[] = [];
 
 afterEach(async () => {
-  for (const each of undo.splice(0)) await each();
+  for (const each of cleanups.splice(0)) await each();
 });
 
 async function start(broken?: string): Promise<Executor> {
@@ -20,7 +20,7 @@ async function start(broken?: string): Promise<Executor> {
     ...(broken === undefined ? {} : { broken }),
   });
   const executor = new Executor(cluster);
-  undo.push(
+  cleanups.push(
     () => executor.close(),
     () => cluster.stop(),
   );
@@ -29,7 +29,7 @@ async function start(broken?: string): Promise<Executor> {
   return executor;
 }
 
-function type(executor: Executor, text: string): Promise<ActionResult> {
+function runCommand(executor: Executor, text: string): Promise<ActionResult> {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new Error(parsed.why);
   return executor.perform(parsed.action);
@@ -37,8 +37,8 @@ function type(executor: Executor, text: string): Promise<ActionResult> {
 
 /** Waits for a leader other than `old`, and returns it. */
 async function waitForNewLeader({ cluster }: Executor, old: number): Promise<number> {
-  const isNews = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== old;
-  while (!isNews()) await new Promise((resolve) => setImmediate(resolve));
+  const hasNewLeader = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== old;
+  while (!hasNewLeader()) await new Promise((resolve) => setImmediate(resolve));
   return cluster.view().leader;
 }
 
@@ -46,10 +46,10 @@ async function waitForNewLeader({ cluster }: Executor, old: number): Promise<num
 async function writeToMinority(executor: Executor): Promise<void> {
   const leader = await waitForNewLeader(executor, 0);
   const others = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `n${id}`);
-  await type(executor, `partition n${leader} ${others[0]} | ${others.slice(1).join(' ')}`);
-  await type(executor, `set color red via n${leader}`).catch(() => undefined);
+  await runCommand(executor, `partition n${leader} ${others[0]} | ${others.slice(1).join(' ')}`);
+  await runCommand(executor, `set color red via n${leader}`).catch(() => undefined);
   const next = await waitForNewLeader(executor, leader);
-  await type(executor, `get color via n${next}`);
+  await runCommand(executor, `get color via n${next}`);
 }
 
 test('a write is lost if two of five nodes count as a majority', async () => {
@@ -64,10 +64,10 @@ test('a write is lost if two of five nodes count as a majority', async () => {
 
 test('"expect history" fails with the responses that contradict each other', async () => {
   const executor = await start('commits-one-short');
-  expect(await type(executor, 'expect history')).toEqual({ text: 'Yes: history' });
+  expect(await runCommand(executor, 'expect history')).toEqual({ text: 'Yes: history' });
   await writeToMinority(executor);
   const found = 'set "color" to "red", then get "color" saw nothing';
-  await expect(type(executor, 'expect history')).rejects.toThrow(`Expected history, found ${found}`);
+  await expect(runCommand(executor, 'expect history')).rejects.toThrow(`Expected history, found ${found}`);
 });
 
 test('the same actions cause no violation in the correct store', async () => {

@@ -9,13 +9,13 @@ import { RevisionHistory } from '../../../src/sim/script/revision-history.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
 
-const put = (key: string, value: string, revision: number): ObservedStep => ({
+const createPutStep = (key: string, value: string, revision: number): ObservedStep => ({
   kind: 'set',
   key,
   value,
   revision,
 });
-const got = (
+const createGetStep = (
   key: string,
   value: string | undefined,
   modRevision: number,
@@ -38,15 +38,27 @@ async function checkReplies(replies: readonly ObservedStep[]): Promise<HistorySt
 
 describe('a violation', () => {
   test.each<[string, ObservedStep[]]>([
-    ['a stale read', [put('k', 'a', 2), put('k', 'b', 3), got('k', 'a', 2, 2)]],
-    ['a read older than another read', [got('k', 'b', 3, 3), got('k', 'a', 2, 2)]],
-    ['a lost write, while others write', [put('k', 'a', 2), put('k', 'b', 3), got('k', 'a', 2, 9)]],
-    ['a lost write whose revision is used again', [put('k', 'a', 2), put('j', 'b', 2)]],
-    ['a lost write whose revision another program got', [put('k', 'a', 2), got('k', 'b', 2, 2)]],
-    ['a lost key', [put('k', 'a', 2), put('j', 'b', 3), got('k', undefined, 0, 3)]],
-    ['a lost deletion', [put('k', 'a', 2), DELETED, got('k', 'a', 2, 9)]],
-    ['a lost compare-and-set', [put('k', 'a', 2), SWAPPED, got('k', 'a', 2, 9)]],
-    ['a value that comes back', [put('k', 'a', 2), got('k', undefined, 0, 3), got('k', 'a', 2, 3)]],
+    ['a stale read', [createPutStep('k', 'a', 2), createPutStep('k', 'b', 3), createGetStep('k', 'a', 2, 2)]],
+    ['a read older than another read', [createGetStep('k', 'b', 3, 3), createGetStep('k', 'a', 2, 2)]],
+    [
+      'a lost write, while others write',
+      [createPutStep('k', 'a', 2), createPutStep('k', 'b', 3), createGetStep('k', 'a', 2, 9)],
+    ],
+    ['a lost write whose revision is used again', [createPutStep('k', 'a', 2), createPutStep('j', 'b', 2)]],
+    [
+      'a lost write whose revision another program got',
+      [createPutStep('k', 'a', 2), createGetStep('k', 'b', 2, 2)],
+    ],
+    [
+      'a lost key',
+      [createPutStep('k', 'a', 2), createPutStep('j', 'b', 3), createGetStep('k', undefined, 0, 3)],
+    ],
+    ['a lost deletion', [createPutStep('k', 'a', 2), DELETED, createGetStep('k', 'a', 2, 9)]],
+    ['a lost compare-and-set', [createPutStep('k', 'a', 2), SWAPPED, createGetStep('k', 'a', 2, 9)]],
+    [
+      'a value that comes back',
+      [createPutStep('k', 'a', 2), createGetStep('k', undefined, 0, 3), createGetStep('k', 'a', 2, 3)],
+    ],
   ])('is found in %s', async (_, replies) => {
     expect((await checkReplies(replies.slice(0, -1))).contradiction).toBeUndefined();
     expect((await checkReplies(replies)).contradiction?.lines).toHaveLength(2);
@@ -54,9 +66,9 @@ describe('a violation', () => {
 });
 
 test('a key that another program may have deleted is unchecked until it is written again', async () => {
-  const replies = [put('k', 'a', 2), got('k', undefined, 0, 3)];
+  const replies = [createPutStep('k', 'a', 2), createGetStep('k', undefined, 0, 3)];
   expect(await checkReplies(replies)).toMatchObject({ contradiction: undefined, unsure: ['k'] });
-  expect(await checkReplies([...replies, put('k', 'b', 4)])).toMatchObject({
+  expect(await checkReplies([...replies, createPutStep('k', 'b', 4)])).toMatchObject({
     contradiction: undefined,
     unsure: [],
   });
@@ -64,8 +76,8 @@ test('a key that another program may have deleted is unchecked until it is writt
 
 test('old keys are forgotten', async () => {
   const replies = Array.from({ length: 3000 }, (_, i) => [
-    put(`${i}`, 'a', 2 * i + 1),
-    got(`${i}`, undefined, 0, 2 * i + 2),
+    createPutStep(`${i}`, 'a', 2 * i + 1),
+    createGetStep(`${i}`, undefined, 0, 2 * i + 2),
   ]);
   expect((await checkReplies(replies.flat())).unsure).toHaveLength(1000);
 });
@@ -73,17 +85,18 @@ test('old keys are forgotten', async () => {
 /** A correct store with etcd's revisions. */
 class Store {
   #revision = 1;
-  readonly #rows = new Map<string, { value: string; modRevision: number }>();
+  readonly #keyValues = new Map<string, { value: string; modRevision: number }>();
 
   apply(step: Step): ObservedStep {
-    const row = this.#rows.get(step.key);
-    if (step.kind === 'get') return got(step.key, row?.value, row?.modRevision ?? 0, this.#revision);
+    const keyValue = this.#keyValues.get(step.key);
+    if (step.kind === 'get')
+      return createGetStep(step.key, keyValue?.value, keyValue?.modRevision ?? 0, this.#revision);
     if (step.kind === 'delete') {
-      if (this.#rows.delete(step.key)) this.#revision += 1;
-      return { ...step, existed: row !== undefined };
+      if (this.#keyValues.delete(step.key)) this.#revision += 1;
+      return { ...step, existed: keyValue !== undefined };
     }
-    if (step.kind === 'cas' && row?.value !== step.expected) return { ...step, swapped: false };
-    this.#rows.set(step.key, { value: step.value, modRevision: ++this.#revision });
+    if (step.kind === 'cas' && keyValue?.value !== step.expected) return { ...step, swapped: false };
+    this.#keyValues.set(step.key, { value: step.value, modRevision: ++this.#revision });
     return step.kind === 'cas' ? { ...step, swapped: true } : { ...step, revision: this.#revision };
   }
 }

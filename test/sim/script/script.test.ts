@@ -7,15 +7,15 @@ import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 /** Runs a script on three nodes, of which n1 is elected first, and returns the lines of its output. */
 async function play(source: string): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
-  const told: string[] = [];
+  const outputLines: string[] = [];
   try {
     await runScript(parseScript(source), cluster, (what) =>
-      told.push('number' in what ? what.text : `  ${what.text}`),
+      outputLines.push('number' in what ? what.text : `  ${what.text}`),
     );
   } finally {
     await cluster.stop();
   }
-  return told;
+  return outputLines;
 }
 
 const scripts = new URL('scripts/', import.meta.url);
@@ -23,19 +23,19 @@ const scripts = new URL('scripts/', import.meta.url);
 describe('a script', () => {
   test.each(readdirSync(scripts))('%s meets its expectations', async (name) => {
     const source = readFileSync(new URL(name, scripts), 'utf8');
-    const told = await play(source);
-    expect(told.filter((line) => !line.startsWith(' '))).toEqual(source.trimEnd().split('\n'));
+    const outputLines = await play(source);
+    expect(outputLines.filter((line) => !line.startsWith(' '))).toEqual(source.trimEnd().split('\n'));
   });
 
   test('reports an unknown outcome if it ends before a response', async () => {
-    const told = await play('run until leader\nset color red via n1\nrun 1ms');
-    expect(told.at(-1)).toMatch(/^ {2}set color red via n1: unknown: /);
+    const outputLines = await play('run until leader\nset color red via n1\nrun 1ms');
+    expect(outputLines.at(-1)).toMatch(/^ {2}set color red via n1: unknown: /);
   });
 
   test('produces output that is a valid script too', async () => {
-    const told = await play('run until leader\n\n# a comment\nset color red\nrun until ok');
-    expect(told.at(-1)).toBe('  set color red: ok, at index 3');
-    expect(parseScript(told.join('\n')).map(({ text }) => text)).toEqual([
+    const outputLines = await play('run until leader\n\n# a comment\nset color red\nrun until ok');
+    expect(outputLines.at(-1)).toBe('  set color red: ok, at index 3');
+    expect(parseScript(outputLines.join('\n')).map(({ text }) => text)).toEqual([
       'run until leader',
       '',
       '# a comment',

@@ -87,7 +87,7 @@ function post(path: string, request: object): () => string {
   return send(`POST /v3/${path} HTTP/1.1\r\nHost: here\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
 }
 
-function untilMatch(read: () => string, pattern: RegExp): Promise<unknown> {
+function waitForMatch(read: () => string, pattern: RegExp): Promise<unknown> {
   return until(`${pattern} has arrived`, () => pattern.test(read()));
 }
 
@@ -117,21 +117,21 @@ describe.each([
     ['compact\nrelease watches', compacted],
   ])('a held watch gets nothing until %j', async (script, expected) => {
     const read = watch();
-    await untilMatch(read, /revision/);
+    await waitForMatch(read, /revision/);
     await run('hold watches');
     await put('a');
     await put('a');
     expect(read()).not.toMatch(event);
     await run(script);
-    await untilMatch(read, expected);
+    await waitForMatch(read, expected);
     expect(event.test(read())).toBe(expected === event);
   });
 
   test('a failed write is not applied, and one without a response is applied once', async () => {
     await run('fail 1\nlose response');
-    await untilMatch(write(), unavailable);
+    await waitForMatch(write(), unavailable);
     expect(await readVersion('a')).toBe(0);
-    await untilMatch(write(), unknown);
+    await waitForMatch(write(), unknown);
     expect(await readVersion('a')).toBe(1);
   });
 });
@@ -167,7 +167,7 @@ describe('watches', () => {
     expect(watch.answers).toHaveLength(1);
     await run('release watches\nset a 3');
     const listValues = (): unknown[] =>
-      watch.answers.flatMap((answer) => Object(answer).events ?? []).map(({ kv }) => kv.value);
+      watch.answers.flatMap((response) => Object(response).events ?? []).map(({ kv }) => kv.value);
     await until('all events have arrived', () => listValues().length === 3);
     expect(listValues()).toEqual(['1', '2', '3'].map(encode));
   });
@@ -206,7 +206,7 @@ describe('requests', () => {
     expect(await call('Lease/LeaseKeepAlive', { ID: '7' })).toMatchObject({ code: 0 });
     expect(await call('Maintenance/Status', {})).toMatchObject({ code: 0 });
     expect(await call('Cluster/MemberList', {})).toMatchObject({ code: 0 });
-    await untilMatch(send('GET /health HTTP/1.1\r\nHost: here\r\n\r\n'), /^HTTP\/1.1 200/);
+    await waitForMatch(send('GET /health HTTP/1.1\r\nHost: here\r\n\r\n'), /^HTTP\/1.1 200/);
     await openWatch();
     const outcomes = [await put('a'), await put('a'), await put('a')];
     expect(outcomes.map(({ code }) => code)).toEqual([UNAVAILABLE, UNAVAILABLE, 0]);
@@ -288,7 +288,9 @@ describe('reset', () => {
     expect(Object(at((await call('Lease/LeaseLeases', {})).answers, 0)).leases).toBeUndefined();
     expect(await readRevision()).toBeGreaterThan(revision);
     for (const key of ['/jobs/1', 'a']) expect(await put(key)).toMatchObject({ code: 0 });
-    await until('the watch has an event', () => watch.answers.some((answer) => 'events' in Object(answer)));
+    await until('the watch has an event', () =>
+      watch.answers.some((response) => 'events' in Object(response)),
+    );
     await run('run 100ms');
     const status = { storage: 'ok', keys: 2, problems: [], members: [{ id: 1 }, { id: 2 }, { id: 3 }] };
     const hardware = { disk: 'healthy', clock: 'normal' };
@@ -301,7 +303,9 @@ describe('reset', () => {
   test('keeps watches open, or ends them with the compaction error if the history is lost', async () => {
     const watch = await openWatch();
     await run('crash leader\nreset\nset a 1');
-    await until('the watch has an event', () => watch.answers.some((answer) => 'events' in Object(answer)));
+    await until('the watch has an event', () =>
+      watch.answers.some((response) => 'events' in Object(response)),
+    );
     await run('wipe n1\nwipe n2\nreset');
     await until('it has ended', () => 'compact_revision' in Object(watch.answers.at(-1)));
   });

@@ -33,21 +33,21 @@ async function put(key: string, lease = '0'): Promise<void> {
   expect(await client.call(`${KV}/Put`, { key: encode(key), lease })).toMatchObject({ code: 0 });
 }
 
-async function register(key: string, id: string, ttlSeconds: number): Promise<void> {
+async function putWithNewLease(key: string, id: string, ttlSeconds: number): Promise<void> {
   await client.call(`${LEASE}/LeaseGrant`, { ID: id, TTL: String(ttlSeconds) });
   await put(key, id);
 }
 
-async function has(key: string): Promise<boolean> {
+async function hasKey(key: string): Promise<boolean> {
   const { answers } = await client.call(`${KV}/Range`, { key: encode(key) });
   return Object(at(answers, 0)).count === '1';
 }
 
 test('time runs by default and after a reset, so a lease expires by itself', async () => {
   await run('reset');
-  await register('session', '7', 2);
+  await putWithNewLease('session', '7', 2);
   await run('run 1900ms');
-  await expect.poll(() => has('session'), { timeout: 10_000 }).toBe(false);
+  await expect.poll(() => hasKey('session'), { timeout: 10_000 }).toBe(false);
 });
 
 test.each(['run', 'stop'])(
@@ -64,34 +64,34 @@ test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
     await run(`transfer n1\n${fault}`);
     await put('first');
     const beforeMs = store.cluster.time.nowMs();
-    for (let i = 0; i < 20; i++) await Promise.all([put('a'), put('b'), has('a')]);
+    for (let i = 0; i < 20; i++) await Promise.all([put('a'), put('b'), hasKey('a')]);
     expect(store.cluster.time.nowMs() - beforeMs).toBeLessThan(1);
     await run('load off');
   },
 );
 
 test('a request that needs an election moves a stopped clock until it is answered', async () => {
-  await register('session', '7', 5);
+  await putWithNewLease('session', '7', 5);
   await run('crash leader');
   const beforeMs = store.cluster.time.nowMs();
-  expect(await has('session')).toBe(true);
+  expect(await hasKey('session')).toBe(true);
   expect(store.cluster.time.nowMs()).toBeGreaterThan(beforeMs);
   expect(store.cluster.view().time?.isRunning).toBe(false);
 });
 
 test('a lease expires after exactly its TTL, although its keep-alive stream is open', async () => {
-  await register('session', '7', 60);
+  await putWithNewLease('session', '7', 60);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   stream.send({ ID: '7' });
   await until('it is renewed', () => stream.answers.length === 1);
   await run('run 59.999s');
-  expect(await has('session')).toBe(true);
+  expect(await hasKey('session')).toBe(true);
   await run('run 1ms');
-  expect(await has('session')).toBe(false);
+  expect(await hasKey('session')).toBe(false);
 });
 
 test('a renewal that arrives during a jump in time gets its response afterwards', async () => {
-  await register('session', '7', 3600);
+  await putWithNewLease('session', '7', 3600);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   // With a node down, the jump takes long enough for the renewal to arrive.
   await run('transfer n1\ncrash n3');
@@ -123,17 +123,17 @@ test.each([
   ['1234567812345678', '1234567812345678'],
   ['-5', '-5'],
 ])('"expire %s" ends lease %s and no other', async (word, id) => {
-  await register('schlüssel 1', id, 60);
-  await register('other', '10', 60);
+  await putWithNewLease('schlüssel 1', id, 60);
+  await putWithNewLease('other', '10', 60);
   await run(`expire ${word}`);
-  expect([await has('schlüssel 1'), await has('other')]).toEqual([false, true]);
+  expect([await hasKey('schlüssel 1'), await hasKey('other')]).toEqual([false, true]);
 });
 
 test('`expire` prefers a key to a lease id, and changes nothing if it finds no lease', async () => {
-  await register('session', '16', 60);
+  await putWithNewLease('session', '16', 60);
   await put('16');
   expect((await store.run('expire 16')).text).toMatch(/key "16" has no lease/);
   for (const word of ['10', '0', 'missing', '9999999999999999999'])
     expect((await store.run(`expire ${word}`)).text).toContain(`no key or lease "${word}"`);
-  expect(await has('session')).toBe(true);
+  expect(await hasKey('session')).toBe(true);
 });

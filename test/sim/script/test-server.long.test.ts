@@ -20,13 +20,13 @@ interface Etcd3 {
   lock(key: string): { ttl(seconds: number): { acquire(): Promise<unknown> } };
   lease(ttlSeconds: number): {
     put(key: string): { value(value: string): Promise<unknown> };
-    once(event: 'keepaliveSucceeded', hear: () => void): unknown;
+    once(event: 'keepaliveSucceeded', listener: () => void): unknown;
   };
   close(): void;
 }
 
 interface Watcher {
-  once(event: 'put', hear: (row: { readonly value: Buffer }) => void): void;
+  once(event: 'put', listener: (keyValue: { readonly value: Buffer }) => void): void;
 }
 
 const folder = installPackage('etcd3', '1.1.2');
@@ -36,11 +36,11 @@ const { Etcd3: Client } = createRequire(join(folder, 'package.json'))(folder) as
 };
 
 /** The suite can control the store only through these functions. */
-interface Ports {
+interface Controls {
   readonly run: (script: string) => Promise<void>;
 }
 
-type Suite = Readonly<Record<string, (client: Etcd3, ports: Ports) => Promise<void>>>;
+type Suite = Readonly<Record<string, (client: Etcd3, controls: Controls) => Promise<void>>>;
 
 const SUITE: Suite = {
   'a lease expires in a leap, although its client renews it': async (client, { run }) => {
@@ -87,10 +87,10 @@ async function runSuite(): Promise<readonly string[]> {
     expect(await response.text(), script).toMatch(/^ok/);
   };
   const revisions: string[] = [];
-  for (const part of Object.values(SUITE)) {
+  for (const runTest of Object.values(SUITE)) {
     await run('reset');
     const client = new Client({ hosts });
-    await part(client, { run });
+    await runTest(client, { run });
     revisions.push((await client.get('any').exec()).header.revision);
     client.close();
   }
@@ -110,9 +110,9 @@ test('a lease of five seconds with keep-alive survives 10,000 puts, and the cloc
   const [realMs, storeMs] = [performance.now(), store.cluster.time.nowMs()];
   await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '5' });
   const stream = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
-  const renewing = setInterval(() => stream.send({ ID: '7' }), 5000 / 3);
+  const renewalTimer = setInterval(() => stream.send({ ID: '7' }), 5000 / 3);
   onTestFinished(async () => {
-    clearInterval(renewing);
+    clearInterval(renewalTimer);
     client.close();
     await store.stop();
   });
@@ -162,8 +162,8 @@ test('no call ends with `DeadlineExceeded` before its deadline, because the Go c
   };
   // The calls begin at all moments between two of the server's checks.
   const calls = [measureCall()];
-  const sending = setInterval(() => calls.push(measureCall()), 20);
-  await calls[0]?.finally(() => clearInterval(sending));
+  const sendTimer = setInterval(() => calls.push(measureCall()), 20);
+  await calls[0]?.finally(() => clearInterval(sendTimer));
   // Load on the machine cannot break this: it only makes the calls longer.
   expect(Math.min(...(await Promise.all(calls)))).toBeGreaterThan(490);
 });

@@ -47,7 +47,7 @@ async function put(client: GrpcClient, key: string, lease = '0'): Promise<Outcom
 
 async function countKeys(client: GrpcClient, key: string): Promise<unknown> {
   const { answers } = await client.call(`${KV}/Range`, { key: encode(key) });
-  return answers.map((answer) => Object(answer).count ?? '0').join();
+  return answers.map((response) => Object(response).count ?? '0').join();
 }
 
 test('reset gives the next test an empty store without faults', async () => {

@@ -11,10 +11,10 @@ import {
   updateFollowedWrite,
 } from '../../../src/sim/script/write-fate.ts';
 
-const undo: (() => Promise<unknown>)[] = [];
+const cleanups: (() => Promise<unknown>)[] = [];
 
 afterEach(async () => {
-  for (const each of undo.splice(0)) await each();
+  for (const each of cleanups.splice(0)) await each();
 });
 
 /** Writes to an isolated leader, and returns the state of that write after each command. */
@@ -23,39 +23,39 @@ async function trackWrite(
   ...commands: readonly string[]
 ): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });
-  const stage = new Executor(cluster);
-  undo.push(
-    () => stage.close(),
+  const executor = new Executor(cluster);
+  cleanups.push(
+    () => executor.close(),
     () => cluster.stop(),
   );
   let write: FollowedWrite | undefined;
-  const told: string[] = [];
+  const states: string[] = [];
   cluster.onView((view) => void (write = write && updateFollowedWrite(write, view)));
-  const type = async (text: string): Promise<void> => {
+  const runCommand = async (text: string): Promise<void> => {
     const parsed = parseCommand(text);
     if (parsed.kind === 'error') throw new Error(parsed.why);
-    await stage.perform(parsed.action);
+    await executor.perform(parsed.action);
   };
-  await type('run until leader');
+  await runCommand('run until leader');
   const { leader } = cluster.view();
-  await type(`isolate n${leader}`);
+  await runCommand(`isolate n${leader}`);
   write = followWrite(request, cluster.view());
-  const answer = stage.perform({ kind: 'request', request, via: leader }).catch(() => undefined);
+  const response = executor.perform({ kind: 'request', request, via: leader }).catch(() => undefined);
   for (const command of commands) {
-    await type(command.replace('LEADER', `n${leader}`));
+    await runCommand(command.replace('LEADER', `n${leader}`));
     const fate = write?.fate;
     const holders = write !== undefined && fate === 'logged' ? listHolders(write, cluster.view().nodes) : [];
-    told.push([fate, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
+    states.push([fate, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
   }
-  await Promise.all([stage.close(), answer]);
-  return told;
+  await Promise.all([executor.close(), response]);
+  return states;
 }
 
-const LONG = { kind: 'set', key: 'a rather long key', value: 'and a long value, too' } as const;
+const LONG_WRITE = { kind: 'set', key: 'a rather long key', value: 'and a long value, too' } as const;
 
 test.each<ClientRequest>([
   { kind: 'set', key: 'color', value: 'red' },
-  LONG,
+  LONG_WRITE,
   { kind: 'delete', key: 'color' },
   { kind: 'cas', key: 'color', expected: 'red', value: 'a long value' },
 ])('$kind $key is committed if the partition heals before another leader is elected', async (request) => {
@@ -67,7 +67,7 @@ test.each<ClientRequest>([
 });
 
 test('a write is dropped if another leader was elected', async () => {
-  expect(await trackWrite(LONG, 'run 20ms', 'run 2s', 'rejoin LEADER', 'run 1s')).toEqual([
+  expect(await trackWrite(LONG_WRITE, 'run 20ms', 'run 2s', 'rejoin LEADER', 'run 1s')).toEqual([
     'logged LEADER',
     'logged LEADER',
     'logged LEADER',

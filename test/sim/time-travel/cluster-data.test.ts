@@ -28,15 +28,15 @@ const SCRIPT = [
 async function computeRunHash(options: Partial<VirtualClusterOptions>): Promise<string> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, breaker: mutantRegistry, ...options });
   onTestFinished(() => cluster.stop());
-  const stage = new Executor(cluster);
-  onTestFinished(() => stage.close());
+  const executor = new Executor(cluster);
+  onTestFinished(() => executor.close());
   for (const line of SCRIPT) {
     const parsed = parseCommand(line);
     if (parsed.kind !== 'ok') throw new Error(`${line}: ${parsed.why}`);
-    const isDone = stage.perform(parsed.action);
+    const result = executor.perform(parsed.action);
     // All other commands complete while later lines let time run.
-    if (/^(run|undo)/.test(line)) await isDone;
-    else isDone.catch(() => undefined);
+    if (/^(run|undo)/.test(line)) await result;
+    else result.catch(() => undefined);
     // Real commands arrive in separate iterations of the event loop.
     await new Promise((resolve) => setImmediate(resolve));
   }

@@ -15,7 +15,7 @@ afterEach(() => {
   for (const folder of folders.splice(0)) rmSync(folder, { recursive: true, force: true });
 });
 
-function newFolder(): string {
+function createTempDirectory(): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-home-'));
   folders.push(folder);
   return folder;
@@ -39,12 +39,12 @@ describe('the data directory of a VirtualCluster', () => {
   test.each(['memory', 'lsm'] as const)(
     'can be read while in use, and reused by later clusters, with the %s engine',
     async (engine) => {
-      const dataDir = newFolder();
+      const dataDir = createTempDirectory();
       const first = await startCluster({ dataDir, engine, nodes: 3 });
       await first.client().set('color', 'red');
       const { leader } = first.view();
-      const told = await inspect(join(dataDir, `node-${leader}`));
-      expect(told).toMatch(new RegExp(`node ${leader} of cluster "demo"[^]* engine ${engine}[^]*Valid`));
+      const output = await inspect(join(dataDir, `node-${leader}`));
+      expect(output).toMatch(new RegExp(`node ${leader} of cluster "demo"[^]* engine ${engine}[^]*Valid`));
       await first.node(leader).compact();
       await first.client().set('shape', 'round');
       await expect(VirtualCluster.start({ seed: 3, dataDir })).rejects.toThrow(/in use|uses/);
@@ -75,17 +75,17 @@ describe('the data directory of a VirtualCluster', () => {
   );
 
   test('lets the other nodes reject a node that has lost its data between two runs', async () => {
-    const dataDir = newFolder();
+    const dataDir = createTempDirectory();
     const first = await startCluster({ dataDir, nodes: 3 });
     await first.client().set('color', 'red');
     await first.stop();
     rmSync(join(dataDir, 'node-1'), { recursive: true });
     const second = await startCluster({ dataDir });
-    const refusing = new Set<number>();
+    const rejectingNodes = new Set<number>();
     second.onEvent(
-      ({ kind, node, text }) => kind === 'rejectPeer' && text.includes('n1') && refusing.add(node),
+      ({ kind, node, text }) => kind === 'rejectPeer' && text.includes('n1') && rejectingNodes.add(node),
     );
-    await until('both others refuse it', () => refusing.size === 2);
+    await until('both others refuse it', () => rejectingNodes.size === 2);
     expect(await second.client().getText('color')).toBe('red');
   });
 });

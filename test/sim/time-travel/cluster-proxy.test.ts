@@ -28,7 +28,7 @@ async function start(options: Partial<TestStoreOptions> = {}) {
     const call = client.open('/etcdserverpb.Watch/Watch', fields);
     call.send({ create_request: { key: KEY } });
     return () =>
-      call.answers.flatMap((answer) => Object(answer).events ?? []).map(({ kv }) => Number(kv.version));
+      call.answers.flatMap((response) => Object(response).events ?? []).map(({ kv }) => Number(kv.version));
   };
   return { store, address, port, client, run, put, watch };
 }
@@ -96,16 +96,16 @@ test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 |
     await put();
     await run(`${fault}\nrun 3s`);
     expect(await put()).toMatchObject({ code: 14, message: 'etcdserver: no leader' });
-    const late = await client.call('/etcdserverpb.KV/Put', { key: KEY }, { 'grpc-timeout': '5S' });
-    expect(late).toMatchObject({ code: 14, message: 'etcdserver: request timed out' });
+    const timedOutPut = await client.call('/etcdserverpb.KV/Put', { key: KEY }, { 'grpc-timeout': '5S' });
+    expect(timedOutPut).toMatchObject({ code: 14, message: 'etcdserver: request timed out' });
     const health = await fetch(`http://${address}/health`);
     expect(await health.json()).toEqual({ health: 'false', reason: 'RAFT NO LEADER' });
     const body = 'heal\nrestart all\nrun until leader';
     expect((await fetch(`http://${address}/do`, { method: 'POST', body })).status).toBe(200);
-    const later = watch();
+    const laterVersions = watch();
     await put();
-    await until('the watches have the write', () => versions().length >= 2 && later().length > 0);
-    expect([versions(), later()]).toEqual([[1, 2], [2]]);
+    await until('the watches have the write', () => versions().length >= 2 && laterVersions().length > 0);
+    expect([versions(), laterVersions()]).toEqual([[1, 2], [2]]);
   },
 );
 
@@ -142,12 +142,12 @@ test('the members have the advertised URLs, or else the address that the client 
     ['main', 'main-2', 'main-3'].map((name) => ({ name, clientURLs: ['http://etcd:2379'] })),
   );
   const { port } = await start({ nodes: 1, advertisedUrls: ['http://0.0.0.0:2379'] });
-  const mapping = createServer((socket) => socket.pipe(dial(port, '127.0.0.1')).pipe(socket));
-  await once(mapping.listen(0, '127.0.0.1'), 'listening');
-  onTestFinished(() => void mapping.close());
-  const mapped = `127.0.0.1:${Object(mapping.address()).port}`;
-  expect((await post(mapped, 'cluster/member/list')).members).toMatchObject([
-    { clientURLs: [`http://${mapped}`] },
+  const portForwarder = createServer((socket) => socket.pipe(dial(port, '127.0.0.1')).pipe(socket));
+  await once(portForwarder.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void portForwarder.close());
+  const forwardedAddress = `127.0.0.1:${Object(portForwarder.address()).port}`;
+  expect((await post(forwardedAddress, 'cluster/member/list')).members).toMatchObject([
+    { clientURLs: [`http://${forwardedAddress}`] },
   ]);
 });
 
@@ -162,9 +162,9 @@ test('two stores with the same seed differ only in their cluster and session ids
   await client.increment('n');
   await one.run('crash leader');
   expect(await client.increment('n')).toBe(2);
-  const twins = [await start(), await start()];
-  for (const { run, put } of twins) await put().then(() => run('crash leader').then(put));
-  expect(at(twins, 0).store.cluster.hash).toBe(at(twins, 1).store.cluster.hash);
+  const sameSeedStores = [await start(), await start()];
+  for (const { run, put } of sameSeedStores) await put().then(() => run('crash leader').then(put));
+  expect(at(sameSeedStores, 0).store.cluster.hash).toBe(at(sameSeedStores, 1).store.cluster.hash);
 });
 
 test('starting fails if a port is in use', async () => {

@@ -16,7 +16,7 @@ afterEach(() => {
   for (const folder of folders.splice(0)) rmSync(folder, { recursive: true, force: true });
 });
 
-function newFolder(): string {
+function createTempDirectory(): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-disk-'));
   folders.push(folder);
   return folder;
@@ -36,37 +36,37 @@ function readRealFiles(path: string): ReadonlyMap<string, string> {
 
 /** Files that a power cut would certainly leave, by path. */
 function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
-  const after = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(
+  const crashedDisk = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(
     new Random('unused'),
     'worst',
   );
   const files: (readonly [string, string])[] = [];
   const walk = (path: string): void => {
-    for (const name of after.list(path)) {
+    for (const name of crashedDisk.list(path)) {
       try {
         files.push([
           `${path}/${name}`.slice('data/'.length),
-          Buffer.from(after.peek(`${path}/${name}`)).toString('hex'),
+          Buffer.from(crashedDisk.peek(`${path}/${name}`)).toString('hex'),
         ]);
       } catch {
         walk(`${path}/${name}`);
       }
     }
   };
-  if (after.exists('data')) walk('data');
+  if (crashedDisk.exists('data')) walk('data');
   return new Map(files.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
 
 const NAMES = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
 
 /** Performs one random file operation. The disk rejects an invalid one, as any disk would. */
-function performRandomOperation(fs: CrashFileSystem, open: Map<string, File>, random: Random): void {
+function performRandomOperation(fs: CrashFileSystem, openFiles: Map<string, File>, random: Random): void {
   const name = at(NAMES, random.int(0, NAMES.length - 1));
   const other = at(NAMES, random.int(0, NAMES.length - 1));
-  const file = open.get(name);
+  const file = openFiles.get(name);
   const bytes = Uint8Array.from({ length: random.int(1, 40) }, () => random.int(0, 255));
-  const acts = [
-    () => void open.set(name, fs.open(name, fs.exists(name) ? 'readWrite' : 'create')),
+  const operations = [
+    () => void openFiles.set(name, fs.open(name, fs.exists(name) ? 'readWrite' : 'create')),
     () => file?.write(bytes, random.int(0, 60)),
     () => file?.write(bytes, file.size()),
     () => file?.truncate(random.int(0, 60)),
@@ -78,7 +78,7 @@ function performRandomOperation(fs: CrashFileSystem, open: Map<string, File>, ra
     () => fs.syncDirectory('data/log'),
   ];
   try {
-    at(acts, random.int(0, acts.length - 1))();
+    at(operations, random.int(0, operations.length - 1))();
   } catch (error) {
     expect(error).toBeInstanceOf(StorageError);
   }
@@ -86,26 +86,26 @@ function performRandomOperation(fs: CrashFileSystem, open: Map<string, File>, ra
 
 test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, with seed %i', (seed) => {
   const random = new Random(seed);
-  const path = join(newFolder(), 'node-1');
+  const path = join(createTempDirectory(), 'node-1');
   const disk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
   disk.fs.makeDirectory('data/log');
   disk.fs.syncDirectory('');
-  let open = new Map<string, File>();
+  let openFiles = new Map<string, File>();
   for (let step = 0; step < 400; step++) {
-    performRandomOperation(disk.fs, open, random);
+    performRandomOperation(disk.fs, openFiles, random);
     if (random.int(0, 99) < 2) {
       disk.execute({ kind: 'cutPower', mode: 'any' });
-      open = new Map();
+      openFiles = new Map();
     }
     expect(readRealFiles(path), `after step ${step}`).toEqual(readDurableFiles(disk.fs));
   }
   expect(readRealFiles(path).size).toBeGreaterThan(0);
-  const again = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
-  expect(readDurableFiles(again.fs)).toEqual(readRealFiles(path));
+  const reopenedDisk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
+  expect(readDurableFiles(reopenedDisk.fs)).toEqual(readRealFiles(path));
 });
 
 test('DiskDirectory empties a wiped directory, except for its lock', () => {
-  const path = newFolder();
+  const path = createTempDirectory();
   const disk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
   writeFileSync(join(path, 'LOCK.1'), '');
   disk.fs.makeDirectory('data/log');

@@ -39,15 +39,15 @@ test.each([
 
 test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { extensions: ['check-quorum'] }])(
   'a shared run keeps its timeouts and extensions: %j',
-  async (chosen) => {
+  async (setup) => {
     const first = await start({ nodes: 3, seed: 1 });
-    await first.time.restart({ nodes: 3, seed: 2, eager: [1], ...chosen });
+    await first.time.restart({ nodes: 3, seed: 2, eager: [1], ...setup });
     await play(
       first,
       'timeout n2; run until leader; run 70ms; timeout n3; timeout n3; run 50ms; isolate leader; run 1s',
     );
     const run = await decodeRun(await first.time.share());
-    expect(run.extensions).toEqual(chosen.extensions);
+    expect(run.extensions).toEqual(setup.extensions);
     const second = await start({ ...run, isForReplay: true });
     await second.play(run);
     expect(second.hash).toBe(first.hash);

@@ -7,11 +7,11 @@ import { FakeCluster } from '../../support/fake-cluster.ts';
 const TIME = { isRunning: true, isPast: false, speed: 1 };
 
 /** Returns a separate copy of the view, as if it came from another thread. */
-function viewAt(cluster: FakeCluster, atMs: number): ShownView {
+function createView(cluster: FakeCluster, atMs: number): ShownView {
   return { ...structuredClone(cluster.view()), atMs, time: TIME };
 }
 
-function positionAt(atMs: number): Position {
+function createPosition(atMs: number): Position {
   return { step: atMs, atMs, actCount: Math.floor(atMs / 2), hash: '' };
 }
 
@@ -20,7 +20,7 @@ function createPastViews(count: number, events: readonly number[]): PastViews {
   const cluster = new FakeCluster(3);
   const past = new PastViews();
   for (let atMs = 0; atMs < count; atMs++)
-    past.add(viewAt(cluster, atMs), { position: positionAt(atMs), isEvent: events.includes(atMs) });
+    past.add(createView(cluster, atMs), { position: createPosition(atMs), isEvent: events.includes(atMs) });
   return past;
 }
 
@@ -33,17 +33,17 @@ describe('PastViews', () => {
     });
     expect(positions).toEqual([8, 5, 2, 0, 0]);
     expect(past.shown?.time).toMatchObject({ isPast: true, isRunning: false });
-    const forth = (['turn', 'event', 'event', 'event'] as const).map((to) => {
+    const forwardTimes = (['turn', 'event', 'event', 'event'] as const).map((to) => {
       past.forward(to);
       return past.shown?.atMs;
     });
-    expect(forth).toEqual([1, 2, 5, undefined]);
+    expect(forwardTimes).toEqual([1, 2, 5, undefined]);
   });
 
   test('continues from a position, and forgets all later views', () => {
     const past = createPastViews(10, [2, 5]);
-    past.lookAt(positionAt(6));
-    expect(past.position).toEqual(positionAt(6));
+    past.lookAt(createPosition(6));
+    expect(past.position).toEqual(createPosition(6));
     past.forget();
     expect(past.shown).toBeUndefined();
     past.back('turn');
@@ -63,7 +63,7 @@ describe('PastViews', () => {
     const cluster = new FakeCluster(3);
     const past = new PastViews();
     for (const atMs of [0, 1, 2])
-      past.add(viewAt(cluster, atMs), { position: positionAt(atMs), isEvent: false });
+      past.add(createView(cluster, atMs), { position: createPosition(atMs), isEvent: false });
     past.back('turn');
     const later = past.shown?.nodes[0]?.status;
     past.back('turn');

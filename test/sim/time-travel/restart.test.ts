@@ -7,23 +7,23 @@ import { startExecutor } from '../../demo/lessons/start-executor.ts';
 test.each(['add', 'replace n3'])(
   'a run that is abandoned during "%s" does not change the next one',
   async (change) => {
-    const stage = await startExecutor();
+    const executor = await startExecutor();
     onTestFinished(async () => {
-      await stage.close();
-      await stage.cluster.stop();
+      await executor.close();
+      await executor.cluster.stop();
     });
     const play = async (): Promise<unknown> => {
-      await stage.time.restart({ nodes: 3, seed: 1, eager: [1], extensions: [], isTraced: true });
-      stage.resume();
+      await executor.time.restart({ nodes: 3, seed: 1, eager: [1], extensions: [], isTraced: true });
+      executor.resume();
       const lines = ['run until leader n1', 'run 100ms', change, 'run until joint consensus'];
-      for (const act of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(parseAction))
-        await waitForNextLine(act, stage.perform(act));
-      return stage.time
+      for (const action of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(parseAction))
+        await waitForNextLine(action, executor.perform(action));
+      return executor.time
         .trace()
         .map(({ atMs, servers }) => [atMs, servers.map(({ id, log }) => [id, log.length])]);
     };
     const first = await play();
-    expect(stage.cluster.nodes.map(({ id }) => id)).toEqual([1, 2, 3, 4]);
+    expect(executor.cluster.nodes.map(({ id }) => id)).toEqual([1, 2, 3, 4]);
     expect(await play()).toEqual(first);
   },
 );

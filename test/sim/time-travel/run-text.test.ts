@@ -44,7 +44,7 @@ async function replay(
   return { cluster, stage };
 }
 
-function createRun(...acts: readonly VirtualAction[]): SharedRun {
+function createRun(...actions: readonly VirtualAction[]): SharedRun {
   const position = { step: 0, atMs: 0, hash: '' };
   return {
     version: '0.1.0',
@@ -52,12 +52,12 @@ function createRun(...acts: readonly VirtualAction[]): SharedRun {
     nodes: 3,
     eager: [],
     engine: 'memory',
-    acts: acts.map((act, actCount) => ({ position: { ...position, actCount }, act })),
-    position: { ...position, actCount: acts.length },
+    acts: actions.map((act, actCount) => ({ position: { ...position, actCount }, act })),
+    position: { ...position, actCount: actions.length },
   };
 }
 
-function running({ nodes }: ShownView): unknown {
+function listRunningNodes({ nodes }: ShownView): unknown {
   return nodes.filter(({ state }) => state === 'running');
 }
 
@@ -100,13 +100,15 @@ describe('a run as text', () => {
     expect(text.length).toBeLessThan(1000);
     const { cluster, stage } = await replay(await decodeRun(text));
     expect(cluster.hash).toBe(first.hash);
-    expect(running(cluster.view())).toEqual(running(first.view()));
+    expect(listRunningNodes(cluster.view())).toEqual(listRunningNodes(first.view()));
     expect(cluster.time.commands()).toEqual(first.time.commands());
     expect(stage.history.verdict).toEqual(history.verdict);
     expect(await cluster.time.share()).toBe(text);
     const events: ClusterEvent[] = [];
     cluster.onEvent((event) => events.push(event));
-    expect(events.map(({ text: said }) => said)).toEqual(expect.arrayContaining(['load on', 'crash n1']));
+    expect(events.map(({ text: eventText }) => eventText)).toEqual(
+      expect.arrayContaining(['load on', 'crash n1']),
+    );
     cluster.time.steer('eventBack');
     expect(cluster.view().atMs).toBeLessThan(first.view().atMs);
     cluster.time.steer('event');
@@ -116,14 +118,14 @@ describe('a run as text', () => {
 
   test('preserves the mutant, the single-entry option and power cuts', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker: mutantRegistry });
-    const beginning = {
+    const setup = {
       nodes: 3,
       seed: 1,
       eager: [1],
       broken: 'log-without-sync',
       singleEntries: true,
     } as const;
-    await first.time.restart(beginning);
+    await first.time.restart(setup);
     await perform(first, [
       'run until leader',
       'set color red',
@@ -133,7 +135,7 @@ describe('a run as text', () => {
       'run 2s',
     ]);
     const run = await decodeRun(await first.time.share());
-    expect(run).toMatchObject(beginning);
+    expect(run).toMatchObject(setup);
     const { cluster } = await replay(run);
     expect(cluster.hash).toBe(first.hash);
     expect(cluster.view().nodes.flatMap(({ status }) => status?.local.recentKeys ?? [])).toEqual([]);
@@ -153,15 +155,16 @@ describe('a run as text', () => {
     const stage = await perform(first, ['run until leader']);
     const client = first.client();
     const [written, changes] = [client.set('w/a', '1'), client.watch('w/', { after: 0 })];
-    const heard: string[] = [];
+    const watchedValues: string[] = [];
     const reading = (async () => {
-      for await (const { value } of changes) heard.push(String(decodeUtf8(value ?? new Uint8Array(0))));
+      for await (const { value } of changes)
+        watchedValues.push(String(decodeUtf8(value ?? new Uint8Array(0))));
     })();
     await stage.perform({ kind: 'runFor', ms: 100 });
     await written;
     void client.set('w/a', '2');
     await stage.perform({ kind: 'runFor', ms: 100 });
-    expect(heard).toEqual(['1', '2']);
+    expect(watchedValues).toEqual(['1', '2']);
     const before = (await decodeRun(await first.time.share())).acts.length;
     await stage.perform({ kind: 'runFor', ms: 5000 });
     const run = await decodeRun(await first.time.share());
@@ -229,9 +232,9 @@ describe('a run as text', () => {
     expect(await readRejection(text.replace('okv1', 'okv2'))).toContain(
       'format 2, and this version of oxide-kv knows format 1',
     );
-    const at = 8;
-    const other = text[at] === 'A' ? 'B' : 'A';
-    expect(await readRejection(text.slice(0, at) + other + text.slice(at + 1))).toContain('damaged');
+    const offset = 8;
+    const other = text[offset] === 'A' ? 'B' : 'A';
+    expect(await readRejection(text.slice(0, offset) + other + text.slice(offset + 1))).toContain('damaged');
     expect(await readRejection(forgeText('AAAA'))).toMatch(/unpacked|its contents are invalid/);
     expect(await readRejection('x'.repeat(9_000_000))).toContain('characters');
     expect(await readRejection(await encodeRun({ ...createRun(), version: 'latest; rm' }))).toContain(
@@ -242,7 +245,7 @@ describe('a run as text', () => {
   test('is rejected if it contains an impossible action, and the nodes stop', async () => {
     const start = { kind: 'start', node: 1, bootMs: 0 } as const;
     const faults = { blocked: true };
-    for (const acts of [
+    for (const actions of [
       [start, start],
       [{ kind: 'crash', node: 7 }],
       [start, { kind: 'remove', node: 1 }],
@@ -250,7 +253,7 @@ describe('a run as text', () => {
       [{ kind: 'partition', groups: [[1, 9]] }],
       [{ kind: 'link', from: 1, to: 8, faults }],
     ] as const) {
-      await expect(replay(createRun(...acts))).rejects.toThrow('cannot be done in this run');
+      await expect(replay(createRun(...actions))).rejects.toThrow('cannot be done in this run');
     }
   });
 });

@@ -58,9 +58,9 @@ describe('findViolation()', () => {
   ])('accepts %s', (_, ...frames) => expect(findViolation(frames.map(parseFrame))).toBeUndefined());
 });
 
-const ELECTED = 'run until leader n1; run 20ms';
-const WRITTEN = `${ELECTED}; set x 1; run 80ms`;
-const DIVERGED = `${ELECTED}; isolate n1; set x 1 via n1; run until leader n2; run 20ms`;
+const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
+const WRITE_SCRIPT = `${ELECTION_SCRIPT}; set x 1; run 80ms`;
+const DIVERGENCE_SCRIPT = `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run until leader n2; run 20ms`;
 
 describe('a rule that is switched off', () => {
   test.each([
@@ -76,59 +76,59 @@ describe('a rule that is switched off', () => {
       'commits-one-short',
       'Leader Completeness',
       5,
-      `${ELECTED}; partition n1 n3 | n2 n4 n5; set x 1 via n1`,
+      `${ELECTION_SCRIPT}; partition n1 n3 | n2 n4 n5; set x 1 via n1`,
       'RequestVote reply',
     ],
     [
       'any-log-wins',
       'Leader Completeness',
       3,
-      `${ELECTED}; isolate n2; set x 1; run 20ms; crash n1; heal`,
+      `${ELECTION_SCRIPT}; isolate n2; set x 1; run 20ms; crash n1; heal`,
       'RequestVote reply',
     ],
     [
       'log-without-sync',
       'Linearizability',
       3,
-      `${WRITTEN}; power cut; restart all; run until leader; get x`,
+      `${WRITE_SCRIPT}; power cut; restart all; run until leader; get x`,
       undefined,
     ],
     [
       'looks-only-at-the-index',
       'Log Matching',
       3,
-      `${DIVERGED}; crash n2; heal; timeout n3`,
+      `${DIVERGENCE_SCRIPT}; crash n2; heal; timeout n3`,
       'AppendEntries',
     ],
     [
       'looks-only-at-the-index',
       'State Machine Safety',
       3,
-      `${DIVERGED}; timeout n3; run until leader n3; heal`,
+      `${DIVERGENCE_SCRIPT}; timeout n3; run until leader n3; heal`,
       'AppendEntries',
     ],
     [
       'trusts-one-peer',
       'Linearizability',
       5,
-      `${WRITTEN}; partition n1 n3 | n2 n4 n5; run until two leaders; set x 2 via n2; run 50ms; get x via n1`,
+      `${WRITE_SCRIPT}; partition n1 n3 | n2 n4 n5; run until two leaders; set x 2 via n2; run 50ms; get x via n1`,
       undefined,
     ],
     [
       'repeats-retries',
       'Linearizability',
       3,
-      `${WRITTEN}; del y; run 50ms; slow n2>n1 80ms; slow n3>n1 80ms; del x; run 20ms; crash n1`,
+      `${WRITE_SCRIPT}; del y; run 50ms; slow n2>n1 80ms; slow n3>n1 80ms; del x; run 20ms; crash n1`,
       undefined,
     ],
   ])(
     '%s violates %s, and the same run with the rule on does not',
     async (broken, property, nodes, script, cause) => {
-      const beginning = { nodes, eager: [1, 2], extensions: [] };
-      await withExecutor({ ...beginning, broken }, async (stage) => {
-        await play(stage, `${script}; run until violated ${property}`);
-        const violation = defined(stage.time.violation(), 'violation');
-        const trace = stage.time.trace();
+      const setup = { nodes, eager: [1, 2], extensions: [] };
+      await withExecutor({ ...setup, broken }, async (executor) => {
+        await play(executor, `${script}; run until violated ${property}`);
+        const violation = defined(executor.time.violation(), 'violation');
+        const trace = executor.time.trace();
         const { received, occurrences } = at(trace, violation.frameIndex);
         expect(violation.property).toBe(property);
         if (cause === undefined)
@@ -137,17 +137,17 @@ describe('a rule that is switched off', () => {
           expect(received).toContainEqual(expect.objectContaining({ name: cause, to: violation.servers[0] }));
         expect(findViolation(trace)).toEqual(cause === undefined ? undefined : violation);
       });
-      await withExecutor(beginning, async (stage) => {
-        await play(stage, `${script}; run 2s`);
-        expect(stage.time.violation()).toBeUndefined();
+      await withExecutor(setup, async (executor) => {
+        await play(executor, `${script}; run 2s`);
+        expect(executor.time.violation()).toBeUndefined();
       });
     },
   );
 });
 
 test('conditions can refer to logs and terms', () =>
-  withExecutor({ eager: [1, 2], extensions: [] }, async (stage) => {
-    await play(stage, `${ELECTED}; isolate n1; set x 1 via n1; run 20ms`);
+  withExecutor({ eager: [1, 2], extensions: [] }, async (executor) => {
+    await play(executor, `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run 20ms`);
     const before = [
       'leader n1 in term 1',
       'n1 has entry 2 of term 1',
@@ -162,12 +162,12 @@ test('conditions can refer to logs and terms', () =>
       'snapshot on n3',
       'follower n1',
     ];
-    const check = async (holding: readonly string[], others: readonly string[]): Promise<void> => {
-      for (const text of holding) await play(stage, `expect ${text}`);
+    const check = async (trueConditions: readonly string[], others: readonly string[]): Promise<void> => {
+      for (const text of trueConditions) await play(executor, `expect ${text}`);
       for (const text of [...others, 'violated'])
-        await expect(play(stage, `expect ${text}`)).rejects.toThrow(`Expected ${text}`);
+        await expect(play(executor, `expect ${text}`)).rejects.toThrow(`Expected ${text}`);
     };
     await check(before, after);
-    await play(stage, 'run until leader n2; heal; run 200ms; snapshot n3; run 20ms');
+    await play(executor, 'run until leader n2; heal; run 200ms; snapshot n3; run 20ms');
     await check(after, before);
   }));

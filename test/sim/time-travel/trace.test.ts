@@ -8,10 +8,10 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { makeLongWhere } from '../../support/long.ts';
 import { play, playRandomly, withExecutor } from './traced-executor.ts';
 
-const PAPER = { eager: [1, 2], extensions: [] };
-const ELECTED = 'run until leader n1; run 20ms';
+const PAPER_SETUP = { eager: [1, 2], extensions: [] };
+const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
 
-function readPresent({ time }: Executor): Frame {
+function readLastFrame({ time }: Executor): Frame {
   return defined(time.trace().at(-1), 'frame');
 }
 
@@ -21,12 +21,12 @@ function listLogs({ servers }: Frame): readonly string[] {
 
 describe('a trace', () => {
   test('is empty unless `isTraced` is set, and does not change the hash of the run', async () => {
-    const script = `${ELECTED}; hold append to n3; set x 1 via n2; run 30ms; duplicate next append to n3; crash n2; run 90ms; release;
+    const script = `${ELECTION_SCRIPT}; hold append to n3; set x 1 via n2; run 30ms; duplicate next append to n3; crash n2; run 90ms; release;
       power cut; restart all; run 1s`;
     const runs = [false, true].map((isTraced) =>
-      withExecutor({ ...PAPER, isTraced }, async (stage, cluster) => {
-        await play(stage, script);
-        return { hash: cluster.hash, hasFrames: stage.time.trace().length > 0 };
+      withExecutor({ ...PAPER_SETUP, isTraced }, async (executor, cluster) => {
+        await play(executor, script);
+        return { hash: cluster.hash, hasFrames: executor.time.trace().length > 0 };
       }),
     );
     const [plain, traced] = await Promise.all(runs);
@@ -35,52 +35,52 @@ describe('a trace', () => {
   });
 
   test('has complete logs without session entries, and reuses unchanged objects between frames', () =>
-    withExecutor(PAPER, async (stage) => {
-      await play(stage, ELECTED);
+    withExecutor(PAPER_SETUP, async (executor) => {
+      await play(executor, ELECTION_SCRIPT);
       const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
-      for (const write of writes) await play(stage, `set ${write.replace('=', ' ')}; run 20ms`);
-      const before = readPresent(stage);
+      for (const write of writes) await play(executor, `set ${write.replace('=', ' ')}; run 20ms`);
+      const before = readLastFrame(executor);
       expect(new Set(listLogs(before))).toEqual(new Set([['no-op', ...writes].join(' ')]));
-      await play(stage, 'run 200ms');
-      for (const [i, { log }] of readPresent(stage).servers.entries())
+      await play(executor, 'run 200ms');
+      for (const [i, { log }] of readLastFrame(executor).servers.entries())
         expect(log).toBe(at(before.servers, i).log);
-      expect(stage.time.trace()).toBe(stage.time.trace());
+      expect(executor.time.trace()).toBe(executor.time.trace());
     }));
 
   test('names the entries of a membership change as the paper does', () =>
-    withExecutor(PAPER, async (stage) => {
-      await play(stage, `${ELECTED}; add; run until joint consensus; run until 4 voters`);
-      expect(at(listLogs(readPresent(stage)), 0)).toBe('no-op add n4 C-old,new C-new');
+    withExecutor(PAPER_SETUP, async (executor) => {
+      await play(executor, `${ELECTION_SCRIPT}; add; run until joint consensus; run until 4 voters`);
+      expect(at(listLogs(readLastFrame(executor)), 0)).toBe('no-op add n4 C-old,new C-new');
     }));
 
   test.each([
     [{}, 'no-op x=1'],
     [{ broken: 'log-without-sync' }, ''],
   ])('shows what the disk of a crashed server really has, with %j', (rule, log) =>
-    withExecutor({ ...PAPER, ...rule }, async (stage) => {
-      await play(stage, `${ELECTED}; set x 1; run 30ms; power cut; wipe n3`);
-      expect(listLogs(readPresent(stage))).toEqual([log, log, '']);
+    withExecutor({ ...PAPER_SETUP, ...rule }, async (executor) => {
+      await play(executor, `${ELECTION_SCRIPT}; set x 1; run 30ms; power cut; wipe n3`);
+      expect(listLogs(readLastFrame(executor))).toEqual([log, log, '']);
     }),
   );
 
   test('follows a single message that is held, duplicated and dropped by its selector', () =>
-    withExecutor(PAPER, async (stage) => {
-      await play(stage, `${ELECTED}; slow n1>n2 200ms; run 150ms`);
-      const listOnLink = () => readPresent(stage).pending.filter(({ message }) => message.to === 2);
+    withExecutor(PAPER_SETUP, async (executor) => {
+      await play(executor, `${ELECTION_SCRIPT}; slow n1>n2 200ms; run 150ms`);
+      const listOnLink = () => readLastFrame(executor).pending.filter(({ message }) => message.to === 2);
       const { message, selector } = at(listOnLink(), 1);
       const find = () => listOnLink().find((each) => each.message.id === message.id);
       expect(selector).toBe('2nd heartbeat n1>n2');
-      await play(stage, `hold ${selector}`);
+      await play(executor, `hold ${selector}`);
       expect(listOnLink().filter(({ status }) => status === 'held')).toEqual([find()]);
       expect(find()?.message).toEqual({ ...message, dueMs: undefined });
-      await play(stage, `duplicate ${find()?.selector}; run 1ms`);
-      const copy = stage.time
+      await play(executor, `duplicate ${find()?.selector}; run 1ms`);
+      const copy = executor.time
         .trace()
         .flatMap(({ received }) => received)
         .findLast(({ to }) => to === 2);
       expect(copy).toMatchObject({ sentMs: message.sentMs, fields: message.fields });
       expect(copy?.id).not.toBe(message.id);
-      await play(stage, `drop ${find()?.selector}`);
+      await play(executor, `drop ${find()?.selector}`);
       expect(find()).toMatchObject({ status: 'lost', selector: undefined });
     }));
 
@@ -88,10 +88,10 @@ describe('a trace', () => {
     'agrees with the nodes and accounts for every message, under the faults of seed %i',
     makeLongWhere(/seed 2/),
     (seed) =>
-      withExecutor({ nodes: 5, seed, extensions: [] }, async (stage) => {
-        await playRandomly(stage, seed, 25, () => {
-          const { servers } = readPresent(stage);
-          for (const { id, state, status } of stage.cluster.view().nodes) {
+      withExecutor({ nodes: 5, seed, extensions: [] }, async (executor) => {
+        await playRandomly(executor, seed, 25, () => {
+          const { servers } = readLastFrame(executor);
+          for (const { id, state, status } of executor.cluster.view().nodes) {
             if (state !== 'running' || status === undefined) continue;
             const { log, currentTerm, commitIndex } = defined(
               servers.find((server) => server.id === id),
@@ -100,38 +100,38 @@ describe('a trace', () => {
             const { term, commit, first, last } = status.raft;
             expect([currentTerm, commitIndex, log.length]).toEqual([term, commit, last.index - first + 1]);
             expect(log.slice(-16)).toMatchObject(
-              status.local.log.map((cell) => ({ index: cell.index, term: cell.term })),
+              status.local.log.map((entry) => ({ index: entry.index, term: entry.term })),
             );
           }
         });
-        const open = new Set<number>();
-        for (const { sent, received, pending } of stage.time.trace()) {
-          for (const { id } of sent) open.add(id);
-          expect(received.filter(({ id }) => !open.delete(id))).toEqual([]);
-          for (const { message, status } of pending) if (status === 'lost') open.delete(message.id);
+        const inFlightIds = new Set<number>();
+        for (const { sent, received, pending } of executor.time.trace()) {
+          for (const { id } of sent) inFlightIds.add(id);
+          expect(received.filter(({ id }) => !inFlightIds.delete(id))).toEqual([]);
+          for (const { message, status } of pending) if (status === 'lost') inFlightIds.delete(message.id);
           expect(
             new Set(pending.filter(({ status }) => status !== 'lost').map(({ message }) => message.id)),
-          ).toEqual(open);
+          ).toEqual(inFlightIds);
         }
       }),
   );
 
   test('follows undo, an action in the past, a shared run and a restart', () =>
-    withExecutor(PAPER, async (stage) => {
-      const { time } = stage;
-      await play(stage, `${ELECTED}; set x 1; run 170ms`);
+    withExecutor(PAPER_SETUP, async (executor) => {
+      const { time } = executor;
+      await play(executor, `${ELECTION_SCRIPT}; set x 1; run 170ms`);
       const before = time.trace();
-      await play(stage, 'crash n1; run 1s; undo');
+      await play(executor, 'crash n1; run 1s; undo');
       expect(time.trace()).toEqual(before);
 
       for (let i = 0; i < 3; i++) time.steer('turnBack');
-      const { atMs } = stage.cluster.view();
+      const { atMs } = executor.cluster.view();
       expect(atMs).toBeLessThan(at(before, before.length - 1).atMs);
-      await stage.perform({ kind: 'crash', node: 3 });
+      await executor.perform({ kind: 'crash', node: 3 });
       expect(time.trace().slice(0, -2)).toEqual(before.filter((frame) => frame.atMs <= atMs));
-      expect(readPresent(stage).atMs).toBe(atMs);
+      expect(readLastFrame(executor).atMs).toBe(atMs);
 
-      await play(stage, 'run 100ms');
+      await play(executor, 'run 100ms');
       const run = await decodeRun(await time.share());
       const copy = await VirtualCluster.start({ ...run, isForReplay: true, isTraced: true });
       try {

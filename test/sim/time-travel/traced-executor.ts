@@ -10,7 +10,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 
 /** Runs `use` on a new cluster, and stops the cluster afterwards. */
 export async function withExecutor<T>(
-  beginning: Partial<RunSetup>,
+  setup: Partial<RunSetup>,
   use: (executor: Executor, cluster: VirtualCluster) => Promise<T>,
 ): Promise<T> {
   const cluster = await VirtualCluster.start({
@@ -18,7 +18,7 @@ export async function withExecutor<T>(
     seed: 1,
     isTraced: true,
     breaker: mutantRegistry,
-    ...beginning,
+    ...setup,
   });
   const executor = new Executor(cluster);
   try {
@@ -48,18 +48,18 @@ const ACTIONS =
 export async function playRandomly(
   executor: Executor,
   seed: number,
-  actCount: number,
-  afterAct?: () => void,
+  actionCount: number,
+  afterAction?: () => void,
 ): Promise<void> {
   const random = new Random(`trace/${seed}`);
   await play(executor, 'run until leader');
-  for (let i = 0; i < actCount; i++) {
+  for (let i = 0; i < actionCount; i++) {
     const [a = '', b = ''] = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
     const line = random.pick(ACTIONS).replace('A', a).replace('B', b).replace('V', String(i));
     await play(executor, line).catch((error: unknown) => {
       if (!(error instanceof OxideError)) throw error;
     });
     await play(executor, `run ${random.pick([3, 8, 60, 400])}ms`);
-    afterAct?.();
+    afterAction?.();
   }
 }

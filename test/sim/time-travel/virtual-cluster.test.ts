@@ -8,72 +8,72 @@ import { Executor } from '../../../src/sim/script/executor.ts';
 import { until } from '../../cluster/support.ts';
 
 const NODES = [1, 2, 3, 4, 5];
-const open: Student[] = [];
+const students: Student[] = [];
 
 afterEach(async () => {
-  for (const student of open.splice(0)) await student.leave();
+  for (const student of students.splice(0)) await student.leave();
 });
 
 /** A user who types commands, and waits for each step to end before the next one. */
 class Student {
   readonly events: ClusterEvent[] = [];
   readonly cluster: VirtualCluster;
-  readonly #stage: Executor;
-  readonly #done: Set<string> = new Set();
+  readonly #executor: Executor;
+  readonly #completedCommands: Set<string> = new Set();
 
   private constructor(cluster: VirtualCluster) {
     this.cluster = cluster;
     cluster.onEvent((event) => this.events.push(event));
-    this.#stage = new Executor(cluster);
+    this.#executor = new Executor(cluster);
   }
 
   static async sitDown(seed = 7): Promise<Student> {
     const cluster = await VirtualCluster.start({ nodes: NODES.length, seed });
     const student = new Student(cluster);
-    open.push(student);
-    await immediate();
+    students.push(student);
+    await waitForImmediate();
     return student;
   }
 
   /** Begins each command. A command that needs time completes later, while time runs. */
   async type(...commands: readonly string[]): Promise<void> {
     for (const command of commands) {
-      const { result } = await this.#stage.begin(parseAction(command));
-      this.#done.delete(command);
+      const { result } = await this.#executor.begin(parseAction(command));
+      this.#completedCommands.delete(command);
       result.then(
-        () => this.#done.add(command),
+        () => this.#completedCommands.add(command),
         () => undefined,
       );
-      await immediate();
+      await waitForImmediate();
     }
   }
 
   /** Steps from event to event until the condition holds. */
-  async stepUntil(isSo: () => boolean): Promise<void> {
-    for (let steps = 0; !isSo(); steps++) {
+  async stepUntil(condition: () => boolean): Promise<void> {
+    for (let steps = 0; !condition(); steps++) {
       expect(steps, `${this.events.at(-1)?.text}`).toBeLessThan(200);
       await this.step('event');
     }
   }
 
-  async step(act: 'event' | 'turn'): Promise<void> {
-    this.cluster.time.steer(act);
-    while (this.cluster.view().time?.isRunning === true) await immediate();
-    await immediate();
+  async step(action: 'event' | 'turn'): Promise<void> {
+    this.cluster.time.steer(action);
+    while (this.cluster.view().time?.isRunning === true) await waitForImmediate();
+    await waitForImmediate();
   }
 
   /** Whether a command has succeeded. */
   isDone(command: string): boolean {
-    return this.#done.has(command);
+    return this.#completedCommands.has(command);
   }
 
   async leave(): Promise<void> {
-    await this.#stage.close();
+    await this.#executor.close();
     await this.cluster.stop();
   }
 }
 
-function immediate(): Promise<void> {
+function waitForImmediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
@@ -146,12 +146,12 @@ describe('VirtualCluster', () => {
     await student.stepUntil(() => cluster.view().leader !== 0);
     await student.type('set color red');
     await student.stepUntil(() => student.isDone('set color red'));
-    const lost = cluster.view().leader === 1 ? 2 : 1;
-    await cluster.node(lost).wipe();
-    expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'crashed', status: undefined });
-    void cluster.node(lost).restart();
+    const wipedId = cluster.view().leader === 1 ? 2 : 1;
+    await cluster.node(wipedId).wipe();
+    expect(cluster.view().nodes[wipedId - 1]).toMatchObject({ state: 'crashed', status: undefined });
+    void cluster.node(wipedId).restart();
     await student.stepUntil(() => events.filter(({ kind }) => kind === 'rejectPeer').length === 4);
-    expect(cluster.view().nodes[lost - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
+    expect(cluster.view().nodes[wipedId - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
   });
 
   test('produces the same run for the same seed and commands', async () => {
@@ -221,19 +221,19 @@ test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and heal
   const { cluster } = student;
   await student.stepUntil(() => cluster.view().leader !== 0);
   const { leader } = cluster.view();
-  const deaf = (leader % NODES.length) + 1;
+  const followerId = (leader % NODES.length) + 1;
   const getRole = (id: number): string | undefined =>
     cluster.view().nodes.find((node) => node.id === id)?.status?.raft.role;
-  await student.stepUntil(() => getRole(deaf) === 'follower');
+  await student.stepUntil(() => getRole(followerId) === 'follower');
   const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[word] ?? '';
-  await student.type(`${word} n${leader}>n${deaf}${amount}`);
-  expect(cluster.view().links).toMatchObject([{ from: leader, to: deaf, blocked: word === 'cut' }]);
+  await student.type(`${word} n${leader}>n${followerId}${amount}`);
+  expect(cluster.view().links).toMatchObject([{ from: leader, to: followerId, blocked: word === 'cut' }]);
   // The node hears nothing from its leader, but can reach all other nodes.
-  await student.stepUntil(() => getRole(deaf) === 'preCandidate');
+  await student.stepUntil(() => getRole(followerId) === 'preCandidate');
   expect(cluster.view().leader).toBe(leader);
-  await student.type(`heal n${leader}>n${deaf}`);
+  await student.type(`heal n${leader}>n${followerId}`);
   expect(cluster.view().links).toEqual([]);
-  await student.stepUntil(() => getRole(deaf) === 'follower');
+  await student.stepUntil(() => getRole(followerId) === 'follower');
 });
 
 async function startWithLeader(): Promise<{ student: Student; leader: number }> {
@@ -253,11 +253,13 @@ describe('hardware fault commands', () => {
 
   test('a node with a fast clock times out although heartbeats arrive on time', async () => {
     const { student, leader } = await startWithLeader();
-    const hasty = (leader % NODES.length) + 1;
-    await student.stepUntil(() => student.cluster.view().nodes[hasty - 1]?.status?.raft.leader === leader);
-    await student.type(`clock n${hasty} fast`);
+    const fastClockId = (leader % NODES.length) + 1;
     await student.stepUntil(
-      () => student.cluster.view().nodes[hasty - 1]?.status?.raft.role === 'preCandidate',
+      () => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.leader === leader,
+    );
+    await student.type(`clock n${fastClockId} fast`);
+    await student.stepUntil(
+      () => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.role === 'preCandidate',
     );
     expect(student.cluster.view().leader).toBe(leader);
   });
@@ -273,15 +275,15 @@ describe('hardware fault commands', () => {
 
   test('a node with a full disk waits, and continues when there is free space again', async () => {
     const { student, leader } = await startWithLeader();
-    const crowded = (leader % NODES.length) + 1;
-    const status = () => student.cluster.view().nodes[crowded - 1]?.status;
-    await student.type(`disk n${crowded} full`);
+    const fullDiskId = (leader % NODES.length) + 1;
+    const status = () => student.cluster.view().nodes[fullDiskId - 1]?.status;
+    await student.type(`disk n${fullDiskId} full`);
     await student.type('set color red');
     await student.stepUntil(() => student.isDone('set color red') && status()?.storage === 'full');
     expect(status()?.raft.durable).toBeLessThan(
       student.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0,
     );
-    await student.type(`disk n${crowded} healthy`);
+    await student.type(`disk n${fullDiskId} healthy`);
     await student.stepUntil(() => status()?.local.recentKeys[0]?.value === 'red');
   });
 

@@ -14,11 +14,11 @@ import { LONG } from '../../support/long.ts';
 const NODES = [1, 2, 3];
 const SEED = 'again';
 
-function newHost(): NodeHost {
+function createHost(): NodeHost {
   return new InProcessHost({ seed: SEED });
 }
 
-function begin(): VirtualRun {
+function startRun(): VirtualRun {
   const run = new VirtualRun({
     settings: {
       nodes: NODES,
@@ -30,7 +30,7 @@ function begin(): VirtualRun {
       eager: [],
       broken: undefined,
     },
-    host: newHost(),
+    host: createHost(),
     observer: {
       started: () => undefined,
       observed: () => undefined,
@@ -74,16 +74,16 @@ function play(run: VirtualRun, from = 0): readonly Position[] {
 
 describe('VirtualRun', () => {
   test('replay() reproduces the run', async () => {
-    const run = begin();
+    const run = startRun();
     const positions = play(run);
     const last = run.position;
-    await run.replay(newHost(), last);
+    await run.replay(createHost(), last);
     expect(run.position).toEqual(last);
-    await run.replay(newHost(), last);
+    await run.replay(createHost(), last);
     expect(run.position).toEqual(last);
-    const cutOff = at(positions, 12);
-    await run.replay(newHost(), cutOff);
-    expect(run.position).toEqual(cutOff);
+    const partitionedPosition = at(positions, 12);
+    await run.replay(createHost(), partitionedPosition);
+    expect(run.position).toEqual(partitionedPosition);
     expect(NODES.filter((id) => run.network.isIsolated(id))).toHaveLength(1);
   });
 
@@ -92,13 +92,13 @@ describe('VirtualRun', () => {
     const positions = play(run);
     for (let i = 0; i < 100; i++) {
       const from = (i * 7) % 20;
-      await run.replay(newHost(), at(positions, from));
+      await run.replay(createHost(), at(positions, from));
       expect(play(run, from)).toEqual(positions.slice(from));
     }
   });
 
   test('replay() yields to the event loop regularly, however close together the actions are', async () => {
-    const run = begin();
+    const run = startRun();
     for (let i = 1; i <= 200; i++) {
       run.perform({ kind: 'command', text: `${i}` });
       run.scheduler.run(i * 2);
@@ -112,15 +112,15 @@ describe('VirtualRun', () => {
       vi.restoreAllMocks();
       syncBuiltinESMExports();
     });
-    await run.replay(newHost(), run.position);
+    await run.replay(createHost(), run.position);
     expect(immediate.mock.calls.length).toBeGreaterThan(run.scheduler.steps / 20);
   });
 
   test('replay() rejects a position beyond the recording, and reports where a run has diverged', async () => {
-    const run = begin();
+    const run = startRun();
     play(run);
     const position = run.position;
-    const host = newHost();
+    const host = createHost();
     await expect(run.replay(host, { ...position, actCount: 1000 })).rejects.toThrow('the recording is full');
     expect(run.position).toEqual(position);
     await expect(run.replay(host, { ...position, hash: '0' })).rejects.toThrow(
