@@ -60,23 +60,23 @@ export class Adversary {
   attack(periodCount: number): void {
     const random = this.#random;
     const { nodes, stage } = this.#world;
-    const rivals = this.#choose(nodes, random.pick([2, 2, 2, nodes.length]));
-    const starvedCount = stage > 1 ? random.pick([0, 1, 2, 2, 2, 3]) : 0;
+    const rivals = this.#chooseRandomly(nodes, random.pick([2, 2, 2, nodes.length]));
+    const minorityPeriodCount = stage > 1 ? random.pick([0, 1, 2, 2, 2, 3]) : 0;
     const raceOdds = stage > 1 ? random.pick(FREQUENCIES) / 2 : 0.5;
     let leader = random.pick(rivals);
-    for (let period = 0; period < starvedCount + periodCount; period++) {
-      const isStarved = period < starvedCount;
-      if (random.chance(raceOdds)) this.#race();
+    for (let period = 0; period < minorityPeriodCount + periodCount; period++) {
+      const lacksMajority = period < minorityPeriodCount;
+      if (random.chance(raceOdds)) this.#raceTimeouts();
       if (random.chance(raceOdds / 2)) this.#contestTerm();
-      const mustChange = period <= starvedCount;
+      const mustChange = period <= minorityPeriodCount;
       if (mustChange || !isLeader(leader) || random.chance(0.6)) {
         const previous = leader;
         leader = random.pick(rivals.filter((rival) => rival !== previous));
         // Sometimes the election is skipped, so that a deposed leader that has not heard of its successor keeps acting as leader.
         if (mustChange || !isLeader(leader) || random.chance(0.7))
-          this.#elect(leader, this.#chooseVoters(leader, isStarved));
+          this.#elect(leader, this.#chooseVoters(leader, lacksMajority));
       }
-      this.#actAsLeader(leader, isStarved);
+      this.#actAsLeader(leader, lacksMajority);
       this.#electNodesThatLackCommit();
       // In a cluster of three nodes, an acknowledged entry is on a majority and is hardly ever overwritten.
       if (nodes.length > 3 && random.chance(0.5)) this.#reinstateOverwrittenLeader();
@@ -103,40 +103,40 @@ export class Adversary {
   planPhaseWithDivergedLogs(): FaultFreePlan | undefined {
     const { nodes, majority, stage } = this.#world;
     if (majority > 2 || stage !== 2) return undefined;
-    for (const newer of nodes) {
-      const longer = nodes.find(
-        (node) => compareLogs(newer, node) > 0 && node.state.log.length > newer.state.log.length,
+    for (const newerNode of nodes) {
+      const longerNode = nodes.find(
+        (node) => compareLogs(newerNode, node) > 0 && node.state.log.length > newerNode.state.log.length,
       );
-      if (longer === undefined) continue;
-      const down = nodes.filter((node) => node !== newer && node !== longer).map(({ id }) => id);
+      if (longerNode === undefined) continue;
+      const down = nodes.filter((node) => node !== newerNode && node !== longerNode).map(({ id }) => id);
       return { seed: this.#random.uint32(), down };
     }
     return undefined;
   }
 
-  #actAsLeader(leader: WorldNode, isStarved: boolean): void {
+  #actAsLeader(leader: WorldNode, lacksMajority: boolean): void {
     const random = this.#random;
     const { nodes, stage, majority } = this.#world;
-    const commandCount = stage < 2 ? 0 : random.pick(isStarved ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
+    const commandCount = stage < 2 ? 0 : random.pick(lacksMajority ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
     for (let count = 0; count < commandCount && isLeader(leader); count++)
-      this.#take(leader, { kind: 'command' });
+      this.#takeStep(leader, { kind: 'command' });
     if (random.chance(this.#odds.redelivery)) this.#deliverOldMessages(leader);
     const peers = this.#listPeers(leader);
-    if (isStarved) {
-      const diverged = peers.filter(
+    if (lacksMajority) {
+      const divergedPeers = peers.filter(
         ({ state }) => countCommonEntries(state.log, leader.state.log) < state.log.length,
       );
-      const group = diverged.length > 0 && random.chance(0.7) ? diverged : peers;
-      this.#replicate(leader, this.#choose(group, random.chance(0.8) ? majority - 2 : 0));
+      const group = divergedPeers.length > 0 && random.chance(0.7) ? divergedPeers : peers;
+      this.#replicate(leader, this.#chooseRandomly(group, random.chance(0.8) ? majority - 2 : 0));
     } else {
       this.#replicate(
         leader,
-        this.#choose(peers, random.pick([0, 1, majority - 1, majority - 1, nodes.length])),
+        this.#chooseRandomly(peers, random.pick([0, 1, majority - 1, majority - 1, nodes.length])),
       );
     }
     if (random.chance(this.#odds.redelivery)) this.#deliverOldMessages(random.pick(nodes));
     if (random.chance(this.#odds.restart))
-      this.#take(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
+      this.#takeStep(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
   }
 
   /**
@@ -148,7 +148,7 @@ export class Adversary {
     const eligibleVoters = this.#listEligibleVoters(candidate);
     const canWin = (mustWin || this.#random.chance(0.7)) && eligibleVoters.length + 1 >= majority;
     const count = majority - (mustWin || this.#random.chance(0.9) ? 1 : 2);
-    return this.#choose(canWin ? eligibleVoters : this.#listPeers(candidate), count);
+    return this.#chooseRandomly(canWin ? eligibleVoters : this.#listPeers(candidate), count);
   }
 
   /** Lets a node win an election with these voters if it can, and stops before any other node has heard of the result. */
@@ -160,11 +160,11 @@ export class Adversary {
       // its quorum.
       for (const voter of round === 2 ? voters : []) {
         for (let count = 0; count < 12 && (count === 0 || isLeader(voter)); count++)
-          this.#take(voter, { kind: 'timer' });
+          this.#takeStep(voter, { kind: 'timer' });
       }
       const firstId = this.#world.sent.length;
-      this.#take(candidate, { kind: 'timer' });
-      this.#exchange([candidate, ...voters], firstId, hasWon);
+      this.#takeStep(candidate, { kind: 'timer' });
+      this.#exchangeMessages([candidate, ...voters], firstId, hasWon);
     }
   }
 
@@ -189,15 +189,20 @@ export class Adversary {
   #reinstateOverwrittenLeader(): void {
     const { nodes, steps, majority } = this.#world;
     const node = nodes.find(({ id, state }) => {
-      const led = steps.findLast((step) => step.node === id && step.state.role === 'leader')?.state;
-      return led !== undefined && countCommonEntries(led.log, state.log) < led.log.length;
+      const lastLeaderState = steps.findLast(
+        (step) => step.node === id && step.state.role === 'leader',
+      )?.state;
+      return (
+        lastLeaderState !== undefined &&
+        countCommonEntries(lastLeaderState.log, state.log) < lastLeaderState.log.length
+      );
     });
     if (node === undefined) return;
     this.#elect(node, this.#chooseVoters(node, true));
     if (!isLeader(node)) return;
-    this.#take(node, { kind: 'command' });
+    this.#takeStep(node, { kind: 'command' });
     this.#deliverOldMessages(node, OLD_MESSAGES_MAX);
-    this.#replicate(node, this.#choose(this.#listPeers(node), majority - 2));
+    this.#replicate(node, this.#chooseRandomly(this.#listPeers(node), majority - 2));
   }
 
   /**
@@ -219,9 +224,13 @@ export class Adversary {
           left > 0 && !sent.slice(firstId).some(({ to }) => to === follower.id);
           left--
         ) {
-          this.#take(leader, { kind: 'timer' });
+          this.#takeStep(leader, { kind: 'timer' });
         }
-        this.#exchange([leader, follower], firstId, () => isOver() || this.#random.chance(this.#odds.loss));
+        this.#exchangeMessages(
+          [leader, follower],
+          firstId,
+          () => isOver() || this.#random.chance(this.#odds.loss),
+        );
         if (compareLogs(follower, leader) === 0 && this.#random.chance(0.7)) break;
       }
     }
@@ -230,24 +239,29 @@ export class Adversary {
   /** Delivers old messages to a node, whether they have reached it before or not. */
   #deliverOldMessages(node: WorldNode, count = this.#random.pick([2, OLD_MESSAGES_MAX])): void {
     const firstId = this.#world.sent.length;
-    const old = this.#world.sent.filter(({ to }) => to === node.id);
-    for (const message of this.#choose(old, count)) this.#deliver(message);
-    if (this.#random.chance(0.3)) this.#exchange([node, this.#random.pick(this.#listPeers(node))], firstId);
+    const oldMessages = this.#world.sent.filter(({ to }) => to === node.id);
+    for (const message of this.#chooseRandomly(oldMessages, count)) this.#deliver(message);
+    if (this.#random.chance(0.3))
+      this.#exchangeMessages([node, this.#random.pick(this.#listPeers(node))], firstId);
   }
 
   /**
    * Lets one node time out without delivering its messages, or lets two nodes time out at once and delivers their messages in
    * random order.
    */
-  #race(): void {
+  #raceTimeouts(): void {
     const random = this.#random;
     const { sent, nodes } = this.#world;
     const firstId = sent.length;
-    const runners = this.#choose(nodes, random.pick([1, 2]));
+    const candidates = this.#chooseRandomly(nodes, random.pick([1, 2]));
     const timeoutOdds = random.pick(FREQUENCIES) / 2;
-    for (const node of runners) this.#take(node, { kind: 'timer' });
-    for (let left = runners.length === 2 ? 8 * nodes.length : 0; left > 0 && sent.length > firstId; left--) {
-      if (random.chance(timeoutOdds)) this.#take(random.pick(runners), { kind: 'timer' });
+    for (const node of candidates) this.#takeStep(node, { kind: 'timer' });
+    for (
+      let left = candidates.length === 2 ? 8 * nodes.length : 0;
+      left > 0 && sent.length > firstId;
+      left--
+    ) {
+      if (random.chance(timeoutOdds)) this.#takeStep(random.pick(candidates), { kind: 'timer' });
       this.#deliver(random.pick(sent.slice(firstId)), this.#odds.restart / 2);
     }
   }
@@ -259,19 +273,21 @@ export class Adversary {
   #contestTerm(): void {
     const { sent, nodes, majority } = this.#world;
     const firstId = sent.length;
-    const rivals = this.#choose(
+    const rivals = this.#chooseRandomly(
       nodes.filter((node) => !isLeader(node)),
       2,
     );
     const term = 1 + Math.max(...rivals.map(({ state }) => state.currentTerm));
     for (const rival of rivals) {
       for (let left = 3; left > 0 && rival.state.currentTerm < term; left--)
-        this.#take(rival, { kind: 'timer' });
+        this.#takeStep(rival, { kind: 'timer' });
     }
     const others = nodes.filter((node) => !rivals.includes(node));
-    if (this.#random.chance(0.3)) return this.#exchange(nodes, firstId);
+    if (this.#random.chance(0.3)) return this.#exchangeMessages(nodes, firstId);
     for (const rival of rivals) {
-      this.#exchange([rival, ...this.#choose(others, majority - 1)], firstId, () => isLeader(rival));
+      this.#exchangeMessages([rival, ...this.#chooseRandomly(others, majority - 1)], firstId, () =>
+        isLeader(rival),
+      );
       if (!isLeader(rival)) this.#deliverOldMessages(rival);
     }
   }
@@ -280,7 +296,7 @@ export class Adversary {
    * Delivers, in order, the messages between the nodes of a group, starting with the id `firstId`. All other messages stay in
    * flight.
    */
-  #exchange(group: Nodes, firstId: number, isOver = (): boolean => false): void {
+  #exchangeMessages(group: Nodes, firstId: number, isOver = (): boolean => false): void {
     const { sent } = this.#world;
     const ids = group.map(({ id }) => id);
     for (let id = firstId, left = EXCHANGE_MESSAGES_MAX; id < sent.length && left > 0 && !isOver(); id++) {
@@ -293,11 +309,11 @@ export class Adversary {
 
   #deliver(message: Message, restartOdds = 0): void {
     const receiver = this.#world.node(message.to);
-    this.#take(receiver, { kind: 'message', message });
-    if (this.#random.chance(restartOdds)) this.#take(receiver, { kind: 'restart' });
+    this.#takeStep(receiver, { kind: 'message', message });
+    if (this.#random.chance(restartOdds)) this.#takeStep(receiver, { kind: 'restart' });
   }
 
-  #take(node: WorldNode, move: Move): void {
+  #takeStep(node: WorldNode, move: Move): void {
     const world = this.#world;
     const step = world.take({
       id: world.steps.length,
@@ -314,7 +330,7 @@ export class Adversary {
     if (!this.#random.chance(odds)) return;
     // Further crashes would disturb the search for the consequences of this one.
     this.#persistence = undefined;
-    this.#take(node, { kind: 'restart', sendCount: loss.message.position + 1 });
+    this.#takeStep(node, { kind: 'restart', sendCount: loss.message.position + 1 });
     this.#exploitLoss(node, step);
     if (this.#random.chance(0.5)) this.#persistence = persistence;
   }
@@ -328,23 +344,24 @@ export class Adversary {
     // Nodes that are in earlier terms must not learn of the crashed node's term, because they are needed as rivals.
     for (const message of sent)
       if (this.#world.node(message.to).state.currentTerm >= term) this.#deliver(message);
-    const behind = nodes.filter(({ state }) => state.currentTerm < term);
-    if (behind.length === 0 || (victim.state.currentTerm >= term && victim.state.votedFor !== null)) return;
+    const earlierTermNodes = nodes.filter(({ state }) => state.currentTerm < term);
+    if (earlierTermNodes.length === 0 || (victim.state.currentTerm >= term && victim.state.votedFor !== null))
+      return;
     // The rival is either a deposed leader that the victim would follow again, or a candidate in the term that the victim has
     // forgotten.
-    const rival = this.#random.pick(behind);
+    const rival = this.#random.pick(earlierTermNodes);
     for (let left = 12; left > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; left--) {
-      this.#take(rival, { kind: 'timer' });
+      this.#takeStep(rival, { kind: 'timer' });
     }
     const followers = this.#listPeers(rival).filter(
-      (node) => rival === victim || node === victim || behind.includes(node),
+      (node) => rival === victim || node === victim || earlierTermNodes.includes(node),
     );
     if (!isLeader(rival)) this.#elect(rival, followers);
-    if (isLeader(rival)) this.#take(rival, { kind: 'command' });
+    if (isLeader(rival)) this.#takeStep(rival, { kind: 'command' });
     this.#replicate(rival, followers);
   }
 
-  #choose<T>(list: readonly T[], count: number): readonly T[] {
+  #chooseRandomly<T>(list: readonly T[], count: number): readonly T[] {
     return this.#random.toShuffled(list).slice(0, count);
   }
 

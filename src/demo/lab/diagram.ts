@@ -40,22 +40,22 @@ class Diagram {
   draw(): readonly Line[] {
     const { start, steps, end } = this.#failure;
     const names = end.map(({ node }) => `n${node}`.padEnd(LANE_COLUMNS)).join('');
-    const printing = start.filter(({ printed }) => printed.length > 0);
-    if (steps.length + printing.length > 0)
+    const printingStarts = start.filter(({ printed }) => printed.length > 0);
+    if (steps.length + printingStarts.length > 0)
       this.#lines.push({ text: `${'step'.padStart(LABEL_COLUMNS)}  ${names}`, style: 'heading' });
-    for (const { node, printed } of printing) {
+    for (const { node, printed } of printingStarts) {
       this.#addRow('', this.#drawLanes(node), 'starts');
       this.#addPrinted(printed);
     }
-    const firstTimed = steps.findIndex(({ atMs }) => atMs !== undefined);
-    const untimedCount = firstTimed === -1 ? steps.length : firstTimed;
+    const firstTimedPosition = steps.findIndex(({ atMs }) => atMs !== undefined);
+    const untimedCount = firstTimedPosition === -1 ? steps.length : firstTimedPosition;
     for (let position = 0; position < untimedCount;) {
       const last = untimedCount > FULL_RUN_STEPS_MAX ? this.#findElection(position) : undefined;
       if (last === undefined) this.#addStep(position);
       else this.#addElection(position, last);
       position = (last ?? position) + 1;
     }
-    if (firstTimed !== -1) this.#addFaultFreeEnd(firstTimed);
+    if (firstTimedPosition !== -1) this.#addFaultFreeEnd(firstTimedPosition);
     else if (steps.length === 0) this.#addRemark('The nodes start, and nothing else happens.');
     else this.#addRemark('Messages that are not shown have not arrived.');
     return this.#lines;
@@ -90,16 +90,16 @@ class Diagram {
       const { votedFor, currentTerm } = this.#findStateBefore(other.node, last) ?? {};
       return other.node !== node && votedFor === node && currentTerm === state.currentTerm ? other.node : [];
     });
-    const by =
+    const votersText =
       voters.length > 0 ? ` by ${new Intl.ListFormat('en').format(voters.map((id) => `n${id}`))}` : '';
     this.#addRow(
       `${first + 1}–${last + 1}`,
       this.#drawLanes(node),
-      `is elected in term ${state.currentTerm}${by}`,
+      `is elected in term ${state.currentTerm}${votersText}`,
     );
     for (const { node: id } of end.filter((other) => !voters.includes(other.node))) {
-      const all = listChanges(this.#findStateBefore(id, first), this.#findStateBefore(id, last + 1));
-      const changes = id === node ? all.filter((change) => change.startsWith('log')) : all;
+      const allChanges = listChanges(this.#findStateBefore(id, first), this.#findStateBefore(id, last + 1));
+      const changes = id === node ? allChanges.filter((change) => change.startsWith('log')) : allChanges;
       if (changes.length > 0) this.#addDetail(`→ n${id}: ${changes.join(', ')}`, 'change');
     }
   }
@@ -107,20 +107,20 @@ class Diagram {
   /** The end of a run may have thousands of steps, of which only an excerpt and a summary are shown. */
   #addFaultFreeEnd(first: number): void {
     const { steps, end, cause, error } = this.#failure;
-    const down = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
-    const lost = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
-    this.#addRemark(`${lost}, the network works and a clock runs.${down}`);
+    const downNodesText = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
+    const introText = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
+    this.#addRemark(`${introText}, the network works and a clock runs.${downNodesText}`);
     const command = steps.findIndex(({ input }, position) => position >= first && input.kind === 'command');
-    const shown = new Set([
+    const shownPositions = new Set([
       first,
       ...this.#selectExcerpt(first),
       ...this.#selectExcerpt(Math.max(first, command)),
     ]);
-    if (cause?.step !== undefined && cause.step >= first) shown.add(cause.step);
-    if (error !== undefined) shown.add(steps.length - 1);
+    if (cause?.step !== undefined && cause.step >= first) shownPositions.add(cause.step);
+    if (error !== undefined) shownPositions.add(steps.length - 1);
     let next = first;
     let isComplete = true;
-    for (const position of [...[...shown].toSorted((a, b) => a - b), steps.length]) {
+    for (const position of [...[...shownPositions].toSorted((a, b) => a - b), steps.length]) {
       const gap = position - next;
       if (gap > SHOWN_GAP_STEPS_MAX) {
         this.#addRow('⋮', this.#drawLanes(), formatCount(gap, 'more step'), 'faint');
@@ -154,8 +154,8 @@ class Diagram {
       const name = input.kind === 'timer' ? `timer "${input.name}"` : (type ?? input.kind);
       counts.set(name, (counts.get(name) ?? 0) + 1);
     }
-    const frequent = [...counts].toSorted((a, b) => b[1] - a[1]).slice(0, 6);
-    const list = frequent
+    const mostFrequentInputs = [...counts].toSorted((a, b) => b[1] - a[1]).slice(0, 6);
+    const list = mostFrequentInputs
       .map(([name, count]) => `${count.toLocaleString('en')}\u00a0×\u00a0${name}`)
       .join(', ');
     return `In ${((steps.at(-1)?.atMs ?? 0) / 1000).toFixed(1)} s of virtual time: ${list}.`;
@@ -228,8 +228,8 @@ class Diagram {
 
   #addRow(label: string, lanes: string, text: string, style?: Line['style'], indent = ''): void {
     const margin = `${label.padStart(LABEL_COLUMNS)}  ${lanes}  ${indent}`;
-    const hanging = `${' '.repeat(LABEL_COLUMNS)}  ${this.#drawLanes()}    ${indent}`;
-    this.#lines.push(...wrapLine({ margin, text, style }, this.#width, hanging));
+    const hangingMargin = `${' '.repeat(LABEL_COLUMNS)}  ${this.#drawLanes()}    ${indent}`;
+    this.#lines.push(...wrapLine({ margin, text, style }, this.#width, hangingMargin));
   }
 
   #addDetail(text: string, style: Line['style']): void {
@@ -250,8 +250,8 @@ class Diagram {
 /** Lists the fields that differ, with their new values. */
 export function listChanges(before: NodeState | undefined, after: NodeState | undefined): string[] {
   if (before === undefined || after === undefined) return [];
-  const old = describeFields(before);
-  const changes = describeFields(after).filter((text, i) => text !== old[i]);
+  const oldFields = describeFields(before);
+  const changes = describeFields(after).filter((text, i) => text !== oldFields[i]);
   const matches = Object.entries(after.role === 'leader' ? (after.matchIndex ?? {}) : {})
     .filter(
       ([peer, index]) => index !== (before.role === 'leader' ? (before.matchIndex?.[Number(peer)] ?? 0) : 0),

@@ -22,11 +22,11 @@ const ITEMS_MAX = 1000;
 const TEXT_CHARS_MAX = 2000;
 
 /** Checks the properties that the page shows, and drops all others. */
-const pick: typeof is.expectFields = (fields) => {
-  const shape = is.expectFields(fields);
+const pickFields: typeof is.expectFields = (fields) => {
+  const validate = is.expectFields(fields);
   return (value, name) => {
-    const given = is.expectObject(value, name);
-    return shape(Object.fromEntries(Object.keys(fields).map((key) => [key, given[key]])), name);
+    const object = is.expectObject(value, name);
+    return validate(Object.fromEntries(Object.keys(fields).map((key) => [key, object[key]])), name);
   };
 };
 
@@ -41,8 +41,8 @@ function createDictionaryValidator<T>(
   };
 }
 
-function allowNull<T>(shape: is.Validator<T>): is.Validator<T | null> {
-  return (value, name) => (value === null ? null : shape(value, name));
+function allowNull<T>(validate: is.Validator<T>): is.Validator<T | null> {
+  return (value, name) => (value === null ? null : validate(value, name));
 }
 
 /** Validates a list, and keeps its first `ITEMS_MAX` items. */
@@ -60,51 +60,51 @@ const number = is.mapValidator(allowNull(is.expectNumber(-Infinity, Infinity)), 
   Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value ?? Number.NaN)),
 );
 
-const state = pick({
+const state = pickFields({
   role: is.expectEnum('follower', 'candidate', 'leader'),
   currentTerm: number,
   votedFor: allowNull(number),
-  log: keepFirstItems(pick({ term: number, command: allowNull(text) })),
+  log: keepFirstItems(pickFields({ term: number, command: allowNull(text) })),
   commitIndex: number,
   matchIndex: is.allowMissing(createDictionaryValidator(number, NODES_MAX + 1)),
 });
 
-const INPUTS = {
-  timer: pick({ kind: is.expectEnum('timer'), name: text }),
-  message: pick({ kind: is.expectEnum('message'), id: number, isRepeated: is.expectBoolean }),
-  command: pick({ kind: is.expectEnum('command'), command: text }),
-  restart: pick({ kind: is.expectEnum('restart'), isTorn: is.expectBoolean }),
+const INPUT_VALIDATORS = {
+  timer: pickFields({ kind: is.expectEnum('timer'), name: text }),
+  message: pickFields({ kind: is.expectEnum('message'), id: number, isRepeated: is.expectBoolean }),
+  command: pickFields({ kind: is.expectEnum('command'), command: text }),
+  restart: pickFields({ kind: is.expectEnum('restart'), isTorn: is.expectBoolean }),
 };
 const inputKind = is.expectEnum('timer', 'message', 'command', 'restart');
 const input: is.Validator<FailureStep['input']> = (value, name) =>
-  INPUTS[inputKind(is.getValueAtPath(value, 'kind'), name)](value, name);
+  INPUT_VALIDATORS[inputKind(is.getValueAtPath(value, 'kind'), name)](value, name);
 
-const sent = keepFirstItems(pick({ id: number, from: node, to: number, type: text, json: text }));
+const sent = keepFirstItems(pickFields({ id: number, from: node, to: number, type: text, json: text }));
 const reaction = { node, state, sent, printed: texts };
-const timers = keepFirstItems(pick({ name: text, remainingMs: number }));
+const timers = keepFirstItems(pickFields({ name: text, remainingMs: number }));
 
-const FAILURE: is.Validator<LinkedFailure> = pick({
+const validateFailure: is.Validator<LinkedFailure> = pickFields({
   stage: is.mapValidator(number, (value) => ([1, 2, 3, 4] as const).find((stage) => stage === value)),
   property: text,
   definition: text,
   text,
   nodes: is.expectList(node, NODES_MAX),
   index: is.allowMissing(number),
-  start: is.expectList(pick(reaction), NODES_MAX),
+  start: is.expectList(pickFields(reaction), NODES_MAX),
   steps: is.expectList(
-    pick({ ...reaction, input, applied: texts, atMs: is.allowMissing(number) }),
+    pickFields({ ...reaction, input, applied: texts, atMs: is.allowMissing(number) }),
     STEPS_MAX,
   ),
   stepCount: is.expectNatural(),
-  end: is.expectList(pick({ node, state, isDown: is.expectBoolean, timers }), NODES_MAX),
-  cause: is.allowMissing(pick({ text, node: is.allowMissing(node), step: is.allowMissing(number) })),
+  end: is.expectList(pickFields({ node, state, isDown: is.expectBoolean, timers }), NODES_MAX),
+  cause: is.allowMissing(pickFields({ text, node: is.allowMissing(node), step: is.allowMissing(number) })),
   reread: texts,
   error: is.allowMissing(
-    pick({
+    pickFields({
       kind: is.expectEnum('syntax', 'exception', 'convention', 'limit'),
       message: text,
       remedy: is.allowMissing(text),
-      location: is.allowMissing(pick({ file: text, line: number, source: text })),
+      location: is.allowMissing(pickFields({ file: text, line: number, source: text })),
       fields: is.allowMissing(createDictionaryValidator(text, 50)),
     }),
   ),
@@ -115,8 +115,14 @@ const FAILURE: is.Validator<LinkedFailure> = pick({
  */
 export async function createFailureAddress(failure: Failure): Promise<string> {
   for (let count = STEPS_MAX; count > 0; count = Math.floor(count / 2)) {
-    const shortened = { ...failure, steps: failure.steps.slice(0, count), stepCount: failure.steps.length };
-    const bytes = encodeUtf8(JSON.stringify(FAILURE(JSON.parse(JSON.stringify(shortened)), 'the run')));
+    const shortenedFailure = {
+      ...failure,
+      steps: failure.steps.slice(0, count),
+      stepCount: failure.steps.length,
+    };
+    const bytes = encodeUtf8(
+      JSON.stringify(validateFailure(JSON.parse(JSON.stringify(shortenedFailure)), 'the run')),
+    );
     if (bytes.length <= BYTES_MAX) return PREFIX + (await packBytes(bytes));
   }
   return throwBadRequest('The state of the nodes is too large for the page');
@@ -134,7 +140,7 @@ export async function parseFailureAddress(address: string): Promise<LinkedFailur
     body.length > BYTES_MAX ? undefined : await unpackBytes(body, BYTES_MAX).catch(() => undefined);
   if (bytes === undefined) throwBadRequest(`The run in this link is incomplete or too long. ${remedy}`);
   try {
-    return FAILURE(is.parseJson(decodeUtf8(bytes)), 'the run');
+    return validateFailure(is.parseJson(decodeUtf8(bytes)), 'the run');
   } catch (error) {
     return throwBadRequest(`The run in this link is invalid: ${getErrorMessage(error)}. ${remedy}`);
   }

@@ -11,7 +11,7 @@ import { formatValue } from './report-text.ts';
 /** A run of the lab has no clock, so its frames are this far apart. The start is at 0, and the first step at `STEP_MS`. */
 export const STEP_MS = 20;
 /** The picture has no room for more messages. */
-const PENDING_MAX = 40;
+const PENDING_MESSAGES_MAX = 40;
 
 /** Returns the position of the last frame, in steps. The final state gets a position of its own if the last step does not show it. */
 export function findLastPosition({ steps, stepCount, end }: LinkedFailure): number {
@@ -42,10 +42,10 @@ export function createTrace(failure: LinkedFailure): Trace {
     pending = [
       ...pending.filter(({ message }) => (message.dueMs ?? 0) > atMs),
       ...sent.map((message) => ({ message, status: 'inFlight' as const, selector: undefined })),
-    ].slice(-PENDING_MAX);
-    const sorted = [...servers.values()].toSorted((a, b) => a.id - b.id);
+    ].slice(-PENDING_MESSAGES_MAX);
+    const sortedServers = [...servers.values()].toSorted((a, b) => a.id - b.id);
     const rest = { links: [], occurrences: [], received: received === undefined ? [] : [received] };
-    frames.push({ atMs, servers: sorted, pending, sent, ...rest });
+    frames.push({ atMs, servers: sortedServers, pending, sent, ...rest });
   };
 
   addFrame(

@@ -83,18 +83,18 @@ class FaultFreePhase {
 
   /** Takes the next step, unless it is due after `endMs`. */
   #advance(endMs: number): void {
-    const arrival = this.#messages[this.#arrivedCount];
-    let dueMs = arrival?.dueMs ?? Infinity;
-    let timedOut: WorldNode | undefined;
+    const nextDelivery = this.#messages[this.#arrivedCount];
+    let dueMs = nextDelivery?.dueMs ?? Infinity;
+    let timedOutNode: WorldNode | undefined;
     for (const node of this.running) {
       const timerMs = findNextTimer(node)?.dueMs ?? Infinity;
-      if (timerMs < dueMs) [dueMs, timedOut] = [timerMs, node];
+      if (timerMs < dueMs) [dueMs, timedOutNode] = [timerMs, node];
     }
     this.nowMs = Math.max(this.nowMs, Math.min(dueMs, endMs));
     if (dueMs > endMs) return;
-    if (timedOut !== undefined) this.take(timedOut.id, { kind: 'timer' });
-    else if (arrival !== undefined) {
-      const { message } = arrival;
+    if (timedOutNode !== undefined) this.take(timedOutNode.id, { kind: 'timer' });
+    else if (nextDelivery !== undefined) {
+      const { message } = nextDelivery;
       this.#arrivedCount += 1;
       if (this.running.some(({ id }) => id === message.to))
         this.take(message.to, { kind: 'message', message });
@@ -147,18 +147,18 @@ export function checkLiveness(world: World, plan: FaultFreePlan): void {
 
   const input = phase.take(leader.id, { kind: 'command' })?.input;
   const command = input?.kind === 'command' ? input.command : undefined;
-  const demand = (
+  const expectAllCatchUp = (
     property: Violation['property'],
-    lack: string,
+    problemText: string,
     isBehind: (node: WorldNode) => boolean,
   ): void => {
     const limitMs = TIMEOUTS_TO_REPLICATE * timeoutMs;
     if (phase.runUntil(() => !phase.running.some(isBehind), limitMs)) return;
     const { id } = isBehind(leader) ? leader : (phase.running.find(isBehind) ?? leader);
-    const text = `${formatSeconds(limitMs)} after a client sent the command ${command} to n${leader.id}, n${id} ${lack}.`;
+    const text = `${formatSeconds(limitMs)} after a client sent the command ${command} to n${leader.id}, n${id} ${problemText}.`;
     throw new Violation(property, text, [...new Set([id, leader.id])]);
   };
-  demand(
+  expectAllCatchUp(
     'Commands arrive',
     'does not have it in its log',
     ({ state }) => !state.log.some((entry) => entry.command === command),
@@ -166,5 +166,5 @@ export function checkLiveness(world: World, plan: FaultFreePlan): void {
   if (world.stage < 3) return;
 
   const count = leader.state.log.filter((entry) => entry.command !== null).length;
-  demand('Commands are applied', 'has not applied it', ({ appliedCount }) => appliedCount < count);
+  expectAllCatchUp('Commands are applied', 'has not applied it', ({ appliedCount }) => appliedCount < count);
 }

@@ -7,7 +7,7 @@ import { LoopCounter } from './loops.ts';
 import type { CodeError, NodeEvent, NodeState, Program, Reaction } from './protocol.ts';
 import { Sandbox } from './sandbox.ts';
 import { Sources } from './sources.ts';
-import { type LearnerObject, StateReader } from './state-reader.ts';
+import { type StudentNode, StateReader } from './state-reader.ts';
 
 const FIELDS_MAX = 30;
 
@@ -20,7 +20,7 @@ export interface LoadObserver {
 }
 
 interface Instance {
-  readonly object: LearnerObject;
+  readonly object: StudentNode;
   readonly peers: readonly number[];
   state: NodeState | undefined;
 }
@@ -63,7 +63,7 @@ class LoadedProgram implements Program {
       instance.state = this.#reader.read(instance.object, instance.peers, instance.state);
       return { kind: 'ok', effects: sandbox.effects, state: instance.state };
     } catch (thrown) {
-      const error = this.#explain(sandbox.mistake ?? thrown, this.#instances[slot]?.object);
+      const error = this.#toCodeError(sandbox.mistake ?? thrown, this.#instances[slot]?.object);
       return { kind: 'error', effects: sandbox.effects, error };
     }
   }
@@ -86,18 +86,18 @@ class LoadedProgram implements Program {
     // = this.io.peers.length + 1` work anyway.
     const prototype: object = NodeClass.prototype;
     // If the student's class defines `io` as a getter, that property is not enumerable and is left unchanged.
-    const isLent = !('io' in prototype) || Object.keys(prototype).includes('io');
-    if (isLent) Reflect.set(prototype, 'io', io);
-    const object: LearnerObject = Reflect.construct(NodeClass, [
+    const canInjectIo = !('io' in prototype) || Object.keys(prototype).includes('io');
+    if (canInjectIo) Reflect.set(prototype, 'io', io);
+    const object: StudentNode = Reflect.construct(NodeClass, [
       io,
       saved === undefined ? undefined : JSON.parse(saved),
     ]);
     // Nodes may share the prototype, so each keeps its own `io`.
-    if (isLent && !Object.hasOwn(object, 'io')) Reflect.set(object, 'io', io);
+    if (canInjectIo && !Object.hasOwn(object, 'io')) Reflect.set(object, 'io', io);
     return { object, peers, state: undefined };
   }
 
-  #dispatch(object: LearnerObject, event: NodeEvent): void {
+  #dispatch(object: StudentNode, event: NodeEvent): void {
     switch (event.kind) {
       case 'start':
         return;
@@ -113,7 +113,7 @@ class LoadedProgram implements Program {
     }
   }
 
-  #call(object: LearnerObject, name: string, parameters: readonly unknown[]): void {
+  #call(object: StudentNode, name: string, parameters: readonly unknown[]): void {
     const method = object[name];
     if (typeof method !== 'function')
       throw createConventionError(
@@ -129,14 +129,14 @@ class LoadedProgram implements Program {
     if (mistake !== undefined) this.#sandbox.fail(mistake);
   }
 
-  #explain(thrown: unknown, object: LearnerObject | undefined): CodeError {
+  #toCodeError(thrown: unknown, object: StudentNode | undefined): CodeError {
     const stack = this.#sources.readStack(thrown);
     if (thrown instanceof RangeError && thrown.message.includes('call stack')) {
       // The depth at which the stack overflows varies, so the report contains nothing that depends on it.
-      const repeated = stack.filter(({ file, line }, i) =>
+      const repeatedFrames = stack.filter(({ file, line }, i) =>
         stack.slice(0, i).some((other) => other.file === file && other.line === line),
       );
-      const [location] = repeated.toSorted((a, b) => a.line - b.line || a.file.localeCompare(b.file));
+      const [location] = repeatedFrames.toSorted((a, b) => a.line - b.line || a.file.localeCompare(b.file));
       const remedy = 'Check the condition that should end the recursion.';
       return {
         kind: 'limit',
@@ -178,7 +178,7 @@ function checkCommandField(log: unknown, command: string): void {
     );
 }
 
-function formatFields(object: LearnerObject): Record<string, string> {
+function formatFields(object: StudentNode): Record<string, string> {
   const fields = Object.entries(object).filter(
     ([name, value]) => name !== 'io' && typeof value !== 'function',
   );

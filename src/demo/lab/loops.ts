@@ -31,7 +31,7 @@ export class LoopCounter {
   /** The number of iterations of each loop since the event used up half of its limit. */
   readonly #lateIterations = new Map<Loop, number>();
   #iterations = 0;
-  #endless: Loop | undefined;
+  #endlessLoop: Loop | undefined;
 
   constructor(onIteration: (location: Location) => void) {
     this.#onIteration = onIteration;
@@ -71,16 +71,16 @@ export class LoopCounter {
     if (++this.#iterations <= UNOBSERVED_ITERATIONS) return undefined;
     const loop = at(this.#loops, id);
     this.#onIteration(loop.location);
-    if (loop === this.#endless && this.#iterations >= REPEATED_ITERATIONS_MAX) return createMistake(loop);
+    if (loop === this.#endlessLoop && this.#iterations >= REPEATED_ITERATIONS_MAX) return createMistake(loop);
     if (this.#iterations < ITERATIONS_MAX / 2) return undefined;
     this.#lateIterations.set(loop, (this.#lateIterations.get(loop) ?? 0) + 1);
     if (this.#iterations < ITERATIONS_MAX) return undefined;
     // The loops around the endless one no longer iterate, and the loops inside it iterate more often than it does.
     const [suspect] = [...this.#lateIterations]
-      .filter(([, turns]) => turns > 1)
+      .filter(([, iterations]) => iterations > 1)
       .toSorted(([a, aCount], [b, bCount]) => Number(a.isCallback) - Number(b.isCallback) || aCount - bCount);
-    this.#endless = suspect?.[0] ?? loop;
-    return createMistake(this.#endless);
+    this.#endlessLoop = suspect?.[0] ?? loop;
+    return createMistake(this.#endlessLoop);
   }
 }
 

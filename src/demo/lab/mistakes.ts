@@ -35,19 +35,21 @@ export const detectLostState: Detector = (step, trace) => {
   if (state.role === 'leader') {
     return createFinding(step, `n${node} is a leader directly after its restart.`, RULES.persistent);
   }
-  const lost = PERSISTENT_FIELDS.filter((format) => format(before) !== format(state));
-  const own = listEarlierSteps(trace, step).filter((earlier) => earlier.node === node);
-  const change = own.findLast((earlier) =>
-    lost.some((format) => format(earlier.before) !== format(earlier.state)),
+  const lostFields = PERSISTENT_FIELDS.filter((format) => format(before) !== format(state));
+  const ownSteps = listEarlierSteps(trace, step).filter((earlier) => earlier.node === node);
+  const change = ownSteps.findLast((earlier) =>
+    lostFields.some((format) => format(earlier.before) !== format(earlier.state)),
   );
-  if (change === undefined || !own.slice(own.indexOf(change)).some(({ sent }) => sent.length > 0))
+  if (change === undefined || !ownSteps.slice(ownSteps.indexOf(change)).some(({ sent }) => sent.length > 0))
     return undefined;
-  const [had, has] = [before, state].map((each) => lost.map((format) => format(each)).join(', '));
+  const [stateBeforeText, stateAfterText] = [before, state].map((each) =>
+    lostFields.map((format) => format(each)).join(', '),
+  );
   const kinds = change.effects.map(({ kind }) => kind);
-  const write = own.findLast(({ effects }) => effects.some(({ kind }) => kind === 'persist'));
+  const write = ownSteps.findLast(({ effects }) => effects.some(({ kind }) => kind === 'persist'));
   const saved = clip(write?.effects.findLast((effect) => effect.kind === 'persist')?.json ?? '');
-  const text = `n${node} sent messages with ${had} in memory, but restarted with ${has}.`;
-  if (write?.input.kind === 'restart' && own.indexOf(write) > own.indexOf(change))
+  const text = `n${node} sent messages with ${stateBeforeText} in memory, but restarted with ${stateAfterText}.`;
+  if (write?.input.kind === 'restart' && ownSteps.indexOf(write) > ownSteps.indexOf(change))
     return createFinding(write, `${text} In this step its constructor persisted ${saved}.`, RULES.persistent);
   let detail = `Its constructor got what it had last persisted: ${saved}.`;
   if (!kinds.includes('persist')) detail = 'It did not call persist() in this step.';
@@ -114,8 +116,8 @@ export const detectWrongArguments: Detector = ({ received }) => {
       check(RULES.voteArguments, 'lastLogIndex', (index) => index === log.length || index === log.length - 1)
     );
   }
-  const previous = readField(received, 'prevLogIndex');
-  if (typeof previous !== 'number') return undefined;
+  const prevLogIndex = readField(received, 'prevLogIndex');
+  if (typeof prevLogIndex !== 'number') return undefined;
   if (sender.role !== 'leader' && received.origin.input.kind === 'timer') {
     return createFinding(
       received.origin,
@@ -124,7 +126,7 @@ export const detectWrongArguments: Detector = ({ received }) => {
     );
   }
   if (purpose !== 'append request') return undefined;
-  const terms = [log[previous - 1], log[previous]].map((entry) => entry?.term ?? 0);
+  const terms = [log[prevLogIndex - 1], log[prevLogIndex]].map((entry) => entry?.term ?? 0);
   return (
     check(RULES.appendArguments, 'prevLogTerm', (term) => terms.includes(Math.max(term, 0))) ??
     check(RULES.appendArguments, 'leaderCommit', (index) => index <= commitIndex)
@@ -162,9 +164,9 @@ export const detectWinWithoutMajority: Detector = (step, trace) => {
   const voters = new Set([node, ...votes.map(({ from }) => from)]);
   if (voters.size >= trace.world.majority) return undefined;
   const text = `n${node} becomes the leader of term ${state.currentTerm} with the votes of only ${voters.size} of ${trace.world.nodes.length} nodes (${formatNodes(voters)}).`;
-  const stale = responses.findLast(({ sender }) => sender.currentTerm < state.currentTerm);
-  if (stale !== undefined) {
-    const detail = `It has received a response that n${stale.from} sent in term ${stale.sender.currentTerm}.`;
+  const staleResponse = responses.findLast(({ sender }) => sender.currentTerm < state.currentTerm);
+  if (staleResponse !== undefined) {
+    const detail = `It has received a response that n${staleResponse.from} sent in term ${staleResponse.sender.currentTerm}.`;
     return createFinding(step, `${text} ${detail}`, RULES.majority, RULES.staleMessage);
   }
   if (votes.length >= voters.size)
@@ -210,36 +212,41 @@ export const detectWrongMerge: Detector = (step) => {
   const keptCount = countCommonEntries(before.log, state.log);
   const agreedCount = countCommonEntries(sender.log, state.log);
   const change = `n${node} changes its log from ${formatLog(before)} to ${formatLog(state)}`;
-  const deleted = before.log[keptCount];
+  const deletedEntry = before.log[keptCount];
   if (
-    deleted !== undefined &&
-    (isSameEntry(deleted, sender.log[keptCount]) || deleted.term === sender.currentTerm)
+    deletedEntry !== undefined &&
+    (isSameEntry(deletedEntry, sender.log[keptCount]) || deletedEntry.term === sender.currentTerm)
   ) {
     return createFinding(
       step,
-      `${change}. It deletes ${formatEntry(deleted)}, although nothing in the request of n${from} conflicts with that entry.`,
+      `${change}. It deletes ${formatEntry(deletedEntry)}, although nothing in the request of n${from} conflicts with that entry.`,
       RULES.conflict,
     );
   }
-  const previous = readField(received, 'prevLogIndex');
+  const prevLogIndex = readField(received, 'prevLogIndex');
   const isAccepted = keptCount < state.log.length || readField(step.sent[0], 'success') === true;
   // If the student counts from 0, this overlooks a mismatch at the last entry, but it never reports a false one.
   if (
     isAccepted &&
-    typeof previous === 'number' &&
-    previous <= sender.log.length &&
-    previous > countCommonEntries(sender.log, before.log)
+    typeof prevLogIndex === 'number' &&
+    prevLogIndex <= sender.log.length &&
+    prevLogIndex > countCommonEntries(sender.log, before.log)
   ) {
-    const text = `n${node} accepts a request with prevLogIndex ${previous}, although its log ${formatLog(before)} does not match the log ${formatLog(sender)} of n${from} there.`;
+    const text = `n${node} accepts a request with prevLogIndex ${prevLogIndex}, although its log ${formatLog(before)} does not match the log ${formatLog(sender)} of n${from} there.`;
     return createFinding(step, text, RULES.consistency);
   }
-  const [kept, offered] = [state.log[agreedCount], sender.log[agreedCount]];
-  if (isAccepted && offered !== undefined && agreedCount <= keptCount && hasEntry(received, offered)) {
-    const text = `n${node} accepts a request in which n${from} sends ${formatEntry(offered)} for index ${agreedCount + 1}, but afterwards its log is ${formatLog(state)}.`;
+  const [keptEntry, offeredEntry] = [state.log[agreedCount], sender.log[agreedCount]];
+  if (
+    isAccepted &&
+    offeredEntry !== undefined &&
+    agreedCount <= keptCount &&
+    hasEntry(received, offeredEntry)
+  ) {
+    const text = `n${node} accepts a request in which n${from} sends ${formatEntry(offeredEntry)} for index ${agreedCount + 1}, but afterwards its log is ${formatLog(state)}.`;
     return createFinding(
       step,
       text,
-      kept !== undefined && agreedCount < keptCount ? RULES.conflict : RULES.append,
+      keptEntry !== undefined && agreedCount < keptCount ? RULES.conflict : RULES.append,
     );
   }
   if (keptCount === state.log.length || agreedCount === state.log.length) return undefined;
@@ -255,7 +262,7 @@ export const detectWrongMerge: Detector = (step) => {
   return createFinding(
     step,
     text,
-    ...(previous === undefined ? [RULES.consistency] : []),
+    ...(prevLogIndex === undefined ? [RULES.consistency] : []),
     RULES.conflict,
     RULES.append,
   );
@@ -298,28 +305,29 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
   const { node, before, state, received } = step;
   if (state.role !== 'leader') return undefined;
   for (const peer of trace.world.node(node).peers) {
-    const [old, index] = [before.matchIndex?.[peer] ?? 0, state.matchIndex?.[peer] ?? 0];
+    const [oldIndex, index] = [before.matchIndex?.[peer] ?? 0, state.matchIndex?.[peer] ?? 0];
     if (index > 0 && isElectionWin(step)) {
-      const since = index === old ? ' That value is left from an earlier term in which it led.' : '';
+      const originText =
+        index === oldIndex ? ' That value is left from an earlier term in which it led.' : '';
       return createFinding(
         step,
-        `n${node} begins to lead term ${state.currentTerm} with matchIndex ${index} for n${peer}, before n${peer} has confirmed anything in this term.${since}`,
+        `n${node} begins to lead term ${state.currentTerm} with matchIndex ${index} for n${peer}, before n${peer} has confirmed anything in this term.${originText}`,
         RULES.leaderState,
       );
     }
-    if (index <= old) continue;
-    const raise = `n${node} raises its matchIndex for n${peer} to ${index}`;
+    if (index <= oldIndex) continue;
+    const raiseText = `n${node} raises its matchIndex for n${peer} to ${index}`;
     if (received?.from !== peer)
-      return createFinding(step, `${raise} without a response from n${peer}.`, RULES.replicate);
+      return createFinding(step, `${raiseText} without a response from n${peer}.`, RULES.replicate);
     const agreedCount = countCommonEntries(state.log, received.sender.log);
     if (index <= agreedCount) continue;
-    const text = `${raise} on a response that n${peer} sent when its log ${formatLog(received.sender)} matched ${formatLog(state)} only up to index ${agreedCount}.`;
-    const claimed = readField(received, 'matchIndex');
-    if (typeof claimed !== 'number' || claimed <= agreedCount)
+    const text = `${raiseText} on a response that n${peer} sent when its log ${formatLog(received.sender)} matched ${formatLog(state)} only up to index ${agreedCount}.`;
+    const claimedIndex = readField(received, 'matchIndex');
+    if (typeof claimedIndex !== 'number' || claimedIndex <= agreedCount)
       return createFinding(step, text, RULES.replicate);
     return createFinding(
       received.origin,
-      `n${peer} responds with matchIndex ${claimed}, but its log ${formatLog(received.sender)} matches the log ${formatLog(state)} of n${node} only up to index ${agreedCount}.`,
+      `n${peer} responds with matchIndex ${claimedIndex}, but its log ${formatLog(received.sender)} matches the log ${formatLog(state)} of n${node} only up to index ${agreedCount}.`,
       RULES.matchIndex,
     );
   }
@@ -349,33 +357,33 @@ export const detectWrongCommit: Detector = (step, trace) => {
   const { node, before, state, received } = step;
   const index = state.commitIndex;
   if (index <= before.commitIndex || step.input.kind === 'restart') return undefined;
-  const raise = `n${node} raises its commitIndex to ${index}`;
+  const raiseText = `n${node} raises its commitIndex to ${index}`;
   if (state.role !== 'leader') {
     if (received?.purpose !== 'append request') return undefined;
     const { from, sender } = received;
     if (index > sender.commitIndex)
       return createFinding(
         step,
-        `${raise}, but that of its leader n${from} was ${sender.commitIndex}.`,
+        `${raiseText}, but that of its leader n${from} was ${sender.commitIndex}.`,
         RULES.followerCommit,
       );
     const agreedCount = countCommonEntries(sender.log, state.log);
     if (index <= agreedCount) return undefined;
     return createFinding(
       step,
-      `${raise}, but its log ${formatLog(state)} matches the log ${formatLog(sender)} of n${from} only up to index ${agreedCount}.`,
+      `${raiseText}, but its log ${formatLog(state)} matches the log ${formatLog(sender)} of n${from} only up to index ${agreedCount}.`,
       RULES.followerCommit,
     );
   }
   if (index > state.log.length)
-    return createFinding(step, `${raise}, beyond the end of its log.`, RULES.leaderCommit);
+    return createFinding(step, `${raiseText}, beyond the end of its log.`, RULES.leaderCommit);
   const entry = at(state.log, index - 1);
-  const having = [...listEarlierSteps(trace, step), step].filter((each) =>
+  const stepsWithEntry = [...listEarlierSteps(trace, step), step].filter((each) =>
     isSameEntry(each.state.log[index - 1], entry),
   );
-  const holders = new Set(having.map((each) => each.node));
+  const holders = new Set(stepsWithEntry.map((each) => each.node));
   if (holders.size < trace.world.majority) {
-    const stale = listEarlierSteps(trace, step)
+    const staleResponse = listEarlierSteps(trace, step)
       .concat(step)
       .find(
         (each) =>
@@ -385,9 +393,9 @@ export const detectWrongCommit: Detector = (step, trace) => {
           !holders.has(each.received?.from ?? node),
       );
     const text = `n${node} commits ${formatEntry(entry)}, which has reached only ${holders.size} of ${trace.world.nodes.length} nodes (${formatNodes(holders)}).`;
-    if (stale !== undefined) {
-      const detail = `Before that, in this step, it received the response of n${stale.received?.from} to a request of an earlier term.`;
-      return createFinding(stale, `${text} ${detail}`, RULES.staleMessage, RULES.replicate);
+    if (staleResponse !== undefined) {
+      const detail = `Before that, in this step, it received the response of n${staleResponse.received?.from} to a request of an earlier term.`;
+      return createFinding(staleResponse, `${text} ${detail}`, RULES.staleMessage, RULES.replicate);
     }
     return createFinding(
       step,

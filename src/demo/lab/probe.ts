@@ -75,17 +75,17 @@ export interface Timeouts {
   readonly longestMs: number;
 }
 
-const measured = new WeakMap<Program, Timeouts | undefined>();
+const timeoutsByProgram = new WeakMap<Program, Timeouts | undefined>();
 
 /** Measures how long new nodes wait before they send their first message. Returns undefined if they never send one. */
 export function measureTimeouts(program: Program): Timeouts | undefined {
-  if (!measured.has(program)) {
+  if (!timeoutsByProgram.has(program)) {
     const waits = [0, 0.2, 0.4, 0.6, 0.8, 0.999].flatMap((randomValue, i) => {
       const probe = new Probe(program, 1 + (i % 3), randomValue);
       return probe.waitForSend() ? [probe.nowMs] : [];
     });
     const range = { shortestMs: Math.min(...waits), longestMs: Math.max(...waits) };
-    measured.set(program, waits.length > 0 ? range : undefined);
+    timeoutsByProgram.set(program, waits.length > 0 ? range : undefined);
   }
-  return measured.get(program);
+  return timeoutsByProgram.get(program);
 }

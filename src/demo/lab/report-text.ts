@@ -17,31 +17,31 @@ const LIST_ITEMS_MAX = 12;
 /**
  * Makes a line safe for a terminal, and breaks it at spaces to fit `width` columns. A no-break space holds two words together.
  *
- * @param hanging the margin of the lines after the first
+ * @param hangingMargin the margin of the lines after the first
  */
 export function wrapLine(
   { margin = '', text, style }: Line,
   width: number,
-  hanging: string = ' '.repeat(margin.length),
+  hangingMargin: string = ' '.repeat(margin.length),
 ): readonly Line[] {
-  const room = width - Math.max(margin.length, hanging.length);
+  const availableColumns = width - Math.max(margin.length, hangingMargin.length);
   const lines: string[] = [];
   for (const word of clip(text, PARAGRAPH_CHARACTERS_MAX).split(/[ \n]/)) {
     const printable = makePrintable(word.replaceAll('\u00a0', ' '));
     const last = lines.at(-1);
-    if (last !== undefined && measure(`${last} ${printable}`) <= room)
+    if (last !== undefined && measure(`${last} ${printable}`) <= availableColumns)
       lines[lines.length - 1] = `${last} ${printable}`;
-    else lines.push(...splitWord(printable, room));
+    else lines.push(...splitWord(printable, availableColumns));
   }
-  return lines.map((each, i) => ({ margin: i === 0 ? margin : hanging, text: each.trimEnd(), style }));
+  return lines.map((each, i) => ({ margin: i === 0 ? margin : hangingMargin, text: each.trimEnd(), style }));
 }
 
 /** A word that is longer than a line, such as a printed JSON text, continues on the next. */
-function splitWord(word: string, room: number): readonly string[] {
+function splitWord(word: string, availableColumns: number): readonly string[] {
   const pieces: string[] = [];
   let piece = '';
   for (const character of word) {
-    if (measure(piece + character) > room) {
+    if (measure(piece + character) > availableColumns) {
       pieces.push(piece);
       piece = '';
     }
@@ -57,8 +57,9 @@ export function formatLog(log: readonly Entry[]): string {
 
 function formatList(items: readonly string[]): string {
   const half = LIST_ITEMS_MAX / 2;
-  const shown = items.length > LIST_ITEMS_MAX ? [...items.slice(0, half), '…', ...items.slice(-half)] : items;
-  return `[${shown.join(' ')}]`;
+  const shownItems =
+    items.length > LIST_ITEMS_MAX ? [...items.slice(0, half), '…', ...items.slice(-half)] : items;
+  return `[${shownItems.join(' ')}]`;
 }
 
 /** Writes a message of any format as its type and its other fields: `RequestVoteReply term=1 voteGranted=true`. */

@@ -38,7 +38,7 @@ const COLORS: Readonly<Record<NonNullable<Line['style']>, string>> = {
   faint: '2',
 };
 
-const BLANK: Line = { text: '' };
+const BLANK_LINE: Line = { text: '' };
 
 /** Returns the report as lines that each end with a line break. It has no control characters from the student's code. */
 export function formatReport({ seed, passed, notes, outcome }: LabResult, options: ReportOptions): string {
@@ -52,19 +52,27 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
         'run',
       );
       const text = `No violation was found in ${runs} with seed ${seed}. That is evidence, not proof: --seed\u00a0${seed + 1} tries other runs.`;
-      lines.push(...wrap([BLANK, { text }]));
+      lines.push(...wrap([BLANK_LINE, { text }]));
       break;
     }
     case 'failed':
-      lines.push(...wrap(describeViolation(outcome.failure)), BLANK, ...drawDiagram(outcome.failure, width));
-      lines.push(BLANK, ...drawFinalState(outcome.failure, width), ...wrap(explainFailure(outcome.failure)));
+      lines.push(
+        ...wrap(describeViolation(outcome.failure)),
+        BLANK_LINE,
+        ...drawDiagram(outcome.failure, width),
+      );
+      lines.push(
+        BLANK_LINE,
+        ...drawFinalState(outcome.failure, width),
+        ...wrap(explainFailure(outcome.failure)),
+      );
       break;
     case 'error': {
       const title: Line = { text: `✗ ${ERROR_TITLES[outcome.error.kind]}.`, style: 'failed' };
       // The fields of the node do not help to explain a convention that is broken at a known line.
       const { error } = outcome;
-      const isStatic = error.kind === 'convention' && error.location !== undefined;
-      lines.push(title, BLANK, ...wrap(describeError(isStatic ? { ...error, fields: {} } : error)));
+      const hidesFields = error.kind === 'convention' && error.location !== undefined;
+      lines.push(title, BLANK_LINE, ...wrap(describeError(hidesFields ? { ...error, fields: {} } : error)));
       break;
     }
   }
@@ -79,8 +87,8 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
 }
 
 function describePass({ stage, runs, faults }: LabResult['passed'][number]): Line {
-  const tried = faults.length > 0 ? `with ${faults.join(', ')}` : 'without faults';
-  const text = `Stage ${stage}, ${STAGE_NAMES[stage]}: held in ${formatCount(runs, 'run')} ${tried}.`;
+  const faultsText = faults.length > 0 ? `with ${faults.join(', ')}` : 'without faults';
+  const text = `Stage ${stage}, ${STAGE_NAMES[stage]}: held in ${formatCount(runs, 'run')} ${faultsText}.`;
   return { margin: '✓ ', text, style: 'passed' };
 }
 
@@ -92,7 +100,7 @@ function describeViolation({ stage, text, property, definition, error }: Failure
 
 function drawFinalState({ end }: Failure, width: number): readonly Line[] {
   const rows = end.map(({ node, state, isDown, timers }) => {
-    const running = timers.map(({ name, remainingMs }) => `${name} in ${Math.round(remainingMs)} ms`);
+    const timerTexts = timers.map(({ name, remainingMs }) => `${name} in ${Math.round(remainingMs)} ms`);
     const cells = [
       `n${node}`,
       isDown ? 'down' : state.role,
@@ -100,7 +108,7 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
       state.votedFor === null ? 'null' : `n${state.votedFor}`,
       String(state.commitIndex),
     ];
-    const timerText = running.map((text) => text.replaceAll(' ', '\u00a0')).join(', ') || 'none';
+    const timerText = timerTexts.map((text) => text.replaceAll(' ', '\u00a0')).join(', ') || 'none';
     return { cells, log: formatLog(state.log), timerText: isDown ? '' : timerText };
   });
   const header = {
@@ -131,11 +139,11 @@ function explainFailure({ cause, reread, error, steps }: Failure): readonly Line
   if (error !== undefined) {
     const last = steps.at(-1);
     const text = last === undefined ? 'Error' : `Error on n${last.node}, in step ${steps.length}`;
-    lines.push(BLANK, { margin: '  ', text, style: 'heading' }, ...describeError(error));
+    lines.push(BLANK_LINE, { margin: '  ', text, style: 'heading' }, ...describeError(error));
   }
   if (cause !== undefined) {
     const text = cause.step === undefined ? 'Where to look' : `Where to look: » step ${cause.step + 1}`;
-    lines.push(BLANK, { margin: '  ', text, style: 'cause' }, { margin: '  ', text: cause.text });
+    lines.push(BLANK_LINE, { margin: '  ', text, style: 'cause' }, { margin: '  ', text: cause.text });
   }
   return [...lines, ...createSection('Reread in Figure 2', reread)];
 }
@@ -155,7 +163,7 @@ function describeError({ message, location, remedy, fields = {} }: CodeError): r
 function createSection(title: string, items: readonly string[]): readonly Line[] {
   if (items.length === 0) return [];
   return [
-    BLANK,
+    BLANK_LINE,
     { margin: '  ', text: title, style: 'heading' },
     ...items.map((text) => ({ margin: '  · ', text })),
   ];

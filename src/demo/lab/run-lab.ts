@@ -25,18 +25,18 @@ const START_SECONDS_MAX = 25;
 const TOTAL_SECONDS_MAX = 300;
 const STDERR_CHARACTERS_MAX = 10_000;
 
-const OUT_OF_MEMORY: CodeError = {
+const OUT_OF_MEMORY_ERROR: CodeError = {
   kind: 'limit',
   message: 'The node runs out of memory.',
   remedy: 'Look for an array, a Map or a string that grows without end.',
 };
-const STUCK: CodeError = {
+const EVENT_TIMEOUT_ERROR: CodeError = {
   kind: 'limit',
   message: `The node has not finished one event after ${EVENT_SECONDS_MAX} seconds.`,
   remedy:
     'Look for a loop or a recursion that does not end. If there is none, the machine may be overloaded.',
 };
-const TOO_SLOW: CodeError = {
+const TOTAL_TIMEOUT_ERROR: CodeError = {
   kind: 'limit',
   message: `The check has not finished after ${TOTAL_SECONDS_MAX} seconds.`,
   remedy: 'Do less work for each event, and print less.',
@@ -63,20 +63,20 @@ export async function runLab(
   const files = new Set([resolve(path)]);
   let result: LabResult | undefined;
   let passed: LabResult['passed'] = [];
-  let exceeded: CodeError | undefined;
+  let exceededLimit: CodeError | undefined;
   let slowLoop: CodeError['location'];
   let stderr = '';
   let totalSeconds = 0;
   let eventSeconds = -START_SECONDS_MAX;
   const stop = (limit?: CodeError): void => {
-    exceeded ??= limit;
+    exceededLimit ??= limit;
     worker.kill('SIGKILL');
   };
   const onAbort = (): void => stop();
   // Counting ticks instead of reading a clock leaves out the time in which the machine was asleep.
   const watchdog = setInterval(() => {
-    if (++eventSeconds > EVENT_SECONDS_MAX) stop(STUCK);
-    if (++totalSeconds > TOTAL_SECONDS_MAX) stop(TOO_SLOW);
+    if (++eventSeconds > EVENT_SECONDS_MAX) stop(EVENT_TIMEOUT_ERROR);
+    if (++totalSeconds > TOTAL_SECONDS_MAX) stop(TOTAL_TIMEOUT_ERROR);
   }, 1000);
   signal?.addEventListener('abort', onAbort);
   worker.stderr.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(0, STDERR_CHARACTERS_MAX)));
@@ -93,7 +93,7 @@ export async function runLab(
       case 'pulse':
         slowLoop = report.loop;
         if (slowLoop === undefined) eventSeconds = 0;
-        if (report.memoryBytes > MEMORY_BYTES_MAX) stop(OUT_OF_MEMORY);
+        if (report.memoryBytes > MEMORY_BYTES_MAX) stop(OUT_OF_MEMORY_ERROR);
         return;
       case 'slowError':
         return stop(report.error);
@@ -114,7 +114,7 @@ export async function runLab(
   // A terminal sends its signals to the worker too, which may end before the caller has noticed them.
   if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(worker.signalCode ?? ''))
     throw new DOMException('The check was interrupted', 'AbortError');
-  const error = { ...(slowLoop && { location: slowLoop }), ...(exceeded ?? explainExit(stderr)) };
+  const error = { ...(slowLoop && { location: slowLoop }), ...(exceededLimit ?? explainExit(stderr)) };
   return {
     ...(result ?? { seed, passed, notes: [], outcome: { kind: 'error', error } }),
     files: [...files],
@@ -138,7 +138,7 @@ function startWorker(path: string, seed: number): ChildProcessByStdio<null, Read
 }
 
 function explainExit(stderr: string): CodeError {
-  if (/out of memory|invalid (?:size|array length|table size)/i.test(stderr)) return OUT_OF_MEMORY;
+  if (/out of memory|invalid (?:size|array length|table size)/i.test(stderr)) return OUT_OF_MEMORY_ERROR;
   const reason = /^\w*Error\b.*/m.exec(stderr)?.[0] ?? '';
   return {
     kind: 'exception',

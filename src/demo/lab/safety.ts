@@ -5,7 +5,7 @@
 import { at } from '../../lib/assert.ts';
 import type { CodeError, Entry, NodeState, Stage } from './protocol.ts';
 
-export const DEFINITIONS = {
+export const PROPERTY_DEFINITIONS = {
   'Election Safety': 'at most one leader is elected in a term (Figure 3)',
   'Leader Append-Only': 'a leader only appends to its log (Figure 3)',
   'Log Matching': 'logs that have an entry with the same index and term are equal up to it (Figure 3)',
@@ -23,7 +23,7 @@ export const DEFINITIONS = {
   'No exception': 'a handler returns, and keeps the conventions of the lab',
 } as const;
 
-export type Property = keyof typeof DEFINITIONS;
+export type Property = keyof typeof PROPERTY_DEFINITIONS;
 
 /** Ends a run in which a property does not hold. Its message says what went wrong, in a sentence. */
 export class Violation extends Error {
@@ -108,9 +108,11 @@ export class SafetyChecker {
   /** Checks a command that a node applies after it has applied `count` others since its start. */
   checkApply(id: number, command: string, count: number): void {
     if (this.#stage < 3) return;
-    const due = this.committed.filter(({ entry }) => entry.command !== null)[count]?.entry.command;
-    if (command === due) return;
-    const reason = due === undefined ? 'no further command is committed' : `${due} is next`;
+    const expectedCommand = this.committed.filter(({ entry }) => entry.command !== null)[count]?.entry
+      .command;
+    if (command === expectedCommand) return;
+    const reason =
+      expectedCommand === undefined ? 'no further command is committed' : `${expectedCommand} is next`;
     throw new Violation('Apply in order', `n${id} applies ${command}, but ${reason}.`, [id]);
   }
 
@@ -138,17 +140,17 @@ export class SafetyChecker {
   #checkLogMatching({ id, state: { log } }: CheckedNode, keptCount: number): void {
     for (let index = keptCount + 1; index <= log.length; index++) {
       const { term } = at(log, index - 1);
-      const known = this.#entries.get(`${index} ${term}`) ?? { log, holders: [id] };
-      if (countCommonEntries(known.log, log) < index) {
-        const first = at(known.holders, 0);
-        const [theirs, ours] = [known.log, log].map((each) =>
+      const knownEntry = this.#entries.get(`${index} ${term}`) ?? { log, holders: [id] };
+      if (countCommonEntries(knownEntry.log, log) < index) {
+        const first = at(knownEntry.holders, 0);
+        const [theirs, ours] = [knownEntry.log, log].map((each) =>
           each.slice(0, index).map(formatEntry).join(' '),
         );
         const text = `Entry ${index} is of term ${term} in both logs, but n${first} had [${theirs}] and n${id} has [${ours}].`;
         throw new Violation('Log Matching', text, [first, id], { index });
       }
-      if (!known.holders.includes(id)) known.holders.push(id);
-      this.#entries.set(`${index} ${term}`, known);
+      if (!knownEntry.holders.includes(id)) knownEntry.holders.push(id);
+      this.#entries.set(`${index} ${term}`, knownEntry);
     }
   }
 

@@ -23,7 +23,7 @@ const CLOCK_REMEDY =
 const NETWORK_REMEDY = 'Call io.send(to, message).';
 
 /** The globals that cannot be used, each with its remedy. */
-const FORBIDDEN = {
+const FORBIDDEN_GLOBALS = {
   setTimeout: TIMER_REMEDY,
   setInterval: TIMER_REMEDY,
   setImmediate: TIMER_REMEDY,
@@ -45,15 +45,15 @@ export class Sandbox {
   mistake: Mistake | undefined;
   isMuted = false;
   #randomValue = 0;
-  #draws = 0;
-  #prints = 0;
+  #randomCallCount = 0;
+  #printCount = 0;
 
   beginEvent(randomValue: number): void {
     this.effects = [];
     this.mistake = undefined;
     this.#randomValue = randomValue;
-    this.#draws = 0;
-    this.#prints = 0;
+    this.#randomCallCount = 0;
+    this.#printCount = 0;
   }
 
   /** Ends the current event with a mistake. */
@@ -77,7 +77,7 @@ export class Sandbox {
         },
       ),
     };
-    for (const [name, remedy] of Object.entries(FORBIDDEN)) {
+    for (const [name, remedy] of Object.entries(FORBIDDEN_GLOBALS)) {
       const reject = (what: string): never =>
         this.#reject(`The lab cannot run ${what}, because every run must be repeatable.`, remedy);
       globals[name] = new Proxy(Object, {
@@ -165,10 +165,10 @@ export class Sandbox {
   }
 
   #print(values: readonly unknown[]): void {
-    this.#prints += 1;
-    if (this.isMuted || this.#prints > PRINTS_PER_EVENT_MAX + 1) return;
+    this.#printCount += 1;
+    if (this.isMuted || this.#printCount > PRINTS_PER_EVENT_MAX + 1) return;
     const text =
-      this.#prints > PRINTS_PER_EVENT_MAX
+      this.#printCount > PRINTS_PER_EVENT_MAX
         ? '(further lines are left out)'
         : formatWithOptions(INSPECT_OPTIONS, ...values);
     this.effects.push({ kind: 'print', text: clip(text.replaceAll('\n', ' ')) });
@@ -180,10 +180,12 @@ export class Sandbox {
    * suitable number.
    */
   #generateRandom(): number {
-    const draw = this.#draws++;
-    if (draw === 0) return this.#randomValue;
-    const scattered = (this.#randomValue * 9973 + draw * Math.SQRT2) % 1;
-    return draw < SIMILAR_NUMBERS_COUNT ? (Math.floor(this.#randomValue * 10) + scattered) / 10 : scattered;
+    const callIndex = this.#randomCallCount++;
+    if (callIndex === 0) return this.#randomValue;
+    const scatteredValue = (this.#randomValue * 9973 + callIndex * Math.SQRT2) % 1;
+    return callIndex < SIMILAR_NUMBERS_COUNT
+      ? (Math.floor(this.#randomValue * 10) + scatteredValue) / 10
+      : scatteredValue;
   }
 
   /** Encodes a value as JSON, and rejects values that JSON would silently lose. */

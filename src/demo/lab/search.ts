@@ -6,7 +6,7 @@ import { diagnose } from './diagnose.ts';
 import { findNotes } from './notes.ts';
 import { PersistenceChecker } from './persistence.ts';
 import type { Failure, LabResult, Program, SentMessage, Stage } from './protocol.ts';
-import { DEFINITIONS } from './safety.ts';
+import { PROPERTY_DEFINITIONS } from './safety.ts';
 import { type FailedRun, type Setup, playRun, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './world.ts';
 
@@ -58,18 +58,18 @@ function playNumberedRun(
  * Returns the length by which runs are compared. A liveness failure gets a penalty, because a safety failure points at the
  * mistake more exactly.
  */
-function measure({ actions, faultFreePlan }: FailedRun): number {
+function measureRunLength({ actions, faultFreePlan }: FailedRun): number {
   return actions.length + (faultFreePlan !== undefined && actions.length > 0 ? 10 : 0);
 }
 
 function findShortest(runs: readonly FailedRun[]): FailedRun {
   return at(
-    runs.map(shrink).toSorted((a, b) => measure(a) - measure(b)),
+    runs.map(shrink).toSorted((a, b) => measureRunLength(a) - measureRunLength(b)),
     0,
   );
 }
 
-function listSent({ sent }: Step): readonly SentMessage[] {
+function listSentMessages({ sent }: Step): readonly SentMessage[] {
   return sent.map(({ id, from, to, type, json }) => ({ id, from, to, type, json }));
 }
 
@@ -78,14 +78,14 @@ function describeFailure({ world, violation, faultFreePlan }: FailedRun): Failur
   return {
     stage: world.stage,
     property: violation.property,
-    definition: DEFINITIONS[violation.property],
+    definition: PROPERTY_DEFINITIONS[violation.property],
     text: violation.message,
     nodes: violation.nodes,
     ...violation.details,
     start: world.starts.map((step) => ({
       node: step.node,
       state: step.state,
-      sent: listSent(step),
+      sent: listSentMessages(step),
       printed: step.printed,
     })),
     steps: world.steps.map((step) => {
@@ -94,7 +94,7 @@ function describeFailure({ world, violation, faultFreePlan }: FailedRun): Failur
         node,
         input,
         state,
-        sent: listSent(step),
+        sent: listSentMessages(step),
         applied,
         printed,
         ...(atMs === undefined ? {} : { atMs }),
@@ -129,15 +129,15 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
     for (const [position, size] of sizes.entries()) {
       const countRuns = (): number =>
         at(runCounts, position) * (persistence.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
-      const failed: FailedRun[] = [];
-      for (let number = 0; number < countRuns() && failed.length < FAILED_RUNS_MAX; number++, runs++) {
+      const failedRuns: FailedRun[] = [];
+      for (let number = 0; number < countRuns() && failedRuns.length < FAILED_RUNS_MAX; number++, runs++) {
         const setup = { program, stage, size, seed: `${seed}/${stage}/${size}/${number}` };
         const run = playNumberedRun(setup, number, stage === 4 ? persistence : undefined);
-        if (run !== undefined) failed.push(run);
+        if (run !== undefined) failedRuns.push(run);
         if (run?.actions.length === 0) break;
       }
-      if (failed.length === 0) continue;
-      const failure = describeFailure(replayWithPrints(findShortest(failed)));
+      if (failedRuns.length === 0) continue;
+      const failure = describeFailure(replayWithPrints(findShortest(failedRuns)));
       // If a constructor fails at its first call, there are no steps to report.
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };

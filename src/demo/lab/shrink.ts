@@ -53,13 +53,14 @@ export function playRun(
  * Finds the counterpart of a message from an earlier run. If the step that sent it was removed, the newest message of the same
  * type on the same link is used.
  */
-function findMessage({ sent }: World, wanted: Message): Message | undefined {
-  const alike = sent.filter(
-    ({ from, to, type }) => from === wanted.from && to === wanted.to && type === wanted.type,
+function findMessage({ sent }: World, original: Message): Message | undefined {
+  const similarMessages = sent.filter(
+    ({ from, to, type }) => from === original.from && to === original.to && type === original.type,
   );
   return (
-    alike.find(({ cause, position }) => cause === wanted.cause && position === wanted.position) ??
-    alike.at(-1)
+    similarMessages.find(
+      ({ cause, position }) => cause === original.cause && position === original.position,
+    ) ?? similarMessages.at(-1)
   );
 }
 
@@ -85,16 +86,16 @@ function replay(
 /** Repeats a run of a muted program, in order to record what the nodes print. */
 export function replayWithPrints(run: FailedRun): FailedRun {
   run.setup.program.setMuted?.(false);
-  const repeated = replay(run.setup, run.actions, run.faultFreePlan);
-  return repeated?.violation.property === run.violation.property ? repeated : run;
+  const replayedRun = replay(run.setup, run.actions, run.faultFreePlan);
+  return replayedRun?.violation.property === run.violation.property ? replayedRun : run;
 }
 
 /** Returns a run that breaks the same property with as few actions as could be found. */
 export function shrink(run: FailedRun): FailedRun {
-  let best = run;
+  let shortestRun = run;
   const tryRun = (actions: readonly Action[], faultFreePlan: FaultFreePlan | undefined): void => {
     const result = replay(run.setup, actions, faultFreePlan);
-    if (result?.violation.property === run.violation.property) best = result;
+    if (result?.violation.property === run.violation.property) shortestRun = result;
   };
   // A safety violation in the fault-free phase is converted to ordinary actions, so that it is shrunk and reported like any
   // other.
@@ -104,27 +105,28 @@ export function shrink(run: FailedRun): FailedRun {
       undefined,
     );
 
-  let replaysLeft = best.faultFreePlan === undefined ? REPLAYS_MAX : FAULT_FREE_REPLAYS_MAX;
+  let replaysLeft = shortestRun.faultFreePlan === undefined ? REPLAYS_MAX : FAULT_FREE_REPLAYS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
-    if (replaysLeft-- > 0) tryRun(actions, best.faultFreePlan);
+    if (replaysLeft-- > 0) tryRun(actions, shortestRun.faultFreePlan);
   };
-  for (let length = Infinity; best.actions.length < length;) {
-    length = best.actions.length;
+  for (let length = Infinity; shortestRun.actions.length < length;) {
+    length = shortestRun.actions.length;
     // Long ranges of actions are removed without overlap, and short ranges at every position.
     for (let count = length; count > 0; count = count > 6 ? Math.floor(count / 2) : count - 1) {
-      for (let start = best.actions.length - count; start >= 0;) {
-        tryActions(best.actions.toSpliced(start, count));
-        start = Math.min(start - (count > 6 ? count : 1), best.actions.length - count);
+      for (let start = shortestRun.actions.length - count; start >= 0;) {
+        tryActions(shortestRun.actions.toSpliced(start, count));
+        start = Math.min(start - (count > 6 ? count : 1), shortestRun.actions.length - count);
       }
     }
-    if (best.actions.length < length || length > PAIRS_LENGTH_MAX) continue;
+    if (shortestRun.actions.length < length || length > PAIRS_LENGTH_MAX) continue;
     // Some actions can only be removed as a pair, such as the timeouts of two competing candidates.
     for (let second = length - 1; second > 0; second--) {
-      for (let first = second - 1; first >= 0 && second < best.actions.length; first--) {
-        tryActions(best.actions.toSpliced(second, 1).toSpliced(first, 1));
+      for (let first = second - 1; first >= 0 && second < shortestRun.actions.length; first--) {
+        tryActions(shortestRun.actions.toSpliced(second, 1).toSpliced(first, 1));
       }
     }
   }
-  if (best.faultFreePlan !== undefined) tryRun(best.actions, { ...best.faultFreePlan, down: [] });
-  return best;
+  if (shortestRun.faultFreePlan !== undefined)
+    tryRun(shortestRun.actions, { ...shortestRun.faultFreePlan, down: [] });
+  return shortestRun;
 }

@@ -29,13 +29,13 @@ type ModuleFunction = (...values: unknown[]) => void;
 /** The files of one solution. Each is read and compiled once, when it is first imported. */
 export class Sources {
   readonly #loops: LoopCounter;
-  readonly #entry: string;
+  readonly #entryPath: string;
   readonly #globals: Readonly<Record<string, unknown>>;
   readonly #globalProperties: PropertyDescriptorMap;
   readonly #onFile: (path: string) => void;
   readonly #texts = new Map<string, string>();
-  readonly #compiled = new Map<string, ModuleFunction>();
-  readonly #resolved = new Map<string, string>();
+  readonly #compiledModules = new Map<string, ModuleFunction>();
+  readonly #resolvedPaths = new Map<string, string>();
   #hasModuleState = false;
   #exports: unknown;
 
@@ -50,7 +50,7 @@ export class Sources {
     onFile: (path: string) => void,
   ) {
     this.#loops = loops;
-    this.#entry = resolve(entry);
+    this.#entryPath = resolve(entry);
     this.#globals = globals;
     this.#globalProperties = Object.getOwnPropertyDescriptors(globals);
     this.#onFile = onFile;
@@ -68,7 +68,7 @@ export class Sources {
     const load = (path: string): unknown => {
       let module = modules.get(path);
       if (module === undefined) {
-        const run = this.#compiled.get(path) ?? this.#compile(path);
+        const run = this.#compiledModules.get(path) ?? this.#compile(path);
         module = { exports: {} };
         modules.set(path, module);
         const require = (specifier: string): unknown => load(this.#resolve(specifier, path));
@@ -76,7 +76,7 @@ export class Sources {
       }
       return module.exports;
     };
-    this.#exports = load(this.#entry);
+    this.#exports = load(this.#entryPath);
     return this.#exports;
   }
 
@@ -87,7 +87,7 @@ export class Sources {
     );
     const paths = [...this.#texts.keys()];
     return Array.from(frames, ([, file, line]) =>
-      this.#locate(paths[Number(file)] ?? this.#entry, Number(line)),
+      this.#locate(paths[Number(file)] ?? this.#entryPath, Number(line)),
     );
   }
 
@@ -110,7 +110,7 @@ export class Sources {
   #locate(path: string, line: number): Location {
     const source = this.#texts.get(path)?.split('\n')[line - 1] ?? '';
     return {
-      file: clip(relative(dirname(this.#entry), path)),
+      file: clip(relative(dirname(this.#entryPath), path)),
       line,
       source: clip(source.trim().replaceAll('\t', ' ')),
     };
@@ -118,8 +118,8 @@ export class Sources {
 
   #resolve(specifier: string, importer: string): string {
     const key = `${importer}\0${specifier}`;
-    const known = this.#resolved.get(key);
-    if (known !== undefined) return known;
+    const knownPath = this.#resolvedPaths.get(key);
+    if (knownPath !== undefined) return knownPath;
     if (!specifier.startsWith('.')) {
       throw createConventionError(
         `The lab cannot import '${specifier}'.`,
@@ -144,7 +144,7 @@ export class Sources {
         'Correct the path, or create the file.',
       );
     }
-    this.#resolved.set(key, path);
+    this.#resolvedPaths.set(key, path);
     return path;
   }
 
@@ -157,15 +157,15 @@ export class Sources {
     try {
       const tokens = tokenize(text);
       this.#hasModuleState ||= mayHaveModuleState(tokens);
-      const asynchronous = tokens.find((_, i) => isAsyncKeyword(tokens, i));
-      if (asynchronous !== undefined)
+      const asyncToken = tokens.find((_, i) => isAsyncKeyword(tokens, i));
+      if (asyncToken !== undefined)
         throw createConventionError(
           'The lab cannot run async functions or await.',
           ASYNC_REMEDY,
-          locateOffset(asynchronous.end),
+          locateOffset(asyncToken.end),
         );
-      const counted = this.#loops.instrument(text, tokens, locateOffset);
-      const { code } = transform(counted, {
+      const instrumentedText = this.#loops.instrument(text, tokens, locateOffset);
+      const { code } = transform(instrumentedText, {
         transforms: ['typescript', 'imports'],
         disableESTransforms: true,
       });
@@ -174,7 +174,7 @@ export class Sources {
       const run: ModuleFunction = runInThisContext(`(${names.join(', ')}) => (function () {${code}\n})()`, {
         filename: `lab-file-${[...this.#texts.keys()].indexOf(path)}`,
       });
-      this.#compiled.set(path, run);
+      this.#compiledModules.set(path, run);
       return run;
     } catch (error) {
       if (error instanceof Mistake) throw error;

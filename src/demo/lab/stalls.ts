@@ -107,18 +107,20 @@ function findUncountedVotes(trace: Trace): Finding | undefined {
 function findMissingTimer(trace: Trace, nodes: readonly WorldNode[]): Finding | undefined {
   const node = nodes.find(({ timers, state }) => timers.size === 0 && state.role !== 'leader');
   if (node === undefined) return undefined;
-  const own = trace.steps.filter((step) => step.node === node.id);
-  const last = own.findLast(
+  const ownSteps = trace.steps.filter((step) => step.node === node.id);
+  const last = ownSteps.findLast(
     (step) =>
       step.input.kind === 'timer' ||
       step.input.kind === 'restart' ||
       step.effects.some(({ kind }) => kind === 'clearTimer'),
   );
-  const stepDown = own.findLast(({ before, state }) => before.role === 'leader' && state.role !== 'leader');
+  const stepDown = ownSteps.findLast(
+    ({ before, state }) => before.role === 'leader' && state.role !== 'leader',
+  );
   const text = `n${node.id} is a ${node.state.role} without a running timer, so it never starts an election.`;
   if (last?.input.kind === 'restart')
     return createFinding(last, `${text} Its constructor set none.`, RULES.electionTimer);
-  if (stepDown !== undefined && !own.slice(own.indexOf(stepDown)).some(isCampaign)) {
+  if (stepDown !== undefined && !ownSteps.slice(ownSteps.indexOf(stepDown)).some(isCampaign)) {
     return createFinding(
       stepDown,
       `${text} It has had no election timer since it stopped being the leader.`,
@@ -135,13 +137,13 @@ function findMissingTimer(trace: Trace, nodes: readonly WorldNode[]): Finding | 
 /** The election timeouts give no candidate enough time to win. */
 function findBadTimeouts(trace: Trace): Finding | undefined {
   const campaigns = listFaultFreeSteps(trace).filter(isElectionAttempt);
-  const own = campaigns.filter(({ node }) => node === campaigns.at(-1)?.node);
-  const gaps = own
+  const ownSteps = campaigns.filter(({ node }) => node === campaigns.at(-1)?.node);
+  const gaps = ownSteps
     .slice(1)
-    .map((step, i) => countMsBetween(at(own, i), step))
+    .map((step, i) => countMsBetween(at(ownSteps, i), step))
     .toSorted((a, b) => a - b);
   if (gaps.length < 3) return undefined;
-  const step = at(own, 1);
+  const step = at(ownSteps, 1);
   const [medianMs, longestMs] = [at(gaps, gaps.length >> 1), at(gaps, gaps.length - 1)];
   if (medianMs <= 2 * LATENCY_MS) {
     const text = `n${step.node} starts a new election after about ${medianMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`;
@@ -156,45 +158,48 @@ function findBadTimeouts(trace: Trace): Finding | undefined {
 /** The node with the most up-to-date log could win, but does not start an election. */
 function findIdleNode(trace: Trace, running: readonly WorldNode[]): Finding | undefined {
   const faultFreeSteps = listFaultFreeSteps(trace);
-  const best = running.find((node) => running.every((peer) => isUpToDate(node.state, peer.state)));
-  const own = faultFreeSteps.slice(faultFreeSteps.length >> 1).filter(({ node }) => node === best?.id);
-  if (best === undefined || best.state.role === 'leader' || own.some(isElectionAttempt)) return undefined;
+  const bestNode = running.find((node) => running.every((peer) => isUpToDate(node.state, peer.state)));
+  const ownSteps = faultFreeSteps
+    .slice(faultFreeSteps.length >> 1)
+    .filter(({ node }) => node === bestNode?.id);
+  if (bestNode === undefined || bestNode.state.role === 'leader' || ownSteps.some(isElectionAttempt))
+    return undefined;
   const rejection = faultFreeSteps.find(
     ({ node, state, received }) =>
-      node === best.id && received?.purpose === 'vote request' && state.votedFor !== received.from,
+      node === bestNode.id && received?.purpose === 'vote request' && state.votedFor !== received.from,
   );
   if (
     rejection !== undefined &&
     (rejection.effects.some(({ kind }) => kind === 'setTimer') || faultFreeSteps.some(isCampaign))
   ) {
     const isRestarted = rejection.effects.some(({ kind }) => kind === 'setTimer');
-    const text = `n${best.id} could win with its log, but starts no election${isRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ' while it refuses the others its vote'}.`;
+    const text = `n${bestNode.id} could win with its log, but starts no election${isRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ' while it refuses the others its vote'}.`;
     return createFinding(rejection, text, RULES.electionTimer);
   }
-  const timeout = faultFreeSteps.find(({ node, input }) => node === best.id && input.kind === 'timer');
+  const timeout = faultFreeSteps.find(({ node, input }) => node === bestNode.id && input.kind === 'timer');
   const text =
     timeout === undefined
-      ? `No timer of n${best.id} fires in all that time.`
-      : `The timers of n${best.id} fire, but it starts no election.`;
+      ? `No timer of n${bestNode.id} fires in all that time.`
+      : `The timers of n${bestNode.id} fire, but it starts no election.`;
   return createFinding(timeout, text, RULES.electionTimer, RULES.campaign);
 }
 
 /** Describes the first attempt at an election, if nothing more exact is known. */
 function findFailedElection(trace: Trace): Finding | undefined {
   const faultFreeSteps = listFaultFreeSteps(trace);
-  const bid = faultFreeSteps.find(isElectionAttempt);
-  if (bid === undefined) return undefined;
+  const attempt = faultFreeSteps.find(isElectionAttempt);
+  if (attempt === undefined) return undefined;
   const receivedResponses = faultFreeSteps.filter(
-    ({ node, received }) => node === bid.node && received?.origin.received?.origin === bid,
+    ({ node, received }) => node === attempt.node && received?.origin.received?.origin === attempt,
   );
   const last = receivedResponses.at(-1);
   const outcome =
     last === undefined
       ? 'None of them responds'
       : `After ${receivedResponses.length} responses it is a ${last.state.role} in term ${last.state.currentTerm}`;
-  const text = `n${bid.node} times out and turns to its peers. ${outcome}, and later attempts fail too.`;
+  const text = `n${attempt.node} times out and turns to its peers. ${outcome}, and later attempts fail too.`;
   return createFinding(
-    bid,
+    attempt,
     text,
     ...(last === undefined ? [RULES.respond, RULES.vote] : [RULES.vote, RULES.majority]),
   );
@@ -213,37 +218,39 @@ const detectNeedlessElection: Detector = (step, trace) => {
     );
   }
   if (input.kind !== 'timer' || !isElectionAttempt(step)) return undefined;
-  const earlier = listEarlierSteps(trace, step).filter(({ atMs }) => atMs !== undefined);
-  const victory = earlier.findLast(
+  const earlierSteps = listEarlierSteps(trace, step).filter(({ atMs }) => atMs !== undefined);
+  const victory = earlierSteps.findLast(
     (each) => isElectionWin(each) && each.state.currentTerm === before.currentTerm,
   );
   if (victory === undefined || countMsBetween(victory, step) <= 2 * LATENCY_MS) return undefined;
   const leader = victory.node;
-  const heard = earlier.findLast(
+  const lastHeardStep = earlierSteps.findLast(
     (each) =>
       each.node === node &&
       each.received?.purpose === 'append request' &&
       each.received.sender.currentTerm === before.currentTerm,
   );
-  if (heard === undefined) {
+  if (lastHeardStep === undefined) {
     const text = `n${leader} becomes the leader, and sends n${node} no heartbeat in the ${countMsBetween(victory, step)} ms until n${node} starts an election.`;
     return createFinding(victory, text, RULES.heartbeat);
   }
-  const silenceMs = countMsBetween(heard, step);
-  const isReset = heard.effects.some((effect) => effect.kind === 'setTimer' && effect.name === input.name);
+  const silenceMs = countMsBetween(lastHeardStep, step);
+  const isReset = lastHeardStep.effects.some(
+    (effect) => effect.kind === 'setTimer' && effect.name === input.name,
+  );
   if (!isReset && silenceMs < 0.75 * (measureTimeouts(trace.world.program)?.shortestMs ?? 0)) {
     const text = `n${node} hears from its leader n${leader}, and starts an election only ${silenceMs} ms later. This step did not postpone its timeout.`;
-    return createFinding(heard, text, RULES.electionTimer);
+    return createFinding(lastHeardStep, text, RULES.electionTimer);
   }
   const text = `After this step, n${leader} sends n${node} nothing for ${silenceMs} ms, and n${node} starts an election.`;
-  const idle = earlier
-    .slice(earlier.indexOf(heard))
+  const idleTimerStep = earlierSteps
+    .slice(earlierSteps.indexOf(lastHeardStep))
     .find((each) => each.node === leader && each.input.kind === 'timer' && each.sent.length === 0);
   const detail =
-    idle?.input.kind === 'timer'
-      ? ` Meanwhile the timer "${idle.input.name}" of n${leader} fires, and sends nothing.`
+    idleTimerStep?.input.kind === 'timer'
+      ? ` Meanwhile the timer "${idleTimerStep.input.name}" of n${leader} fires, and sends nothing.`
       : '';
-  return createFinding(heard.received?.origin, text + detail, RULES.heartbeat);
+  return createFinding(lastHeardStep.received?.origin, text + detail, RULES.heartbeat);
 };
 
 /** A candidate hears from the leader of its term, but stays a candidate. */
@@ -294,14 +301,14 @@ export function explainLostCommand(trace: Trace, node: WorldNode): Finding | und
       `n${leader.id} gets the command ${command} from a client, and its log stays ${formatLog(leader.state)}.`,
       RULES.command,
     );
-  const later = trace.steps.slice(trace.steps.indexOf(start));
-  const requests = later.filter(
+  const laterSteps = trace.steps.slice(trace.steps.indexOf(start));
+  const requests = laterSteps.filter(
     (step) => step.node === node.id && step.received?.purpose === 'append request',
   );
   const agreedCount = countCommonEntries(leader.state.log, node.state.log);
   if (agreedCount < index) return explainLag(leader, node, requests);
   if (leader.state.commitIndex < index) {
-    const responses = later.filter(
+    const responses = laterSteps.filter(
       (step) => step.node === leader.id && step.received?.purpose === 'append response',
     );
     const last = responses.findLast((step) => step.received?.sender.log[index - 1] !== undefined);
@@ -321,7 +328,7 @@ export function explainLostCommand(trace: Trace, node: WorldNode): Finding | und
     const text = `n${node.id} stores ${command} and hears from n${leader.id}, whose commitIndex is ${leader.state.commitIndex}, but its own stays ${node.state.commitIndex}.`;
     return createFinding(requests.at(-1), text, RULES.followerCommit);
   }
-  const commit = later.find((step) => step.node === node.id && step.state.commitIndex >= index);
+  const commit = laterSteps.find((step) => step.node === node.id && step.state.commitIndex >= index);
   const text = `n${node.id} has commitIndex ${node.state.commitIndex}, but has applied ${node.appliedCount} commands since it started.`;
   const hasNull = commit?.effects.some((effect) => effect.kind === 'apply' && effect.command === null);
   return createFinding(commit, hasNull ? `${text} In this step it calls io.apply(null).` : text, RULES.apply);
@@ -332,10 +339,10 @@ function explainLag(leader: WorldNode, node: WorldNode, requests: readonly Trace
   const agreedCount = countCommonEntries(leader.state.log, node.state.log);
   const logs = `The log ${formatLog(node.state)} of n${node.id} matches the log ${formatLog(leader.state)} of n${leader.id} up to index ${agreedCount}.`;
   const offers = requests.filter(({ received }) => {
-    const previous = readField(received, 'prevLogIndex');
+    const prevLogIndex = readField(received, 'prevLogIndex');
     return (
       hasEntry(received, leader.state.log[agreedCount]) &&
-      (typeof previous !== 'number' || previous <= agreedCount)
+      (typeof prevLogIndex !== 'number' || prevLogIndex <= agreedCount)
     );
   });
   const offer = offers.at(-1);
@@ -349,20 +356,22 @@ function explainLag(leader: WorldNode, node: WorldNode, requests: readonly Trace
     );
   }
   const last = requests.at(-1)?.received;
-  const previous = readField(last, 'prevLogIndex');
-  const isAhead = typeof previous === 'number' && previous > agreedCount;
+  const prevLogIndex = readField(last, 'prevLogIndex');
+  const isAhead = typeof prevLogIndex === 'number' && prevLogIndex > agreedCount;
   const detail = isAhead
-    ? `still sends it prevLogIndex ${previous}, and never goes back far enough`
+    ? `still sends it prevLogIndex ${prevLogIndex}, and never goes back far enough`
     : 'does not send it the entry that follows';
   return createFinding(last?.origin, `${logs} n${leader.id} ${detail}.`, RULES.replicate);
 }
 
 /** Explains a message storm by the kind of step that sends most of the requests. */
 export function explainStorm(trace: Trace): Finding | undefined {
-  const sending = listFaultFreeSteps(trace).filter(({ sent }) => sent.length > 0);
-  const onTimer = sending.filter(({ received }) => received === undefined);
-  const onResponse = sending.filter(({ received }) => received?.purpose.endsWith('request') === false);
-  const step = (onResponse.length > onTimer.length ? onResponse : onTimer).at(-1);
+  const sendingSteps = listFaultFreeSteps(trace).filter(({ sent }) => sent.length > 0);
+  const timerSteps = sendingSteps.filter(({ received }) => received === undefined);
+  const responseSteps = sendingSteps.filter(
+    ({ received }) => received?.purpose.endsWith('request') === false,
+  );
+  const step = (responseSteps.length > timerSteps.length ? responseSteps : timerSteps).at(-1);
   if (step === undefined) return undefined;
   const { node, received } = step;
   if (received === undefined) {
@@ -372,7 +381,7 @@ export function explainStorm(trace: Trace): Finding | undefined {
   const text = `n${node} answers each message of n${received.from} with a new one at once, so the exchange never pauses.`;
   if (readField(received, 'success') !== false) return createFinding(step, text, RULES.replicate);
   const request = received.origin.received;
-  const previous = readField(request, 'prevLogIndex');
-  const detail = `n${received.from} has the log ${formatLog(received.sender)}, and keeps refusing requests${previous === undefined ? '' : ` with prevLogIndex ${previous}`}.`;
+  const prevLogIndex = readField(request, 'prevLogIndex');
+  const detail = `n${received.from} has the log ${formatLog(received.sender)}, and keeps refusing requests${prevLogIndex === undefined ? '' : ` with prevLogIndex ${prevLogIndex}`}.`;
   return createFinding(step, `${text} ${detail}`, RULES.replicate, RULES.consistency);
 }

@@ -5,7 +5,7 @@ import { Mistake, clip, createConventionError, formatValue } from './code-error.
 import type { Entry, NodeState } from './protocol.ts';
 import type { Sources } from './sources.ts';
 
-export type LearnerObject = Readonly<Record<string, unknown>>;
+export type StudentNode = Readonly<Record<string, unknown>>;
 
 const FIELDS = ['role', 'currentTerm', 'votedFor', 'log', 'commitIndex'];
 const ROLES = ['follower', 'candidate', 'leader'] as const;
@@ -23,7 +23,7 @@ export function readCommand(command: unknown): string | null {
 export class StateReader {
   readonly #sources: Sources;
   /** The number of entries at the start of the log that stand for no command: 1 if there is a placeholder, and otherwise 0. */
-  readonly #placeholders: number;
+  readonly #placeholderCount: number;
   readonly #placeholderTerm: unknown;
   /**
    * Adding this offset to an index gives a number of entries. It is 1 if the log counts from 0, which shows in an initial
@@ -32,37 +32,37 @@ export class StateReader {
   readonly #indexOffset: number;
 
   /** @param node an object that was constructed without saved state */
-  constructor(node: LearnerObject, sources: Sources) {
+  constructor(node: StudentNode, sources: Sources) {
     this.#sources = sources;
-    const missing = FIELDS.find((field) => !(field in node));
-    if (missing !== undefined) {
+    const missingField = FIELDS.find((field) => !(field in node));
+    if (missingField !== undefined) {
       throw createConventionError(
-        `The node has no field ${missing}, which the lab reads after every step.`,
+        `The node has no field ${missingField}, which the lab reads after every step.`,
         `Give the class a public field or a getter for each of ${FIELDS.join(', ')}.`,
-        sources.findLines(new RegExp(`#${missing}\\b`))[0] ?? sources.findClass(),
+        sources.findLines(new RegExp(`#${missingField}\\b`))[0] ?? sources.findClass(),
       );
     }
     const { log, commitIndex } = node;
-    this.#placeholders = Array.isArray(log) ? Math.min(log.length, 1) : 0;
+    this.#placeholderCount = Array.isArray(log) ? Math.min(log.length, 1) : 0;
     this.#placeholderTerm = Array.isArray(log) ? getValueAtPath(log[0], 'term') : undefined;
-    this.#indexOffset = commitIndex === -1 && this.#placeholders === 0 ? 1 : 0;
+    this.#indexOffset = commitIndex === -1 && this.#placeholderCount === 0 ? 1 : 0;
     this.#checkRoleSpellings();
   }
 
   /** @param previous the node's last state, whose unchanged log entries are reused */
-  read(node: LearnerObject, peers: readonly number[], previous: NodeState | undefined): NodeState {
+  read(node: StudentNode, peers: readonly number[], previous: NodeState | undefined): NodeState {
     const { role, currentTerm, votedFor, log, commitIndex, matchIndex } = node;
     if (!isNatural(currentTerm))
-      throw this.#reject('currentTerm', currentTerm, 'Keep it a whole number, and start at 0.');
+      throw this.#createFieldError('currentTerm', currentTerm, 'Keep it a whole number, and start at 0.');
     if (typeof commitIndex !== 'number' || !isNatural(commitIndex + 1))
-      throw this.#reject(
+      throw this.#createFieldError(
         'commitIndex',
         commitIndex,
         'Keep it a whole number. Start at 0, or at -1 if your first entry has index 0.',
       );
     const vote = Number(votedFor ?? 0);
     if (!Number.isInteger(vote))
-      throw this.#reject('votedFor', votedFor, 'Keep it the id of a node, or null.');
+      throw this.#createFieldError('votedFor', votedFor, 'Keep it the id of a node, or null.');
     const state = {
       role: this.#readRole(role),
       currentTerm,
@@ -79,13 +79,13 @@ export class StateReader {
     if (role === 'follower' || role === 'candidate' || role === 'leader') return role;
     const name = typeof role === 'string' ? role.toLowerCase() : '';
     // A pre-candidate has neither raised its term nor voted (dissertation, section 9.6), so to the lab it is a follower.
-    const known =
+    const knownRole =
       ROLES.find((each) => each === name) ??
       (/^pre[-_ ]?(?:cand|vot|elect)/.test(name) ? 'follower' : undefined);
-    if (known !== undefined) return known;
+    if (knownRole !== undefined) return knownRole;
     const remedy = "Use the strings 'follower', 'candidate' and 'leader'. An enum needs them as its values.";
     const pattern = /^[\w -]+$/.test(name) ? new RegExp(`['"\`]${name}['"\`]`, 'i') : /\benum\b/;
-    throw this.#reject('role', role, remedy, pattern);
+    throw this.#createFieldError('role', role, remedy, pattern);
   }
 
   /** A role that is spelled in two ways makes a comparison fail silently, which would look like a mistake about Raft. */
@@ -110,7 +110,7 @@ export class StateReader {
 
   #readLog(log: unknown, previous: readonly Entry[]): readonly Entry[] {
     const remedy = 'Keep the log an array of { term, command } without gaps.';
-    if (!Array.isArray(log)) throw this.#reject('log', log, remedy);
+    if (!Array.isArray(log)) throw this.#createFieldError('log', log, remedy);
     if (log.length > LOG_ENTRIES_MAX) {
       const message = `The log has grown to more than ${LOG_ENTRIES_MAX} entries.`;
       throw new Mistake({
@@ -119,16 +119,22 @@ export class StateReader {
         remedy: 'Look for entries that are appended again and again.',
       });
     }
-    if (this.#placeholders > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm))
-      throw this.#reject('log', log, 'Keep the placeholder at index 0 when you truncate or restore the log.');
+    if (this.#placeholderCount > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm))
+      throw this.#createFieldError(
+        'log',
+        log,
+        'Keep the placeholder at index 0 when you truncate or restore the log.',
+      );
     // A log that starts empty may leave index 0 unused.
-    const first = 0 in log ? this.#placeholders : 1;
+    const first = 0 in log ? this.#placeholderCount : 1;
     let entries: Entry[] | undefined;
     for (let i = first; i < log.length; i++) {
       const entry: unknown = log[i];
-      if (!isObject(entry) || !isNatural(entry['term'])) throw this.#reject(`log[${i}]`, entry, remedy);
-      const old = previous[i - first];
-      if (entries === undefined && old?.term === entry['term'] && old.command === entry['command']) continue;
+      if (!isObject(entry) || !isNatural(entry['term']))
+        throw this.#createFieldError(`log[${i}]`, entry, remedy);
+      const oldEntry = previous[i - first];
+      if (entries === undefined && oldEntry?.term === entry['term'] && oldEntry.command === entry['command'])
+        continue;
       entries ??= previous.slice(0, i - first);
       entries.push({ term: entry['term'], command: readCommand(entry['command']) });
     }
@@ -155,7 +161,7 @@ export class StateReader {
    * Creates the error for an invalid field. The lab sees a wrong value only after the step, so the error names a source line only
    * if no other line can be the cause.
    */
-  #reject(
+  #createFieldError(
     field: string,
     value: unknown,
     remedy: string,

@@ -44,7 +44,7 @@ export function runWorker(path: string, seed: number): void {
     nextPulseMs = nowMs + (isEventSlow ? SLOW_EVENT_MS : PULSE_INTERVAL_MS);
     report({ kind: 'pulse', memoryBytes: process.memoryUsage.rss(), loop });
   };
-  const loaded = loadProgram(path, {
+  const loadedProgram = loadProgram(path, {
     onFile: (file) => report({ kind: 'file', path: file }),
     onIteration(loop) {
       const nowMs = performance.now();
@@ -52,12 +52,12 @@ export function runWorker(path: string, seed: number): void {
     },
   });
   const program: Program = {
-    setMuted: (isMuted) => loaded.setMuted?.(isMuted),
+    setMuted: (isMuted) => loadedProgram.setMuted?.(isMuted),
     handle(node, event, randomValue, slot) {
       const isFirst = eventStartMs === 0;
       eventStartMs = performance.now();
       if (!isFirst && (isEventSlow || eventStartMs > nextPulseMs)) sendPulse(eventStartMs, undefined);
-      const reaction = loaded.handle(node, event, randomValue, slot);
+      const reaction = loadedProgram.handle(node, event, randomValue, slot);
       if (reaction.kind === 'error' && isEventSlow) {
         slowErrorsMs += performance.now() - eventStartMs;
         if (slowErrorsMs > SLOW_ERRORS_MS_MAX) report({ kind: 'slowError', error: reaction.error });

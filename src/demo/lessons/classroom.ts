@@ -23,7 +23,7 @@ export interface ClassSummary {
 }
 
 /** This limit keeps the memory of a class within a few megabytes. */
-export const LEARNERS_MAX = 1000;
+export const STUDENTS_MAX = 1000;
 
 /** Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. Only built-in steps and levels are included. */
 export function encodeReport({ place, solved, answers }: Report): string {
@@ -58,23 +58,23 @@ function isChoice(name: string, key: string): boolean {
  */
 export class Classroom {
   /** The students by their random ids, in the order in which they joined. `source` is the IP address. */
-  readonly #learners: Map<string, Report & { readonly source: string }> = new Map();
+  readonly #students: Map<string, Report & { readonly source: string }> = new Map();
 
   /** Records a report. Only a student's first answer to a question counts, and a solved level stays solved. */
   record(id: string, source: string, { place, solved, answers }: Report): void {
-    const known = this.#learners.get(id);
-    this.#learners.set(id, {
+    const previousReport = this.#students.get(id);
+    this.#students.set(id, {
       source,
       place,
-      solved: [...new Set([...(known?.solved ?? []), ...solved])],
-      answers: new Map([...answers, ...(known?.answers ?? [])]),
+      solved: [...new Set([...(previousReport?.solved ?? []), ...solved])],
+      answers: new Map([...answers, ...(previousReport?.answers ?? [])]),
     });
-    if (this.#learners.size > LEARNERS_MAX) this.#evict();
+    if (this.#students.size > STUDENTS_MAX) this.#evict();
   }
 
   summarize(): ClassSummary {
-    const summary: ClassSummary = { learnerCount: this.#learners.size, places: {}, solved: {}, votes: {} };
-    for (const { place, solved, answers } of this.#learners.values()) {
+    const summary: ClassSummary = { learnerCount: this.#students.size, places: {}, solved: {}, votes: {} };
+    for (const { place, solved, answers } of this.#students.values()) {
       increment(summary.places, place);
       for (const name of solved) increment(summary.solved, name);
       for (const [name, key] of answers) increment((summary.votes[name] ??= {}), key);
@@ -88,12 +88,12 @@ export class Classroom {
    */
   #evict(): void {
     const counts: Counts = {};
-    let [newest, most] = ['', 0];
-    for (const [id, { source }] of this.#learners) {
+    let [newestId, highestCount] = ['', 0];
+    for (const [id, { source }] of this.#students) {
       const count = increment(counts, source);
-      if (count >= most) [newest, most] = [id, count];
+      if (count >= highestCount) [newestId, highestCount] = [id, count];
     }
-    this.#learners.delete(newest);
+    this.#students.delete(newestId);
   }
 }
 

@@ -9,7 +9,7 @@ import { parseAction, parseGoals, startLesson } from './lesson.ts';
 import type { Level } from './level.ts';
 
 /** Time keeps running for this long after the last action, so that the action can take effect. */
-const SETTLE_MS = 3000;
+const FINAL_RUN_MS = 3000;
 
 export interface PlayResult {
   /** The evidence that each goal was met, or undefined if the level was not solved. */
@@ -47,10 +47,10 @@ export async function playLevel(
     const outcome: Outcome = { isPending: true };
     outcomes.push(outcome);
     const action = parseAction(line);
-    const ended = tryAction(action, executor, perform, mayReject);
+    const completion = tryAction(action, executor, perform, mayReject);
     await waitForNextLine(
       action,
-      ended.then((failure) => Object.assign(outcome, { isPending: false, failure })),
+      completion.then((failure) => Object.assign(outcome, { isPending: false, failure })),
     );
   };
   await startLesson({ ...level, before: [] }, executor);
@@ -62,9 +62,9 @@ export async function playLevel(
       `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the learner does anything`,
     );
   const startMs = executor.clock.nowMs();
-  for (const line of [...lines, `run ${SETTLE_MS}ms`]) {
+  for (const line of [...lines, `run ${FINAL_RUN_MS}ms`]) {
     await play(line, (action) =>
-      action.kind === 'runFor' ? wait(action, goals, executor) : executor.perform(action),
+      action.kind === 'runFor' ? runUntilConditionOrGoals(action, goals, executor) : executor.perform(action),
     );
     if (executor.evidence(goals) !== undefined) break;
   }
@@ -73,14 +73,14 @@ export async function playLevel(
 
 /** Describes the state of the cluster in which a condition does not hold. Returns undefined if it holds. */
 export function explainMismatch(condition: Condition, executor: Executor): string | undefined {
-  const found = executor.mismatch(condition);
-  if (found === undefined) return undefined;
+  const mismatch = executor.mismatch(condition);
+  if (mismatch === undefined) return undefined;
   const { leader, term } = executor.cluster.view();
-  return found === `leader n${leader}` ? `n${leader} leads term ${term}` : `found ${found}`;
+  return mismatch === `leader n${leader}` ? `n${leader} leads term ${term}` : `found ${mismatch}`;
 }
 
 /** Lets time run, and stops it as soon as the goals are met. @throws ExpectationFailure if the awaited condition never held */
-async function wait(
+async function runUntilConditionOrGoals(
   { ms, until }: Action<'runFor'>,
   goals: readonly Condition[],
   executor: Executor,
@@ -104,8 +104,8 @@ async function tryAction(
   // In a request, only `via` names a node, because a value may look like a node's name. A wait may name a node that is still
   // being added.
   const names = formatAction(action).match(action.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
-  const missing = names?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
-  if (missing !== undefined && action.kind !== 'runFor') return `there is no ${missing}`;
+  const missingNode = names?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
+  if (missingNode !== undefined && action.kind !== 'runFor') return `there is no ${missingNode}`;
   try {
     await perform(resolveLeader(action, leader));
     return undefined;

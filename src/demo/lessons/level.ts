@@ -86,28 +86,28 @@ export function parseLevel(source: string): Level {
   const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
   if (title === undefined) throw new ScriptFailure(1, 'Begin with the title, such as: # Two kings');
   const parts = groupLines(lines);
-  const all = (part: Part): readonly Line[] => parts.get(part) ?? [];
-  const values = (part: Part): readonly string[] => all(part).map(({ value }) => value);
-  const numbers = (part: Part): readonly number[] => all(part).map(({ line }) => line);
+  const getLines = (part: Part): readonly Line[] => parts.get(part) ?? [];
+  const getValues = (part: Part): readonly string[] => getLines(part).map(({ value }) => value);
+  const getLineNumbers = (part: Part): readonly number[] => getLines(part).map(({ line }) => line);
   const hasSwitch = (name: HeaderName, word: string): boolean => {
-    const wrong = all(name).find(({ value }) => value !== word);
-    if (wrong !== undefined) throw createSyntaxError(wrong.line, `${name}: ${word}`);
+    const invalidLine = getLines(name).find(({ value }) => value !== word);
+    if (invalidLine !== undefined) throw createSyntaxError(invalidLine.line, `${name}: ${word}`);
     return parts.has(name);
   };
-  const missing = REQUIRED_HEADERS.find((name) => !parts.has(name));
-  if (missing !== undefined)
+  const missingHeader = REQUIRED_HEADERS.find((name) => !parts.has(name));
+  if (missingHeader !== undefined)
     throw new ScriptFailure(
       lines.length,
-      `The line "# ${missing}${missing === 'you' ? '' : ': …'}" is missing`,
+      `The line "# ${missingHeader}${missingHeader === 'you' ? '' : ': …'}" is missing`,
     );
   const rules = MUTANTS.map(({ name }) => name);
-  const [broken] = all('broken').map((line) => parseWord(line, 'broken rule', rules));
-  const question = parseQuestion(all('question'), all('answer'));
-  const extensions = all('extensions')
+  const [broken] = getLines('broken').map((line) => parseWord(line, 'broken rule', rules));
+  const question = parseQuestion(getLines('question'), getLines('answer'));
+  const extensions = getLines('extensions')
     .flatMap(splitList)
     .map((line) => parseWord(line, 'extension', EXTENSIONS));
   const level: Level = {
-    ...parseCluster(at(all('cluster'), 0)),
+    ...parseCluster(at(getLines('cluster'), 0)),
     ...(broken !== undefined && { broken }),
     ...(hasSwitch('messages', 'one entry each') && { singleEntries: true }),
     ...(hasSwitch('no-op', 'off') && { omitsNoop: true }),
@@ -116,21 +116,21 @@ export function parseLevel(source: string): Level {
     title,
     chapter: '',
     extensions: [...new Set(extensions)],
-    text: values('text').join(' '),
-    why: values('why').join(' '),
-    rule: values('rule').join(' '),
-    hints: values('hint'),
-    tools: all('tools').flatMap(splitList).map(parseTool),
-    goals: all('goal').map(validateGoal),
-    tries: all('try').map(parseWrongAttempt),
-    nearMisses: all('close').map(parseNearMiss),
-    before: all('before').map(validateCommand),
-    solution: all('solution').map(validateCommand),
+    text: getValues('text').join(' '),
+    why: getValues('why').join(' '),
+    rule: getValues('rule').join(' '),
+    hints: getValues('hint'),
+    tools: getLines('tools').flatMap(splitList).map(parseTool),
+    goals: getLines('goal').map(validateGoal),
+    tries: getLines('try').map(parseWrongAttempt),
+    nearMisses: getLines('close').map(parseNearMiss),
+    before: getLines('before').map(validateCommand),
+    solution: getLines('solution').map(validateCommand),
     lineNumbers: {
-      before: numbers('before'),
-      solution: numbers('solution'),
-      goals: numbers('goal'),
-      tries: numbers('try'),
+      before: getLineNumbers('before'),
+      solution: getLineNumbers('solution'),
+      goals: getLineNumbers('goal'),
+      tries: getLineNumbers('try'),
     },
   };
   checkPrelude(level, lines.length);
@@ -256,13 +256,16 @@ function splitList({ value, line }: Line): readonly Line[] {
   return value.split(/,\s*/).map((item) => ({ value: item, line }));
 }
 
-function parseWord<Word extends string>(typed: Line, what: string, known: readonly Word[]): Word {
-  return known.find((word) => word === typed.value) ?? rejectWord(typed, what, known);
+function parseWord<Word extends string>(input: Line, what: string, knownWords: readonly Word[]): Word {
+  return knownWords.find((word) => word === input.value) ?? rejectWord(input, what, knownWords);
 }
 
-function rejectWord({ value, line }: Line, what: string, known: readonly string[]): never {
-  const near = findNearestWord(value, known);
-  const hint = near === undefined ? `there are ${known.slice(0, 20).join(', ')}` : `did you mean "${near}"?`;
+function rejectWord({ value, line }: Line, what: string, knownWords: readonly string[]): never {
+  const nearestWord = findNearestWord(value, knownWords);
+  const hint =
+    nearestWord === undefined
+      ? `there are ${knownWords.slice(0, 20).join(', ')}`
+      : `did you mean "${nearestWord}"?`;
   throw new ScriptFailure(line, `There is no ${what} "${value.slice(0, 40)}": ${hint}`);
 }
 

@@ -28,13 +28,13 @@ const QUIET_MS = 1500;
 const RUN_MS_MAX = 6000;
 
 /** The reason for a pause when nothing will change until the student acts. */
-export const QUIET = 'Nothing more happens by itself.';
+export const QUIET_REASON = 'Nothing more happens by itself.';
 
 /** This sentence is appended to the reason for a pause if the solution would make its next move now. */
-const GOOD_MOMENT = 'This may be a good moment to act.';
+const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
 /** The reason for a pause after a request has ended, by the state of the latest request. The page shows the response beside it. */
-const RESPONSES: Readonly<Record<ConditionResult, string>> = {
+const RESPONSE_REASONS: Readonly<Record<ConditionResult, string>> = {
   ok: 'The client has received a response.',
   refused: 'The request has failed, and has had no effect.',
   unknown: 'The client got no response, so the outcome of its request is unknown.',
@@ -58,14 +58,17 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
   let lastChange = { state: '', atMs: startMs };
   return () => {
     const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
-    const elected = servers.find(
+    const newLeader = servers.find(
       (each) => isLeader(each) && !startTerms.has(`${each.id} ${each.currentTerm}`),
     );
-    const election = elected && `n${elected.id} has been elected leader of term ${elected.currentTerm}.`;
+    const election =
+      newLeader && `n${newLeader.id} has been elected leader of term ${newLeader.currentTerm}.`;
     const eventText =
-      executor.responseCount === responseCount ? election : RESPONSES[executor.lastVerdict ?? 'waiting'];
+      executor.responseCount === responseCount
+        ? election
+        : RESPONSE_REASONS[executor.lastVerdict ?? 'waiting'];
     if (isSolutionWaiting && findNextStep(level, moves, executor) === 'move')
-      return `${eventText ?? ''} ${GOOD_MOMENT}`.trim();
+      return `${eventText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
     if (eventText !== undefined) return eventText;
     const nearMiss = findNearMiss(level, executor) ?? startNearMiss;
     if (nearMiss !== startNearMiss) return nearMiss;
@@ -84,18 +87,19 @@ export function commentOnPause(level: Level, executor: Executor, moves: Moves, r
   const feedback =
     reason === '' ? undefined : level.tries.find(({ actions }) => matchesAttempt(actions, moves))?.feedback;
   // A wrong attempt can have the same moves as the solution. In that case, its feedback is shown only once the cluster is quiet.
-  const early = findNextStep(level, moves, executor) === undefined ? feedback : undefined;
-  const comment = (reason.endsWith(QUIET) ? feedback : undefined) ?? findNearMiss(level, executor) ?? early;
+  const earlyFeedback = findNextStep(level, moves, executor) === undefined ? feedback : undefined;
+  const comment =
+    (reason.endsWith(QUIET_REASON) ? feedback : undefined) ?? findNearMiss(level, executor) ?? earlyFeedback;
   if (comment === undefined) return reason;
-  return reason.endsWith(GOOD_MOMENT) ? `${comment} ${GOOD_MOMENT}` : comment;
+  return reason.endsWith(GOOD_MOMENT_HINT) ? `${comment} ${GOOD_MOMENT_HINT}` : comment;
 }
 
 function describeQuiet(servers: readonly ServerState[]): string {
   const names = servers
     .filter(({ role, status }) => role === 'candidate' && status === 'running')
     .map(({ id }) => `n${id}`);
-  if (names.length === 0) return QUIET;
-  return `${names.join(' and ')} cannot get votes from a majority, so elections repeat with ever higher terms. ${QUIET}`;
+  if (names.length === 0) return QUIET_REASON;
+  return `${names.join(' and ')} cannot get votes from a majority, so elections repeat with ever higher terms. ${QUIET_REASON}`;
 }
 
 function isLeader({ role, status }: ServerState): boolean {
@@ -154,6 +158,6 @@ function matchesLine(moves: Moves, index: number, line: string): boolean {
   const { text = '' } = moves[index] ?? {};
   const [via, node = ''] = / via (n\d)$/.exec(text) ?? [];
   const isAnyNode = via !== undefined && !moves.slice(0, index).some((action) => action.text.includes(node));
-  const sent = isAnyNode && !line.includes(' via ') ? text.slice(0, -via.length) : text;
-  return sent.replace(/ next\b/, '') === formatAction(parseAction(line)).replace(/ next\b/, '');
+  const moveText = isAnyNode && !line.includes(' via ') ? text.slice(0, -via.length) : text;
+  return moveText.replace(/ next\b/, '') === formatAction(parseAction(line)).replace(/ next\b/, '');
 }

@@ -25,7 +25,7 @@ interface Delivery {
   readonly rules: Rules;
   readonly isSticky: boolean;
   /** Records a check, and returns whether the receiver continues. `passes` differs from `holds` if the rule is switched off. */
-  readonly check: (holds: boolean, yes: string, no: string, passes?: boolean) => boolean;
+  readonly check: (holds: boolean, passText: string, failText: string, passes?: boolean) => boolean;
 }
 
 /** Predicts the effect of a message if it were delivered in the state of `frame`. */
@@ -33,19 +33,23 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const { id, from, to } = message;
   const server = frame.servers.find((each) => each.id === to);
   const { status, selector, lacksHandshake } = frame.pending.find((each) => each.message.id === id) ?? {};
-  if (status === 'lost') return createUndelivered(`n${to} will never receive it`, 'The message was lost');
+  if (status === 'lost')
+    return createUndeliveredReception(`n${to} will never receive it`, 'The message was lost');
   if (server === undefined || server.status === 'crashed')
-    return createUndelivered(`n${to} will not receive it`, `n${to} is down`);
+    return createUndeliveredReception(`n${to} will not receive it`, `n${to} is down`);
   if (server.faults.includes('failed disk'))
-    return createUndelivered(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
+    return createUndeliveredReception(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
   if (lacksHandshake === true)
-    return createUndelivered(
+    return createUndeliveredReception(
       `n${to} would ignore it now`,
       `It has not accepted the connection from n${from}`,
     );
   const checks: Reception['checks'][number][] = [];
-  const check: Delivery['check'] = (holds, yes, no, passes = holds) => {
-    checks.push({ holds, text: `${holds ? yes : no}${holds === passes ? '' : ', but this rule is off'}` });
+  const check: Delivery['check'] = (holds, passText, failText, passes = holds) => {
+    checks.push({
+      holds,
+      text: `${holds ? passText : failText}${holds === passes ? '' : ', but this rule is off'}`,
+    });
     return passes;
   };
   const rules = RULE_MUTANTS.find(({ name }) => name === context.broken)?.rules ?? RULES;
@@ -53,14 +57,17 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const effect = predict({ message, server, frame, rules, isSticky, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   if (isCut && status === 'inFlight' && selector !== undefined)
-    return createUndelivered(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
+    return createUndeliveredReception(
+      `n${to} will not receive it`,
+      `The link from n${from} to n${to} is cut`,
+    );
   return {
     summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${effect}`,
     checks,
   };
 }
 
-function createUndelivered(summary: string, text: string): Reception {
+function createUndeliveredReception(summary: string, text: string): Reception {
   return { summary, checks: [{ holds: false, text }] };
 }
 
@@ -69,15 +76,15 @@ function predict(delivery: Delivery): string {
   switch (rpc) {
     case 'RequestVote':
     case 'PreVote':
-      return kind === 'request' ? predictVote(delivery) : predictReply(delivery, countVote);
+      return kind === 'request' ? predictVote(delivery) : predictReply(delivery, predictVoteCount);
     case 'AppendEntries':
       return kind === 'request'
         ? predictFromLeader(delivery, predictAppend)
-        : predictReply(delivery, trackFollower);
+        : predictReply(delivery, predictFollowerReply);
     case 'heartbeat':
       return kind === 'request'
         ? predictFromLeader(delivery, () => 'reset its election timer')
-        : predictReply(delivery, trackFollower);
+        : predictReply(delivery, predictFollowerReply);
     case 'InstallSnapshot':
       return kind === 'request'
         ? predictFromLeader(delivery, predictInstall)
@@ -93,51 +100,61 @@ function predict(delivery: Delivery): string {
 function predictVote({ message, server, frame, rules, isSticky, check }: Delivery): string {
   const { term, from } = message;
   const { currentTerm, trustsLeaderUntilMs = -Infinity } = server;
-  const isPre = message.rpc === 'PreVote';
-  const rejection = isPre ? 'refuse the pre-vote' : 'refuse its vote';
-  const isTimely = isPre
+  const isPreVote = message.rpc === 'PreVote';
+  const rejection = isPreVote ? 'refuse the pre-vote' : 'refuse its vote';
+  const isTermValid = isPreVote
     ? check(
         term > currentTerm,
         `The proposed term ${term} is later than its own`,
         `It is already in term ${currentTerm}`,
       )
     : checkTerm(message, server, check, 'candidate');
-  if (!isTimely) return rejection;
+  if (!isTermValid) return rejection;
   // The receiver of a PreVote checks for a live leader even if leader stickiness is off (thesis §9.6).
-  if ((isSticky || isPre) && term > currentTerm && !message.fields.some(({ name }) => name === 'transfer')) {
+  if (
+    (isSticky || isPreVote) &&
+    term > currentTerm &&
+    !message.fields.some(({ name }) => name === 'transfer')
+  ) {
     const hasLeader = server.role === 'leader' || frame.atMs < trustsLeaderUntilMs;
     const isRuleOn = rules.hasLiveLeader === RULES.hasLiveLeader;
-    const silent = 'It has not heard from a leader within the minimum election timeout';
-    const heard =
+    const noLeaderText = 'It has not heard from a leader within the minimum election timeout';
+    const liveLeaderText =
       server.role === 'leader'
         ? 'It is the leader itself'
         : 'It has heard from the leader within the minimum election timeout';
-    if (!check(!hasLeader, silent, heard, !hasLeader || !isRuleOn))
-      return isPre ? rejection : 'ignore the request';
+    if (!check(!hasLeader, noLeaderText, liveLeaderText, !hasLeader || !isRuleOn))
+      return isPreVote ? rejection : 'ignore the request';
   }
-  const prefix = isPre ? '' : describeNewTerm(message, server);
+  const prefix = isPreVote ? '' : describeNewTerm(message, server);
   if (
     server.isAbstaining === true &&
     !check(false, '', 'It may have lost entries, and does not vote until it has caught up')
   )
     return prefix + rejection;
   const vote = term > currentTerm ? 0 : (server.votedFor ?? 0);
-  const free = vote === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
-  const taken = `It has already voted for n${vote} in term ${term}`;
-  if (!isPre && !check(RULES.canGrantVote(vote, from), free, taken, rules.canGrantVote(vote, from)))
+  const canVoteText = vote === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
+  const alreadyVotedText = `It has already voted for n${vote} in term ${term}`;
+  if (
+    !isPreVote &&
+    !check(RULES.canGrantVote(vote, from), canVoteText, alreadyVotedText, rules.canGrantVote(vote, from))
+  )
     return prefix + rejection;
-  const theirs = { index: readField(message, 'lastLogIndex'), term: readField(message, 'lastLogTerm') };
+  const candidateLast = {
+    index: readField(message, 'lastLogIndex'),
+    term: readField(message, 'lastLogTerm'),
+  };
   const index = server.log.at(-1)?.index ?? server.snapshot?.lastIncludedIndex ?? 0;
   const own = { index, term: findTerm(server, index) ?? 0 };
-  const ends =
-    theirs.term === own.term
-      ? `the same last term, and last index ${theirs.index} against ${own.index}`
-      : `it ends in term ${theirs.term} against term ${own.term}`;
-  const yes = `The candidate’s log is at least as up-to-date: ${ends}`;
-  const no = `The candidate’s log is less up-to-date: ${ends}`;
-  if (!check(RULES.isUpToDate(theirs, own), yes, no, rules.isUpToDate(theirs, own)))
+  const comparisonText =
+    candidateLast.term === own.term
+      ? `the same last term, and last index ${candidateLast.index} against ${own.index}`
+      : `it ends in term ${candidateLast.term} against term ${own.term}`;
+  const passText = `The candidate’s log is at least as up-to-date: ${comparisonText}`;
+  const failText = `The candidate’s log is less up-to-date: ${comparisonText}`;
+  if (!check(RULES.isUpToDate(candidateLast, own), passText, failText, rules.isUpToDate(candidateLast, own)))
     return prefix + rejection;
-  return isPre ? 'grant the pre-vote' : `${prefix}grant its vote`;
+  return isPreVote ? 'grant the pre-vote' : `${prefix}grant its vote`;
 }
 
 function predictFromLeader(delivery: Delivery, accept: (delivery: Delivery) => string): string {
@@ -164,27 +181,34 @@ function predictAppend({ message, server, rules, check }: Delivery): string {
     return 'stop rather than overwrite a committed entry';
   }
   const ownTerm = prevIndex < baseIndex ? prevTerm : findTerm(server, prevIndex);
-  const yes =
+  const passText =
     prevIndex === 0
       ? 'The entries begin at the start of the log'
       : prevIndex < baseIndex
         ? `Its snapshot includes index ${prevIndex}`
         : `It has an entry of term ${prevTerm} at index ${prevIndex}`;
-  const no =
+  const failText =
     ownTerm === undefined
       ? `It has no entry at index ${prevIndex}`
       : `Its entry at index ${prevIndex} is of term ${ownTerm}, not of term ${prevTerm}`;
-  if (!check(ownTerm === prevTerm, yes, no, rules.matchesPrevious(ownTerm, prevTerm))) return 'reject it';
-  const cut = entries.find(({ index, term }) => {
+  if (!check(ownTerm === prevTerm, passText, failText, rules.matchesPrevious(ownTerm, prevTerm)))
+    return 'reject it';
+  const firstDeletedEntry = entries.find(({ index, term }) => {
     const own = findTerm(server, index);
     return own !== undefined && rules.mustTruncate({ index, term: own }, term);
   });
-  const first = cut ?? conflict;
+  const first = firstDeletedEntry ?? conflict;
   if (first !== undefined) {
     const own = `Its entry of term ${findTerm(server, first.index)} at index ${first.index}`;
     const conflicts = `${own} conflicts with the new one and must be deleted`;
-    check(first === conflict, conflicts, `${own} is no conflict and must stay`, cut !== undefined);
-    if (cut !== undefined) return `replace its entries from index ${cut.index} on`;
+    check(
+      first === conflict,
+      conflicts,
+      `${own} is no conflict and must stay`,
+      firstDeletedEntry !== undefined,
+    );
+    if (firstDeletedEntry !== undefined)
+      return `replace its entries from index ${firstDeletedEntry.index} on`;
   }
   const count = entries.filter(({ index }) => findTerm(server, index) === undefined).length;
   return count === 0
@@ -196,9 +220,9 @@ function predictAppend({ message, server, rules, check }: Delivery): string {
 function predictInstall({ message, server, rules, check }: Delivery): string {
   const index = readField(message, 'lastIncludedIndex');
   const { commitIndex } = server;
-  const yes = `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`;
-  const no = `It has already committed index ${index}`;
-  if (!check(index > commitIndex, yes, no, rules.shouldInstallSnapshot(index, commitIndex)))
+  const passText = `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`;
+  const failText = `It has already committed index ${index}`;
+  if (!check(index > commitIndex, passText, failText, rules.shouldInstallSnapshot(index, commitIndex)))
     return 'keep its own state';
   return message.fields.some(({ name, value }) => name === 'done' && value === 'true')
     ? 'install the snapshot'
@@ -210,14 +234,15 @@ function predictReply(delivery: Delivery, count: (delivery: Delivery) => string)
   const { message, server, rules, check } = delivery;
   const { term, rpc, kind } = message;
   // A granted pre-vote carries the term that was proposed, which is the next one.
-  const expected = server.currentTerm + (rpc === 'PreVote' && kind === 'accepted' ? 1 : 0);
+  const expectedTerm = server.currentTerm + (rpc === 'PreVote' && kind === 'accepted' ? 1 : 0);
   if (term > server.currentTerm && !(rpc === 'PreVote' && kind === 'accepted')) {
     check(false, '', `The reply’s term ${term} is later than its own term ${server.currentTerm}`);
     return `${server.role === 'follower' ? 'move to' : 'become a follower in'} term ${term}`;
   }
-  const yes = `The reply is of term ${term}, as expected`;
-  const no = `The reply is of term ${term}, not of term ${expected}`;
-  if (!check(term === expected, yes, no, rules.isCurrentReply(term, expected))) return 'ignore the reply';
+  const passText = `The reply is of term ${term}, as expected`;
+  const failText = `The reply is of term ${term}, not of term ${expectedTerm}`;
+  if (!check(term === expectedTerm, passText, failText, rules.isCurrentReply(term, expectedTerm)))
+    return 'ignore the reply';
   const role = rpc === 'PreVote' ? 'preCandidate' : rpc === 'RequestVote' ? 'candidate' : 'leader';
   const name = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[role];
   return check(server.role === role, `It is still ${name}`, `It is no longer ${name}`)
@@ -229,7 +254,7 @@ function toVote(from: number): { readonly from: number; readonly granted: boolea
   return { from, granted: true };
 }
 
-function countVote({ message, server, frame, rules, check }: Delivery): string {
+function predictVoteCount({ message, server, frame, rules, check }: Delivery): string {
   if (message.kind === 'rejected') return 'get no vote from this reply';
   const { from } = message;
   const isNew = !server.votes.includes(from);
@@ -251,7 +276,7 @@ function countVote({ message, server, frame, rules, check }: Delivery): string {
 }
 
 /** Predicts how a leader handles the reply of a follower (Figure 2, Rules for Servers, Leaders). */
-function trackFollower({ message, server, frame, rules, check }: Delivery): string {
+function predictFollowerReply({ message, server, frame, rules, check }: Delivery): string {
   const { from, kind, rpc } = message;
   const progress = server.progress.find(({ id }) => id === from);
   if (progress === undefined || (kind === 'rejected' && message.fields.length === 2))
@@ -261,9 +286,9 @@ function trackFollower({ message, server, frame, rules, check }: Delivery): stri
     return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
   const matchIndex = readField(message, 'matchIndex');
   const isBeyond = matchIndex > progress.matchIndex;
-  const beyond = `Index ${matchIndex} is ${isBeyond ? '' : 'not '}beyond matchIndex ${progress.matchIndex}`;
+  const beyondText = `Index ${matchIndex} is ${isBeyond ? '' : 'not '}beyond matchIndex ${progress.matchIndex}`;
   const isSet = rules.matchAfter(progress.matchIndex, matchIndex) !== progress.matchIndex;
-  if (!check(isBeyond, beyond, beyond, isSet)) return 'ignore the reply';
+  if (!check(isBeyond, beyondText, beyondText, isSet)) return 'ignore the reply';
   const update = `set matchIndex of n${from} to ${matchIndex}`;
   const voters = listVoters(frame);
   if (voters === undefined || matchIndex <= server.commitIndex) return update;
@@ -271,17 +296,29 @@ function trackFollower({ message, server, frame, rules, check }: Delivery): stri
     id === from
       ? matchIndex
       : (server.progress.find((each) => each.id === id)?.matchIndex ?? server.log.at(-1)?.index ?? 0);
-  const replicated = rules.replicatedIndex([voters], findMatch);
-  const index = replicated > server.commitIndex ? replicated : matchIndex;
+  const replicatedIndex = rules.replicatedIndex([voters], findMatch);
+  const index = replicatedIndex > server.commitIndex ? replicatedIndex : matchIndex;
   const count = voters.filter((id) => findMatch(id) >= index).length;
   const copies = `Index ${index} is known to be on ${count} of ${voters.length} servers`;
   const isMajority = count >= majority(voters.length);
-  if (!check(isMajority, `${copies}, a majority`, `${copies}, no majority`, replicated > server.commitIndex))
+  if (
+    !check(
+      isMajority,
+      `${copies}, a majority`,
+      `${copies}, no majority`,
+      replicatedIndex > server.commitIndex,
+    )
+  )
     return update;
   const term = findTerm(server, index) ?? 0;
-  const yes = `That entry is of its current term ${term}`;
-  const no = `That entry is of term ${term}, not of its current term`;
-  return check(term === server.currentTerm, yes, no, rules.canCommitByCounting(term, server.currentTerm))
+  const passText = `That entry is of its current term ${term}`;
+  const failText = `That entry is of term ${term}, not of its current term`;
+  return check(
+    term === server.currentTerm,
+    passText,
+    failText,
+    rules.canCommitByCounting(term, server.currentTerm),
+  )
     ? `commit index ${index}`
     : update;
 }

@@ -19,7 +19,7 @@ export interface RuleEffect {
 }
 
 /** Once a rule has had an effect, the same messages may take this much longer in one run than in the other. */
-const SETTLE_MS = 15;
+const TIME_TOLERANCE_MS = 15;
 /**
  * This delay is shorter than the time between any two events, and makes a repeated move come just after the event that preceded
  * it.
@@ -59,7 +59,7 @@ export async function findRuleEffect(
     // With the rule on, a move may be impossible, for example because its message was never sent.
     await waitForNextLine(action, executor.perform(action)).catch(() => undefined);
   }
-  await runTo((steps.at(-1)?.atMs ?? 0) + SETTLE_MS, executor);
+  await runTo((steps.at(-1)?.atMs ?? 0) + TIME_TOLERANCE_MS, executor);
   return findPreventedStep(steps, time.trace());
 }
 
@@ -74,20 +74,21 @@ function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffe
   for (const { serverId, key, atMs: stepMs, explain } of steps) {
     if (
       ownSteps.some(
-        (own) => own.serverId === serverId && own.key === key && Math.abs(own.atMs - stepMs) <= SETTLE_MS,
+        (own) =>
+          own.serverId === serverId && own.key === key && Math.abs(own.atMs - stepMs) <= TIME_TOLERANCE_MS,
       )
     )
       continue;
-    const past = trace.filter(({ atMs }) => atMs <= stepMs + SETTLE_MS);
+    const pastFrames = trace.filter(({ atMs }) => atMs <= stepMs + TIME_TOLERANCE_MS);
     // Several frames may have the time of the step, because the student's next move, such as a crash, can follow at the same
     // instant.
-    const moment = past.filter(
+    const framesAtStep = pastFrames.filter(
       ({ atMs }, i) =>
-        atMs <= stepMs + 2 * EPSILON_MS && (atMs >= stepMs || (past[i + 1]?.atMs ?? Infinity) > stepMs),
+        atMs <= stepMs + 2 * EPSILON_MS && (atMs >= stepMs || (pastFrames[i + 1]?.atMs ?? Infinity) > stepMs),
     );
-    for (const frame of [...moment.toReversed(), ...past.slice(-1)]) {
+    for (const frame of [...framesAtStep.toReversed(), ...pastFrames.slice(-1)]) {
       const server = findServer(frame, serverId);
-      const text = server && explain(server, frame, past);
+      const text = server && explain(server, frame, pastFrames);
       if (text !== undefined) return { atMs: Math.max(stepMs, frame.atMs), text };
     }
   }
@@ -105,7 +106,8 @@ function listSteps(trace: Trace): readonly ServerStep[] {
       if (each.kind === 'request') requests.set(each.id, each.text);
       if (each.kind !== 'response' || each.outcome !== 'ok') continue;
       const request = requests.get(each.id) ?? '';
-      const explain: ServerStep['explain'] = (server, _, past) => explainResponse(request, server, past);
+      const explain: ServerStep['explain'] = (server, _, pastFrames) =>
+        explainResponse(request, server, pastFrames);
       steps.push({ serverId: each.server, key: `${request}: ${each.text}`, atMs, explain });
     }
   }
@@ -126,9 +128,9 @@ function* listChanges(
     ];
   if (role === 'leader' && before.role !== 'leader')
     yield [`leads ${term}`, (candidate, frame) => explainElection(candidate, term, frame)];
-  const committed = findEntry(after, commitIndex);
-  if (role === 'leader' && commitIndex > before.commitIndex && committed !== undefined)
-    yield [`commits ${commitIndex}`, (leader, frame) => explainCommit(leader, committed, frame)];
+  const committedEntry = findEntry(after, commitIndex);
+  if (role === 'leader' && commitIndex > before.commitIndex && committedEntry !== undefined)
+    yield [`commits ${commitIndex}`, (leader, frame) => explainCommit(leader, committedEntry, frame)];
   const last = before.log.at(-1);
   if (last === undefined || after.log === before.log) return;
   if (last.index > (after.log.at(-1)?.index ?? 0))
@@ -205,9 +207,9 @@ function explainRejection(id: number, previous: LogEntry, { servers }: Frame): s
 
 function explainResponse(request: string, server: ServerState, trace: Trace): string | undefined {
   const occurrences = trace.flatMap((frame) => frame.occurrences);
-  const asked = occurrences.findLast((each) => each.kind === 'request' && each.text === request);
-  if (asked?.kind !== 'request') return undefined;
-  const response = occurrences.find((each) => each.kind === 'response' && each.id === asked.id);
+  const requestEvent = occurrences.findLast((each) => each.kind === 'request' && each.text === request);
+  if (requestEvent?.kind !== 'request') return undefined;
+  const response = occurrences.find((each) => each.kind === 'response' && each.id === requestEvent.id);
   const { id, currentTerm, commitIndex } = server;
   if (request.endsWith('(retry)') && response !== undefined)
     return `n${id} recognizes the serial number of the retry. It does not execute the command again, and repeats the first response: \`${response.text}\`.`;

@@ -62,7 +62,7 @@ function listChanges(before: ServerState | undefined, server: ServerState, at: n
   const add = (kind: RunEvent['kind'], entries: readonly LogEntry[]): void => {
     for (const entry of entries) events.push({ kind, at, server, entry });
   };
-  const between = (from: number, to: number): readonly LogEntry[] =>
+  const listEntriesBetween = (from: number, to: number): readonly LogEntry[] =>
     from < to ? server.log.filter(({ index }) => index > from && index <= to) : [];
   const isNewRole = server.role !== before?.role || server.currentTerm !== before.currentTerm;
   const [isDown, wasDown] = [server.status === 'crashed', before?.status === 'crashed'];
@@ -70,15 +70,18 @@ function listChanges(before: ServerState | undefined, server: ServerState, at: n
   if (isNewRole && server.role === 'candidate') events.push({ kind: 'campaigned', at, server });
   if (isNewRole && isLeading(server)) events.push({ kind: 'elected', at, server });
   if (server.log !== before?.log) {
-    const compacted = server.snapshot?.lastIncludedIndex ?? 0;
-    add('removed', before?.log.filter((entry) => entry.index > compacted && !hasEntry(server, entry)) ?? []);
+    const snapshotIndex = server.snapshot?.lastIncludedIndex ?? 0;
+    add(
+      'removed',
+      before?.log.filter((entry) => entry.index > snapshotIndex && !hasEntry(server, entry)) ?? [],
+    );
     add(
       'appended',
       server.log.filter((entry) => !hasEntry(before, entry)),
     );
   }
-  add('committed', between(before?.commitIndex ?? 0, server.commitIndex));
-  add('applied', between(before?.lastApplied ?? 0, server.lastApplied));
+  add('committed', listEntriesBetween(before?.commitIndex ?? 0, server.commitIndex));
+  add('applied', listEntriesBetween(before?.lastApplied ?? 0, server.lastApplied));
   return events;
 }
 
@@ -140,7 +143,7 @@ export function listReplies(
 }
 
 /** Returns a reply, preceded by the last request that its sender had received from its receiver. */
-export function addRequest({ deliveries }: History, reply: Delivery): readonly Delivery[] {
+export function pairWithRequest({ deliveries }: History, reply: Delivery): readonly Delivery[] {
   const { rpc, from, to } = reply.message;
   const request = deliveries.findLast(
     ({ message, receivedAt }) =>

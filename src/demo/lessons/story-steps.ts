@@ -9,7 +9,7 @@ import {
   type History,
   type ServerAtFrame,
   type RunEvent,
-  addRequest,
+  pairWithRequest,
   findElection,
   findEntry,
   findServer,
@@ -100,7 +100,7 @@ function describeMinority({ trace }: History, count: number): string | undefined
 
 /** Returns the requests and replies that won an election. */
 function listVotes(history: History, election: ServerAtFrame): readonly Delivery[] {
-  return listReplies(history, 'RequestVote', election).flatMap((reply) => addRequest(history, reply));
+  return listReplies(history, 'RequestVote', election).flatMap((reply) => pairWithRequest(history, reply));
 }
 
 /** Returns the index and term of the last entry, which may be in the snapshot. */
@@ -113,26 +113,34 @@ function findLastPosition(server: ServerState | undefined): Omit<LogEntry, 'comm
 export function describeElection(history: History, leader: ServerState): readonly Step[] {
   const election = findElection(history, leader);
   if (election === undefined) return [];
-  const wins = `wins term ${leader.currentTerm}`;
-  const step = { ...election, label: `n${leader.id} ${wins}`, deliveries: listVotes(history, election) };
-  const own = findLastPosition(findServer(history.trace, election.at - 1, leader.id));
+  const winText = `wins term ${leader.currentTerm}`;
+  const step = { ...election, label: `n${leader.id} ${winText}`, deliveries: listVotes(history, election) };
+  const leaderLast = findLastPosition(findServer(history.trace, election.at - 1, leader.id));
   const voters = listReplies(history, 'RequestVote', election).map(({ message: { from }, sentAt }) => ({
     id: from,
     ...findLastPosition(findServer(history.trace, sentAt, from)),
   }));
   const ids = [...new Set(voters.map(({ id }) => id))];
   if (ids.length === 0) return [{ ...step, text: `leads term ${leader.currentTerm}.` }];
-  const votes = `${wins} with votes from itself${ids.length === 1 ? ' and' : ','} ${formatServers(ids)}`;
+  const votes = `${winText} with votes from itself${ids.length === 1 ? ' and' : ','} ${formatServers(ids)}`;
   const minority = describeMinority(history, ids.length + 1);
   if (minority !== undefined) return [{ ...step, text: `${votes}: ${minority}.`, isFaulty: true }];
   // The last terms decide which log is more up-to-date, and then the lengths (§5.4.1).
-  const better = voters.find(({ term, index }) => (term - own.term || index - own.index) > 0);
-  if (better !== undefined)
+  const moreUpToDateVoter = voters.find(
+    ({ term, index }) => (term - leaderLast.term || index - leaderLast.index) > 0,
+  );
+  if (moreUpToDateVoter !== undefined)
     return [
-      { ...step, text: `${votes}, although the log of n${better.id} is more up-to-date.`, isFaulty: true },
+      {
+        ...step,
+        text: `${votes}, although the log of n${moreUpToDateVoter.id} is more up-to-date.`,
+        isFaulty: true,
+      },
     ];
-  const byTerm = `${wins}: its last entry has a later term than that of ${formatServers(ids, 'or')}.`;
-  return [{ ...step, text: voters.every(({ term }) => term < own.term) ? byTerm : `${votes}.` }];
+  const laterTermText = `${winText}: its last entry has a later term than that of ${formatServers(ids, 'or')}.`;
+  return [
+    { ...step, text: voters.every(({ term }) => term < leaderLast.term) ? laterTermText : `${votes}.` },
+  ];
 }
 
 /** Describes the latest election if nobody has won it, as after a split vote. */
@@ -151,19 +159,19 @@ export function describeOpenElection({ trace, events, deliveries }: History): re
 
 /** Describes which server first appended an entry, and to which servers its leader replicated it. */
 export function describeOrigin(history: History, entry: LogEntry): readonly Step[] {
-  const [origin, ...later] = listEvents(history, 'appended', entry);
+  const [origin, ...laterAppends] = listEvents(history, 'appended', entry);
   if (origin === undefined) return [];
   const step = { ...origin, label: `${entry.command} at index ${entry.index}` };
-  const what = `${quote(entry.command)} at index ${entry.index}`;
+  const entryText = `${quote(entry.command)} at index ${entry.index}`;
   if (origin.at === 0 || !isLeading(origin.server))
-    return [{ ...step, text: `has ${what}, from term ${entry.term}.` }];
-  if (later.length === 0) return [{ ...step, text: `appends ${what}. No other server has it.` }];
-  const copies = later.filter(
+    return [{ ...step, text: `has ${entryText}, from term ${entry.term}.` }];
+  if (laterAppends.length === 0) return [{ ...step, text: `appends ${entryText}. No other server has it.` }];
+  const copies = laterAppends.filter(
     ({ server }) => server.id !== origin.server.id && server.currentTerm === entry.term,
   );
   const ids = [...new Set(copies.map(({ server }) => server.id))];
-  const only = ids.length + 1 < (history.trace[origin.at]?.servers.length ?? 0) ? ' only' : '';
-  const text = `appends ${what}${ids.length > 0 ? ` and replicates it to ${formatServers(ids)}${only}` : ''}.`;
+  const onlyText = ids.length + 1 < (history.trace[origin.at]?.servers.length ?? 0) ? ' only' : '';
+  const text = `appends ${entryText}${ids.length > 0 ? ` and replicates it to ${formatServers(ids)}${onlyText}` : ''}.`;
   return [{ ...step, text, deliveries: copies.flatMap((copy) => listCauses(history, copy)) }];
 }
 
@@ -181,17 +189,17 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   const replies = listReplies(history, 'AppendEntries', commit);
   const deliveries = followers
     .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
-    .flatMap((reply) => addRequest(history, reply));
+    .flatMap((reply) => pairWithRequest(history, reply));
   // `describeOrigin` mentions only the copies that were made in the entry's own term, so this step mentions the later ones.
   const copiers = listEvents(history, 'appended', entry)
     .filter((copy) => copy.at <= commit.at && copy.server.currentTerm > entry.term)
     .filter((copy) => copy.server.currentTerm === server.currentTerm)
     .map((copy) => copy.server.id);
-  const copying = copiers.length > 0 ? `copies ${command} to ${formatServers(copiers)}, ` : '';
+  const copyText = copiers.length > 0 ? `copies ${command} to ${formatServers(copiers)}, ` : '';
   const minority = describeMinority(history, followers.length + 1);
   const count = minority === undefined ? `${followers.length + 1} replicas` : `replicas on ${minority}`;
   const isOldTerm = (findEntry(server, server.commitIndex)?.term ?? Infinity) < server.currentTerm;
-  const text = `${copying}counts ${count} and **commits** ${isOldTerm ? `this entry of term ${entry.term}` : command}.`;
+  const text = `${copyText}counts ${count} and **commits** ${isOldTerm ? `this entry of term ${entry.term}` : command}.`;
   return [{ ...step, text, deliveries, isFaulty: minority !== undefined || isOldTerm }];
 }
 
@@ -206,8 +214,8 @@ export function describeLoss(history: History, entry: LogEntry): readonly Step[]
     server.status === 'crashed' || findServer(history.trace, at - 1, server.id)?.status === 'crashed';
   if (isFromDisk(loss)) {
     const ids = others.filter(isFromDisk).map(({ server }) => server.id);
-    const likewise = ids.length > 0 ? ` The same happens to ${formatServers(ids)}.` : '';
-    const text = `goes down, and ${command} is **missing** from its stable storage afterwards.${likewise}`;
+    const othersText = ids.length > 0 ? ` The same happens to ${formatServers(ids)}.` : '';
+    const text = `goes down, and ${command} is **missing** from its stable storage afterwards.${othersText}`;
     return [{ ...loss, label: `loses ${entry.command}`, text, isFaulty: true }];
   }
   const step = { ...loss, label: `deletes ${entry.command}`, deliveries: listCauses(history, loss) };
@@ -259,11 +267,11 @@ export function describeDoubleVote(history: History, elections: readonly ServerA
       at > first.sentAt &&
       at < second.sentAt,
   );
-  const forgets = `restarts. Its \`votedFor\` is empty, although it has voted for n${first.message.to}.`;
+  const lostVoteText = `restarts. Its \`votedFor\` is empty, although it has voted for n${first.message.to}.`;
   return [
     ...(restartWithoutVote === undefined
       ? []
-      : createFaultyStep(restartWithoutVote.at, from, `n${from} forgets its vote`, forgets)),
+      : createFaultyStep(restartWithoutVote.at, from, `n${from} forgets its vote`, lostVoteText)),
     ...createFaultyStep(
       second.sentAt,
       from,

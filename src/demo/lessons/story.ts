@@ -7,7 +7,7 @@ import { type Rule, describeProperty, describeRule } from './rules.ts';
 import {
   type Delivery,
   type History,
-  addRequest,
+  pairWithRequest,
   findEntry,
   findServer,
   hasEntry,
@@ -94,7 +94,7 @@ export function buildStory(trace: Trace, violation: Violation | undefined, ruleO
   if (analysis !== undefined && last !== undefined) {
     // The origin of an entry is left out if the analysis already has a step with the same label.
     const origins = entries.flatMap((each) => describeOrigin(history, each));
-    const earlier = [
+    const earlierSteps = [
       ...origins.filter(({ label }) => analysis.steps.every((step) => step.label !== label)),
       ...analysis.steps,
     ]
@@ -105,7 +105,7 @@ export function buildStory(trace: Trace, violation: Violation | undefined, ruleO
       label: analysis.label ?? last.label,
       text: `${last.text} ${analysis.conclusion}`,
     };
-    steps = addSubjects(history, [...earlier.toSorted((a, b) => a.at - b.at), ending]);
+    steps = addSubjects(history, [...earlierSteps.toSorted((a, b) => a.at - b.at), ending]);
   }
   return {
     ...createStory(analysis?.title ?? `${property} is violated`, history, steps, entries),
@@ -121,10 +121,10 @@ function createStory(
   steps: readonly Step[],
   entries: readonly LogEntry[],
 ): Story {
-  const told = steps.flatMap((step) => step.deliveries ?? []);
-  const startAt = Math.min(steps[0]?.at ?? 0, ...told.map(({ sentAt }) => sentAt));
+  const stepDeliveries = steps.flatMap((step) => step.deliveries ?? []);
+  const startAt = Math.min(steps[0]?.at ?? 0, ...stepDeliveries.map(({ sentAt }) => sentAt));
   // Every copy of the entries is drawn, so the message that brought it is drawn too.
-  const copying = entries
+  const copyDeliveries = entries
     .flatMap((entry) => listEvents(history, 'appended', entry))
     .flatMap((copy) => listCauses(history, copy))
     .filter(({ sentAt }) => sentAt >= startAt);
@@ -133,7 +133,7 @@ function createStory(
     steps,
     history,
     startAt,
-    deliveries: [...new Set([...told, ...copying])],
+    deliveries: [...new Set([...stepDeliveries, ...copyDeliveries])],
     entries,
     conflicts: [],
   };
@@ -141,23 +141,23 @@ function createStory(
 
 /** Builds a story from the latest elections, crashes, new entries and snapshots. */
 function buildRecentStory(history: History): Story {
-  const recent = history.events
+  const recentEvents = history.events
     .filter(({ kind, server, entry }) =>
       kind === 'appended'
         ? isLeading(server) && entry?.command !== 'no-op'
         : kind === 'elected' || kind === 'crashed',
     )
     .slice(-2 * STEP_LETTERS.length);
-  const steps = recent.flatMap(({ kind, at, server, entry }) => {
+  const steps = recentEvents.flatMap(({ kind, at, server, entry }) => {
     if (entry !== undefined) return [...describeOrigin(history, entry), ...describeCommit(history, entry)];
     if (kind === 'elected') return describeElection(history, server);
     return [{ at, server, label: `n${server.id} crashes`, text: 'crashes.' }];
   });
-  const shown = [...steps, ...describeOpenElection(history), ...describeSnapshot(history)]
+  const shownSteps = [...steps, ...describeOpenElection(history), ...describeSnapshot(history)]
     .toSorted((a, b) => a.at - b.at)
     .slice(-STEP_LETTERS.length);
-  const entries = recent.flatMap(({ entry }) => entry ?? []);
-  return createStory('The run so far', history, addSubjects(history, shown), entries);
+  const entries = recentEvents.flatMap(({ entry }) => entry ?? []);
+  return createStory('The run so far', history, addSubjects(history, shownSteps), entries);
 }
 
 const analyzeTwoLeaders: Analyzer = (history, [second]) => {
@@ -195,19 +195,21 @@ const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex: at 
 
 const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex: at }) => {
   if (server === undefined || other === undefined) return undefined;
-  const shared = server.log.findLast(({ index, term }) => findEntry(other, index)?.term === term);
-  const own = server.log.findLast((entry) => entry.index <= (shared?.index ?? 0) && !hasEntry(other, entry));
-  const theirs = own && findEntry(other, own.index);
-  if (shared === undefined || own === undefined || theirs === undefined) return undefined;
+  const sharedEntry = server.log.findLast(({ index, term }) => findEntry(other, index)?.term === term);
+  const ownEntry = server.log.findLast(
+    (entry) => entry.index <= (sharedEntry?.index ?? 0) && !hasEntry(other, entry),
+  );
+  const otherEntry = ownEntry && findEntry(other, ownEntry.index);
+  if (sharedEntry === undefined || ownEntry === undefined || otherEntry === undefined) return undefined;
   const deliveries = listCauses(history, { at, server });
   const isFaulty = deliveries.length > 0;
   const cause = isFaulty ? `accepts an AppendEntries from n${deliveries[0]?.message.from}. It ` : '';
-  const text = `${cause}now has an entry of term ${shared.term} at index ${shared.index}, like n${other.id}.`;
+  const text = `${cause}now has an entry of term ${sharedEntry.term} at index ${sharedEntry.index}, like n${other.id}.`;
   return {
     title: 'Two logs differ before a shared entry',
-    entries: [own, theirs],
-    steps: [{ at, server, label: `logs differ at index ${own.index}`, text, deliveries, isFaulty }],
-    conclusion: `**But their logs differ at index ${own.index}:** ${quote(own.command)} and ${quote(theirs.command)}.`,
+    entries: [ownEntry, otherEntry],
+    steps: [{ at, server, label: `logs differ at index ${ownEntry.index}`, text, deliveries, isFaulty }],
+    conclusion: `**But their logs differ at index ${ownEntry.index}:** ${quote(ownEntry.command)} and ${quote(otherEntry.command)}.`,
   };
 };
 
@@ -272,15 +274,15 @@ function listOperations({ trace }: History): readonly Operation[] {
 }
 
 const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
-  const all = listOperations(history);
-  const operations = all.filter(({ id }) => requests.includes(id));
+  const allOperations = listOperations(history);
+  const operations = allOperations.filter(({ id }) => requests.includes(id));
   const last = operations.at(-1);
   if (last === undefined) return undefined;
   const [first, second] =
-    all.map((each) => listExecutions(history, each)).findLast(({ length }) => length > 1) ?? [];
+    allOperations.map((each) => listExecutions(history, each)).findLast(({ length }) => length > 1) ?? [];
   if (first !== undefined && second !== undefined) {
     const applied = listEvents(history, 'applied', first).find(({ server }) => server.id === last.server.id);
-    const again = describeOrigin(history, second).map((step) => ({
+    const repeatedSteps = describeOrigin(history, second).map((step) => ({
       ...step,
       text: `${step.text} It is the same request again.`,
       isFaulty: true,
@@ -288,7 +290,7 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
     return {
       title: 'A command was applied twice',
       entries: [first, second],
-      steps: [...describeApply(history, applied), ...again, last],
+      steps: [...describeApply(history, applied), ...repeatedSteps, last],
       conclusion: `**One request was executed twice,** at index ${first.index} and at index ${second.index}.`,
     };
   }
@@ -329,7 +331,7 @@ function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read
   const heartbeats = listReplies(history, 'heartbeat', read)
     .filter(({ receivedAt }) => isFaulty && receivedAt > read.sentAt)
     .slice(-server.progress.length - 1)
-    .flatMap((reply) => addRequest(history, reply));
+    .flatMap((reply) => pairWithRequest(history, reply));
   const acknowledgements = describeCommit(history, entry).flatMap(({ deliveries = [] }) => deliveries);
   return {
     title: isLost ? 'An acknowledged write was lost' : 'A read returned a stale value',

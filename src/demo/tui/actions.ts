@@ -18,10 +18,10 @@ export const LOAD_RATES = [2, 20, 0] as const;
 export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', 'crash $node'),
   defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
-    const down = [node, ...nodes].find(
+    const downNode = [node, ...nodes].find(
       ({ role, faults }) => role === 'down' || faults.includes('disk failed'),
     );
-    return [`restart n${(down ?? node).id}`];
+    return [`restart n${(downNode ?? node).id}`];
   }),
   defineAction('z', 'freeze', 'freeze it, or thaw it', ({ node }) => [
     `${node.state === 'frozen' ? 'thaw' : 'freeze'} n${node.id}`,

@@ -4,7 +4,7 @@ import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { VoteRejection } from '../../raft/messages.ts';
 
-/** The kind of a text, which the theme turns into a colour. `action` marks what the user did. */
+/** The kind of a text, which the theme turns into a colour. `createActionText` marks what the user did. */
 export type Tone = 'good' | 'warning' | 'bad' | 'action' | 'plain' | 'muted';
 
 export interface EventText {
@@ -38,36 +38,38 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
       return describeRoleChange(detail);
     case 'vote':
       if (detail.isPreVote || detail.rejection === undefined) return undefined;
-      return plain(`refuses n${detail.candidate} its vote: ${REJECTIONS[detail.rejection]}`);
+      return createPlainText(`refuses n${detail.candidate} its vote: ${REJECTIONS[detail.rejection]}`);
     case 'noQuorum':
       return describeNoQuorum(detail);
     case 'truncate':
-      return warning(`overwrites its log from index ${detail.after + 1}`);
+      return createWarningText(`overwrites its log from index ${detail.after + 1}`);
     case 'config':
       // Every node logs each configuration, and only the leader's event has level 1.
       return level === 1 && detail.phase === 'committed' ? describeConfig(detail) : undefined;
     case 'transfer':
       return detail.phase === 'started'
-        ? plain(`transfers leadership to n${detail.to}`)
-        : warning(`aborts the transfer to n${detail.to}`);
+        ? createPlainText(`transfers leadership to n${detail.to}`)
+        : createWarningText(`aborts the transfer to n${detail.to}`);
     case 'snapshotSaved':
-      return plain(`takes a snapshot at index ${detail.index}`);
+      return createPlainText(`takes a snapshot at index ${detail.index}`);
     case 'snapshotSent':
-      return plain(`sends InstallSnapshot to n${detail.to}`);
+      return createPlainText(`sends InstallSnapshot to n${detail.to}`);
     case 'snapshotInstalled':
-      return plain(`installs a snapshot up to index ${detail.index}`);
+      return createPlainText(`installs a snapshot up to index ${detail.index}`);
     case 'recover':
-      if (detail.hasLostData) return warning(`recovered term ${detail.term}, lost damaged data`);
+      if (detail.hasLostData) return createWarningText(`recovered term ${detail.term}, lost damaged data`);
       if (detail.term === 0 && detail.lastIndex === 0) return undefined;
-      return plain(`recovered term ${detail.term}, log up to ${detail.lastIndex}`);
+      return createPlainText(`recovered term ${detail.term}, log up to ${detail.lastIndex}`);
     case 'storageFailed':
-      return bad(`storage failed: ${detail.reason}`);
+      return createBadText(`storage failed: ${detail.reason}`);
     case 'diskSpace':
-      return detail.isLow ? bad('cannot write: disk full') : good('can write again');
+      return detail.isLow ? createBadText('cannot write: disk full') : createGoodText('can write again');
     case 'down':
-      return detail.isRequested ? undefined : bad(`is down: ${detail.reason}`);
+      return detail.isRequested ? undefined : createBadText(`is down: ${detail.reason}`);
     case 'restart':
-      return action(detail.threadId === undefined ? 'restarts' : `restarts on thread ${detail.threadId}`);
+      return createActionText(
+        detail.threadId === undefined ? 'restarts' : `restarts on thread ${detail.threadId}`,
+      );
     case 'crash':
     case 'freeze':
     case 'thaw':
@@ -88,9 +90,9 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'undo':
     case 'fork':
     case 'begin':
-      return action(text);
+      return createActionText(text);
     case 'notice':
-      return level <= 1 ? plain(text) : undefined;
+      return level <= 1 ? createPlainText(text) : undefined;
     case 'term':
     case 'commit':
       return undefined;
@@ -102,57 +104,61 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
 function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | undefined {
   switch (cause.kind) {
     case 'electionTimeout':
-      return plain(`election timeout${cause.silentMs === undefined ? '' : ` after ${cause.silentMs} ms`}`);
+      return createPlainText(
+        `election timeout${cause.silentMs === undefined ? '' : ` after ${cause.silentMs} ms`}`,
+      );
     case 'requested':
-      return plain('starts the first election');
+      return createPlainText('starts the first election');
     case 'preVoteWon':
     case 'transfer':
-      return warning(`sends RequestVote for term ${term}`);
+      return createWarningText(`sends RequestVote for term ${term}`);
     case 'electionWon':
-      return good(`wins term ${term}: votes of ${formatNodes(cause.votes)}`);
+      return createGoodText(`wins term ${term}: votes of ${formatNodes(cause.votes)}`);
     case 'splitVote':
-      return warning(`no winner in term ${cause.term}, tries again`);
+      return createWarningText(`no winner in term ${cause.term}, tries again`);
     case 'electionLost':
-      return from === 'candidate' ? plain(`loses the election for term ${cause.term}`) : undefined;
+      return from === 'candidate' ? createPlainText(`loses the election for term ${cause.term}`) : undefined;
     case 'higherTerm':
       // A pre-candidate has changed nothing yet, so it has nothing to step down from.
-      return from === 'preCandidate' ? undefined : warning(`steps down: n${cause.from} has term ${term}`);
+      return from === 'preCandidate'
+        ? undefined
+        : createWarningText(`steps down: n${cause.from} has term ${term}`);
     case 'leaderFound':
-      return plain(`follows n${cause.from} in term ${term}`);
+      return createPlainText(`follows n${cause.from} in term ${term}`);
     case 'lostQuorum':
-      return warning('steps down: lost its quorum');
+      return createWarningText('steps down: lost its quorum');
     case 'removed':
-      return warning('steps down: no longer a member');
+      return createWarningText('steps down: no longer a member');
     case 'diskFailed':
-      return warning('steps down: its disk failed');
+      return createWarningText('steps down: its disk failed');
     case 'slowDisk':
-      return warning('steps down: cannot write in time');
+      return createWarningText('steps down: cannot write in time');
     case 'refused':
-      return bad('steps down: its peers refuse it');
+      return createBadText('steps down: its peers refuse it');
     default:
       return unreachable(cause);
   }
 }
 
 function describeNoQuorum({ votes, needed }: Detail<'noQuorum'>): EventText {
-  const who = votes.length === 0 ? '' : `${formatNodes(votes)}: `;
+  const votersText = votes.length === 0 ? '' : `${formatNodes(votes)}: `;
   const count =
     needed.length === 1 ? `, ${votes.length} of ${needed[0]} votes` : ' in the joint configuration';
-  return bad(`${who}no quorum${count}`);
+  return createBadText(`${votersText}no quorum${count}`);
 }
 
 function describeConfig({ voters, outgoing, learners }: Detail<'config'>): EventText {
-  if (outgoing.length > 0) return plain('commits the joint configuration');
+  if (outgoing.length > 0) return createPlainText('commits the joint configuration');
   const others = learners.length === 0 ? '' : `, learners ${formatNodes(learners)}`;
-  return good(`commits voters ${formatNodes(voters)}${others}`);
+  return createGoodText(`commits voters ${formatNodes(voters)}${others}`);
 }
 
 function formatNodes(ids: readonly number[]): string {
   return ids.map((id) => `n${id}`).join(' ');
 }
 
-const good = (text: string): EventText => ({ text, tone: 'good' });
-const warning = (text: string): EventText => ({ text, tone: 'warning' });
-const bad = (text: string): EventText => ({ text, tone: 'bad' });
-const action = (text: string): EventText => ({ text, tone: 'action' });
-const plain = (text: string): EventText => ({ text, tone: 'plain' });
+const createGoodText = (text: string): EventText => ({ text, tone: 'good' });
+const createWarningText = (text: string): EventText => ({ text, tone: 'warning' });
+const createBadText = (text: string): EventText => ({ text, tone: 'bad' });
+const createActionText = (text: string): EventText => ({ text, tone: 'action' });
+const createPlainText = (text: string): EventText => ({ text, tone: 'plain' });

@@ -93,27 +93,28 @@ export class Keyspace {
     await this.#updateListing(replicas, textToLatin1(window.filter));
     const { keys: matches, isCut } = this.#listing;
     const offset = Math.max(0, Math.min(window.offset, matches.length - window.count));
-    const listed = matches.slice(offset, offset + window.count);
+    const windowKeys = matches.slice(offset, offset + window.count);
     const pinnedKey = window.pinnedKey === undefined ? undefined : textToLatin1(window.pinnedKey);
-    const keys = pinnedKey === undefined || listed.includes(pinnedKey) ? listed : [...listed, pinnedKey];
+    const keys =
+      pinnedKey === undefined || windowKeys.includes(pinnedKey) ? windowKeys : [...windowKeys, pinnedKey];
     const pages = await Promise.all(replicas.map((replica) => this.#read(replica, { keys })));
-    const readable = replicas.flatMap((replica, i) =>
+    const readableReplicas = replicas.flatMap((replica, i) =>
       pages[i] === undefined ? [] : { ...replica, ...pages[i] },
     );
-    const [newest] = readable.toSorted((a, b) => b.revision - a.revision);
-    if (newest === undefined) return;
-    const compared = readable.filter(
-      (replica) => !replica.isKeepingUp || replica.revision === newest.revision,
+    const [newestReplica] = readableReplicas.toSorted((a, b) => b.revision - a.revision);
+    if (newestReplica === undefined) return;
+    const comparedReplicas = readableReplicas.filter(
+      (replica) => !replica.isKeepingUp || replica.revision === newestReplica.revision,
     );
     const rows = keys.map((key, row): KeyRow => ({
       key: makePrintable(decodeUtf8Lossy(fromLatin1(key.slice(0, KEY_BYTES_SHOWN_MAX)))),
-      value: formatValue(newest.values[row]),
-      differences: compared
-        .filter(({ values }) => !isSameValue(values[row], newest.values[row]))
+      value: formatValue(newestReplica.values[row]),
+      differences: comparedReplicas
+        .filter(({ values }) => !isSameValue(values[row], newestReplica.values[row]))
         .map(({ id, values }) => ({ node: id, value: formatValue(values[row]) })),
       isPinned: key === pinnedKey,
     }));
-    const pinned = keys === listed ? undefined : rows.pop();
+    const pinned = keys === windowKeys ? undefined : rows.pop();
     const unreadable = replicas.filter((_, i) => pages[i] === undefined).map(({ id }) => id);
     this.current = { rows, pinned, unreadable, offset, matchCount: matches.length, isCut };
   }
@@ -180,10 +181,10 @@ function isKeepingUp({ id, state, status }: NodeView, view: ClusterView): boolea
   if (id === leader.id) return true;
   const link = view.links.find(({ from, to }) => from === leader.id && to === id);
   // A delay that is short compared to the election timeout is ordinary latency.
-  const isHindered =
+  const hasLinkFault =
     link !== undefined && (link.blocked || link.loss > 0 || link.delayMs > status.local.timerTotalMs / 2);
   const isStreaming = leader.peers.some((peer) => peer.id === id && peer.mode === 'replicate');
-  return isStreaming && !isHindered && status.raft.leader === leader.id;
+  return isStreaming && !hasLinkFault && status.raft.leader === leader.id;
 }
 
 /** Values that are too long to compare count as the same only if the same revision wrote them. */

@@ -28,12 +28,12 @@ export interface Layout {
 
 /** Plans the area between the header and the footer. */
 export function planLayout({ width, height }: Size, nodeCount: number): Layout {
-  const belowLogs = height - PANEL_CHROME_ROWS - nodeCount;
+  const rowsBelowLogs = height - PANEL_CHROME_ROWS - nodeCount;
   const hasCards =
     width >= Math.max(100, nodeCount * CARD_COLUMNS_MIN - 1) &&
-    belowLogs - CARD_ROWS >= LOWER_ROWS_WANTED - 2;
-  const spare = belowLogs - (hasCards ? CARD_ROWS : 0);
-  const logGap = spare - (nodeCount - 1) >= LOWER_ROWS_WANTED + CHART_ROWS - 1 ? 1 : 0;
-  const lowerHeight = spare - logGap * (nodeCount - 1);
+    rowsBelowLogs - CARD_ROWS >= LOWER_ROWS_WANTED - 2;
+  const spareRows = rowsBelowLogs - (hasCards ? CARD_ROWS : 0);
+  const logGap = spareRows - (nodeCount - 1) >= LOWER_ROWS_WANTED + CHART_ROWS - 1 ? 1 : 0;
+  const lowerHeight = spareRows - logGap * (nodeCount - 1);
   return { hasCards, logGap, lowerHeight, hasChart: lowerHeight >= LOWER_ROWS_WANTED + CHART_ROWS - 1 };
 }

@@ -10,8 +10,8 @@ export type LogColumn = number | 'gap';
  */
 export function chooseColumns(nodes: readonly NodeSummary[], count: number): readonly LogColumn[] {
   const end = Math.max(count, ...nodes.map(({ lastIndex }) => lastIndex));
-  const newest = listIndexes(end - count + 1, count);
-  if (end === count) return newest;
+  const newestIndexes = listIndexes(end - count + 1, count);
+  if (end === count) return newestIndexes;
 
   const start = end - count + 2;
   const focusCount = Math.max(2, Math.floor(count * 0.35));
@@ -21,11 +21,11 @@ export function chooseColumns(nodes: readonly NodeSummary[], count: number): rea
   );
   // The change of term is shown only if that hides no node's commitIndex.
   const focus = termStart > 1 && slowestCommit > start + focusCount ? termStart - 1 : slowestCommit;
-  if (focus >= start) return ['gap', ...newest.slice(1)];
+  if (focus >= start) return ['gap', ...newestIndexes.slice(1)];
 
   const from = Math.max(1, focus - Math.floor(focusCount / 2) + 1);
-  const older: LogColumn[] = [...(from > 1 ? ['gap' as const] : []), ...listIndexes(from, focusCount)];
-  return [...older, 'gap', ...newest.slice(older.length + 1)];
+  const olderColumns: LogColumn[] = [...(from > 1 ? ['gap' as const] : []), ...listIndexes(from, focusCount)];
+  return [...olderColumns, 'gap', ...newestIndexes.slice(olderColumns.length + 1)];
 }
 
 function listIndexes(from: number, count: number): readonly number[] {

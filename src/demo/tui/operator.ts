@@ -7,7 +7,7 @@ import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { Tour } from './tour.ts';
 
 /** Commands do not wait for each other, because a write may need a later command, such as `heal`, to complete. */
-const PENDING_MAX = 20;
+const PENDING_COMMANDS_MAX = 20;
 
 /** The outcome of a command is either its action and response, which may be empty, or the reason why the command failed. */
 export type Outcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
@@ -26,21 +26,22 @@ export class Operator {
   async run(command: string, onWait: (action: Action) => void): Promise<Outcome> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.why };
-    const { action: act } = parsed;
-    if (act.kind === 'tour') {
+    const { action: parsedAction } = parsed;
+    if (parsedAction.kind === 'tour') {
       this.tour.open();
-      return { action: act, response: '' };
+      return { action: parsedAction, response: '' };
     }
-    if (act.kind === 'request' || act.kind === 'change') {
-      if (this.#pendingCount >= PENDING_MAX)
-        return { failure: `${PENDING_MAX} commands are still waiting. Try again later.` };
-      onWait(act);
+    if (parsedAction.kind === 'request' || parsedAction.kind === 'change') {
+      if (this.#pendingCount >= PENDING_COMMANDS_MAX)
+        return { failure: `${PENDING_COMMANDS_MAX} commands are still waiting. Try again later.` };
+      onWait(parsedAction);
     }
     this.#pendingCount += 1;
     try {
-      return { action: act, response: (await this.executor.perform(act)).text };
+      return { action: parsedAction, response: (await this.executor.perform(parsedAction)).text };
     } catch (error) {
-      const isUnknown = act.kind === 'request' && act.request.kind !== 'get' && !hadNoEffect(error);
+      const isUnknown =
+        parsedAction.kind === 'request' && parsedAction.request.kind !== 'get' && !hadNoEffect(error);
       return {
         failure: `${command} ${isUnknown ? 'has an unknown outcome' : 'failed'}: ${getErrorMessage(error)}`,
       };

@@ -5,9 +5,9 @@ import { formatEvent, type ClusterEvent, type EventLevel } from '../../cluster/v
 import { sanitize } from '../../lib/text.ts';
 
 /** At most this many lines are queued for a slow reader; more are dropped and counted. */
-const WAITING_MAX = 1000;
+const QUEUED_LINES_MAX = 1000;
 /** These events follow from an action of the user, but are not actions themselves. */
-const CONSEQUENCES: ReadonlySet<string> = new Set(['ports', 'fork', 'begin']);
+const INDIRECT_EVENT_KINDS: ReadonlySet<string> = new Set(['ports', 'fork', 'begin']);
 
 /** The destination of lines, such as `process.stdout`. */
 export interface LineOutput {
@@ -28,7 +28,7 @@ export interface PlainOptions {
 export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainOptions): () => void {
   const { json, out } = options;
   const level = options.level ?? (json ? 3 : 1);
-  const waiting: string[] = [];
+  const queuedLines: string[] = [];
   let droppedCount = 0;
   let isBlocked = false;
 
@@ -40,7 +40,8 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
   };
   const drain = (): void => {
     isBlocked = false;
-    for (let line = waiting.shift(); line !== undefined; line = waiting.shift()) if (!send(line)) return;
+    for (let line = queuedLines.shift(); line !== undefined; line = queuedLines.shift())
+      if (!send(line)) return;
     if (droppedCount === 0) return;
     const count = droppedCount;
     droppedCount = 0;
@@ -50,7 +51,7 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
     if (event.level > level || !shouldPrintEvent(event)) return;
     const line = json ? formatJsonLine(event) : formatPlainLine(event);
     if (!isBlocked) send(line);
-    else if (waiting.length < WAITING_MAX) waiting.push(line);
+    else if (queuedLines.length < QUEUED_LINES_MAX) queuedLines.push(line);
     else droppedCount += 1;
   });
 }
@@ -63,7 +64,7 @@ export function formatPlainLine(event: ClusterEvent): string {
 /** Names the subject of an event: a node, the user, or `-` for neither. */
 function formatSubject(event: ClusterEvent): string {
   if (event.node > 0) return `n${event.node}`;
-  return event.level === 0 && !CONSEQUENCES.has(event.kind) ? 'user' : '-';
+  return event.level === 0 && !INDIRECT_EVENT_KINDS.has(event.kind) ? 'user' : '-';
 }
 
 /** Formats an event as JSON that contains only ASCII, so that no data is lost and no byte can control a terminal. */

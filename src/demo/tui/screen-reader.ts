@@ -135,12 +135,12 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
 }
 
 function listCommands({ time }: ShownCluster): readonly string[] {
-  const usable = COMMANDS.filter(
+  const usableCommands = COMMANDS.filter(
     ({ form, isSimulatedOnly }) =>
       !form.startsWith('expect ') && (time !== undefined || isSimulatedOnly !== true),
   );
   return [
     'status: describe the cluster. end tour: leave the tour. quit: end the demo',
-    ...usable.map(({ form, does }) => `${form}: ${does}`),
+    ...usableCommands.map(({ form, does }) => `${form}: ${does}`),
   ];
 }

@@ -5,9 +5,9 @@
 import { isatty } from 'node:tty';
 
 /** Switches to the alternate screen, clears it, and hides the cursor. */
-const ENTER = '\u001b[?1049h\u001b[2J\u001b[H\u001b[?25l';
+const ENTER_SEQUENCE = '\u001b[?1049h\u001b[2J\u001b[H\u001b[?25l';
 /** Resets the colours, ends a synchronized update, shows the cursor, and returns to the shell's screen. */
-const LEAVE = '\u001b[0m\u001b[?2026l\u001b[?25h\u001b[?1049l';
+const LEAVE_SEQUENCE = '\u001b[0m\u001b[?2026l\u001b[?25h\u001b[?1049l';
 const CTRL_Z = '\u001a';
 
 /** The exit code after an uncaught exception (EX_SOFTWARE of sysexits.h). */
@@ -65,13 +65,13 @@ class AlternateScreen {
     const { stdin, stdout } = process;
     // A terminal that is gone fails every read and every change of mode, also after `close`. `watchHangUp` reports that.
     stdin.on('error', () => undefined);
-    this.#listen(process, 'exit', () => this.#abandon());
+    this.#listen(process, 'exit', () => this.#restoreAndMuteOutput());
     this.#listen(process, 'uncaughtException', (error: unknown) => this.#crash(error));
     // Windows has no job control.
     if (process.platform !== 'win32') {
       this.#listen(process, 'SIGTSTP', this.#onStopSignal);
       // SIGSTOP cannot be handled, so the process was stopped on the alternate screen and the shell may have written there.
-      this.#listen(process, 'SIGCONT', () => this.#reenter(stdin.isRaw, LEAVE + ENTER));
+      this.#listen(process, 'SIGCONT', () => this.#reenter(stdin.isRaw, LEAVE_SEQUENCE + ENTER_SEQUENCE));
       // A paused stream emits only what Ink reads, so this listener takes no key away from Ink.
       stdin.pause();
       // In raw mode Ctrl-Z is an ordinary key. Process 0 stands for the whole job, which may include npx.
@@ -79,7 +79,7 @@ class AlternateScreen {
         if (String(keys).includes(CTRL_Z)) this.#suspend(0);
       });
     }
-    stdout.write(ENTER);
+    stdout.write(ENTER_SEQUENCE);
   }
 
   /** Restores the terminal, and removes all listeners. */
@@ -90,7 +90,7 @@ class AlternateScreen {
 
   #leave(): void {
     if (process.stdin.isRaw) process.stdin.setRawMode(false);
-    process.stdout.write(LEAVE);
+    process.stdout.write(LEAVE_SEQUENCE);
   }
 
   /** Takes the terminal back from the shell, which has changed its mode and its screen. */
@@ -111,17 +111,17 @@ class AlternateScreen {
     process.off('SIGTSTP', this.#onStopSignal);
     process.kill(pid, 'SIGTSTP');
     process.on('SIGTSTP', this.#onStopSignal);
-    this.#reenter(wasRaw, ENTER);
+    this.#reenter(wasRaw, ENTER_SEQUENCE);
   }
 
   #crash(error: unknown): never {
-    this.#abandon();
+    this.#restoreAndMuteOutput();
     process.stderr.write(`${error instanceof Error ? (error.stack ?? error.message) : String(error)}\n`);
     process.exit(EXIT_INTERNAL);
   }
 
   /** Restores the terminal while Ink still runs. Ink draws a last frame when the process exits, which must not reach the shell's screen. */
-  #abandon(): void {
+  #restoreAndMuteOutput(): void {
     this.close();
     process.stdout.write = (): boolean => true;
   }

@@ -8,22 +8,22 @@ import { sanitize } from '../../lib/text.ts';
 const CHARACTERS_MAX = 256;
 
 /** These characters are two cells wide in every terminal: Han, kana, Hangul syllables, Yi and full-width forms. */
-const WIDE =
+const WIDE_RANGES =
   '\\u3001-\\u3029\\u3030-\\u303e\\u3041-\\u3096\\u309b-\\u30ff\\u3105-\\u312f\\u3131-\\u3163\\u3165-\\u318e' +
   '\\u31a0-\\u31bf\\u31f0-\\u31ff\\u3400-\\u4dbf\\u4e00-\\u9fff\\ua000-\\ua48c\\uac00-\\ud7a3\\uf900-\\ufaff\\uff01-\\uff60\\uffe0-\\uffe6\\u{20000}-\\u{2fffd}';
 /**
  * These characters are one cell wide: all other letters and digits, punctuation, arrows, operators, and the symbols that
  * `sanitize` inserts.
  */
-const NARROW =
+const NARROW_RANGES =
   '\\p{L}\\p{Nd}\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u2070\\u2074-\\u2079\\u20a0-\\u20bf' +
   '\\u2100-\\u218b\\u2190-\\u2319\\u2400-\\u2426\\u2500-\\u25fc\\u27e8\\u27e9\\uff61-\\uff9d';
 /** Terminals disagree on the width of emoji, parts of Hangul syllables and historic scripts. */
-const DISPUTED = new RegExp(
-  `[^${WIDE}[[${NARROW}]--[\\p{sc=Hangul}\\u{16fe0}-\\u{1b2ff}\\u{30000}-\\u{3ffff}]]\\p{Mn}]|\\p{VS}|(?:(?<![\\p{L}\\p{Mn}])|(?<=\\p{Mn}{4}))\\p{Mn}`,
+const AMBIGUOUS_WIDTH_PATTERN = new RegExp(
+  `[^${WIDE_RANGES}[[${NARROW_RANGES}]--[\\p{sc=Hangul}\\u{16fe0}-\\u{1b2ff}\\u{30000}-\\u{3ffff}]]\\p{Mn}]|\\p{VS}|(?:(?<![\\p{L}\\p{Mn}])|(?<=\\p{Mn}{4}))\\p{Mn}`,
   'gv',
 );
-const WIDE_CHARACTER = new RegExp(`[${WIDE}]`, 'v');
+const WIDE_CHARACTER = new RegExp(`[${WIDE_RANGES}]`, 'v');
 const ASCII = /^[\u0020-\u007e]*$/;
 const graphemes = new Intl.Segmenter();
 
@@ -34,11 +34,11 @@ const graphemes = new Intl.Segmenter();
  * @example makePrintable('a\x1b🙂') // 'a␛⟨U+1F642⟩'
  */
 export function makePrintable(text: string): string {
-  const short = text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
-  if (ASCII.test(short)) return short;
-  const safe = sanitize(short.normalize('NFC')).replace(DISPUTED, formatCodePoint);
+  const truncatedText = text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
+  if (ASCII.test(truncatedText)) return truncatedText;
+  const safeText = sanitize(truncatedText.normalize('NFC')).replace(AMBIGUOUS_WIDTH_PATTERN, formatCodePoint);
   // Ink gives each grapheme one cell, but a terminal gives one to each of its letters.
-  return Array.from(graphemes.segment(safe), ({ segment }) =>
+  return Array.from(graphemes.segment(safeText), ({ segment }) =>
     segment.replace(/(?!^)\P{Mn}/gu, formatCodePoint),
   ).join('');
 }
@@ -59,14 +59,14 @@ export function measure(text: string): number {
 /** Cuts a text to `width` cells. An ellipsis in the last cell shows that something is missing. */
 export function clip(text: string, width: number): string {
   if (measure(text) <= width) return text;
-  let kept = '';
-  let used = 0;
+  let keptText = '';
+  let usedCells = 0;
   for (const character of text) {
-    used += measure(character);
-    if (used >= width) break;
-    kept += character;
+    usedCells += measure(character);
+    if (usedCells >= width) break;
+    keptText += character;
   }
-  return width > 0 ? `${kept}…` : '';
+  return width > 0 ? `${keptText}…` : '';
 }
 
 /** Clips and pads a value to exactly `width` cells. */

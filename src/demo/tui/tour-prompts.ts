@@ -49,7 +49,7 @@ export function formatNodes(nodes: readonly NodeView[]): string {
 }
 
 /** Creates a prompt for a hotkey that acts on the selected node. Only the nodes 1 to 9 have a digit that selects them. */
-export function askOnNode(text: string, command: string, id: number, key: string): Prompt {
+export function createNodePrompt(text: string, command: string, id: number, key: string): Prompt {
   return id > 9 ? { text, command } : { text, command, keys: `${id} to select n${id}, then ${key}` };
 }
 
@@ -64,10 +64,10 @@ export function checkFaults(
       command: 'heal',
       keys: 'h',
     };
-  const wiped = executor.cluster.nodes.find(
+  const wipedNode = executor.cluster.nodes.find(
     ({ id, isWiped }) => isWiped && findNode(view, id)?.memberRole === 'voter',
   );
-  for (const { id, state, hardware } of listVoters(view).filter((node) => node.id !== wiped?.id)) {
+  for (const { id, state, hardware } of listVoters(view).filter((node) => node.id !== wipedNode?.id)) {
     if (hardware.disk !== 'healthy')
       return { text: `The disk of n${id} is ${hardware.disk}. Repair it.`, command: `disk n${id} healthy` };
     if (hardware.clock !== 'normal')
@@ -75,11 +75,17 @@ export function checkFaults(
         text: `The clock of n${id} runs at the wrong rate. Repair it.`,
         command: `clock n${id} normal`,
       };
-    if (state === 'frozen') return askOnNode(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
+    if (state === 'frozen')
+      return createNodePrompt(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
     if ((state === 'crashed' || state === 'stopped') && !mayBeDown.some((node) => node.id === id))
-      return askOnNode(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
+      return createNodePrompt(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
   }
-  return wiped && { text: `n${wiped.id} has lost its data. Replace it.`, command: `replace n${wiped.id}` };
+  return (
+    wipedNode && {
+      text: `n${wipedNode.id} has lost its data. Replace it.`,
+      command: `replace n${wipedNode.id}`,
+    }
+  );
 }
 
 /**
@@ -100,12 +106,12 @@ export function checkHealth(input: TourInput, mayBeDown: readonly NodeView[] = [
       text: `The tour needs at least 3 voting nodes, and this cluster has ${voters.length}.`,
       command: 'add',
     };
-  const late = voters.filter(
+  const laggingVoters = voters.filter(
     ({ state, status }) =>
       state === 'starting' ||
       (state === 'running' && (status?.raft.leader !== leader.id || status.raft.last.term !== leader.term)),
   );
-  return late.length === 0
+  return laggingVoters.length === 0
     ? undefined
-    : { text: `Waiting for ${formatNodes(late)} to hear from the leader.` };
+    : { text: `Waiting for ${formatNodes(laggingVoters)} to hear from the leader.` };
 }

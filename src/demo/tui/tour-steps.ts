@@ -7,7 +7,7 @@ import { at, defined } from '../../lib/assert.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
 import { findNode, findTerm, isInMinority } from './queries.ts';
 import {
-  askOnNode,
+  createNodePrompt,
   checkFaults,
   checkHealth,
   findLeader,
@@ -22,7 +22,7 @@ import {
 export type Progress = { readonly pages: readonly string[] } | Prompt;
 
 /** A step that starts from a healthy cluster. */
-interface Experiment {
+interface ExperimentStep {
   readonly title: string;
   /** Returns what must happen before the action, or undefined when the cluster is ready. */
   readonly prepare: (input: TourInput) => Prompt | undefined;
@@ -37,7 +37,7 @@ interface Experiment {
  * A step that undoes the fault of the previous step, for example by restarting a node. `before` is the view that the previous
  * step explained.
  */
-interface Repair {
+interface RecoveryStep {
   readonly title: string;
   readonly repair: (before: ShownView, input: TourInput) => Progress;
 }
@@ -47,7 +47,7 @@ const WRITES_PER_SECOND_MAX = 5;
 /** The clock is read separately for a view and for each of its nodes, so their times may differ by this much. */
 const CLOCK_SLACK_MS = 50;
 
-export const STEPS: readonly (Experiment | Repair)[] = [
+export const STEPS: readonly (ExperimentStep | RecoveryStep)[] = [
   { title: 'The leader', prepare: checkHealth, ask: explainLeader, watch: () => undefined },
   { title: 'Write a key', prepare: checkHealth, ask: askToWrite, watch: watchWrite },
   { title: 'Crash the leader', prepare: checkHealth, ask: askToCrashLeader, watch: watchElection },
@@ -61,15 +61,16 @@ export const STEPS: readonly (Experiment | Repair)[] = [
 function explainLeader({ view }: TourInput): Progress {
   const { id, term } = defined(findLeader(view), 'the leader of a healthy cluster').raft;
   const count = listVoters(view).length;
-  const spare = count - view.quorum;
-  const even = count % 2 === 0 ? ` An even number gains nothing: ${count - 1} nodes tolerate as many.` : '';
+  const toleratedFailures = count - view.quorum;
+  const evenSizeText =
+    count % 2 === 0 ? ` An even number gains nothing: ${count - 1} nodes tolerate as many.` : '';
   return {
     pages: [
       `n${id} is the leader: it orders all writes. The other nodes are followers. Raft divides time into numbered terms; ` +
         `each begins with an election and has at most one leader (Raft paper, §5.1). This is term ${term}. The leader keeps ` +
         'sending heartbeats, messages that tell the followers that it is alive (§5.2).',
       `Every decision needs a majority, or quorum: here ${view.quorum} of ${count} nodes. Any two majorities have a node in common. ` +
-        `So this cluster keeps working with ${spare} ${spare === 1 ? 'node' : 'nodes'} down.${even}`,
+        `So this cluster keeps working with ${toleratedFailures} ${toleratedFailures === 1 ? 'node' : 'nodes'} down.${evenSizeText}`,
     ],
   };
 }
@@ -104,7 +105,7 @@ function watchWrite(before: ShownView, { view }: TourInput): Progress | undefine
 }
 
 function askToCrashLeader({ view: { leader } }: TourInput): Prompt {
-  return askOnNode(
+  return createNodePrompt(
     `Crash the leader, n${leader}, and watch the roles and terms.`,
     `crash n${leader}`,
     leader,
@@ -119,7 +120,7 @@ function watchElection(before: ShownView, input: TourInput): Progress | undefine
   if (obstacle !== undefined)
     return { ...obstacle, text: `n${old.id} sends no more heartbeats. ${obstacle.text}` };
   const { id, term } = defined(findLeader(input.view), 'the leader of a healthy cluster').raft;
-  const skipped =
+  const skippedTermText =
     term > before.term + 1 ? ` The election of term ${before.term + 1} gave no lasting leader.` : '';
   return {
     pages: [
@@ -127,7 +128,7 @@ function watchElection(before: ShownView, input: TourInput): Progress | undefine
         `(§5.2). The timeout of n${id} ran out. It first asked whether the others would vote for it: this is pre-vote, an extension ` +
         "that the paper does not have (Ongaro's thesis, §9.6).",
       `Then n${id} became a candidate: it moved to term ${term}, voted for itself, and sent RequestVote to the others. ` +
-        `It received a majority of the votes, and became the leader. A node votes for at most one candidate in a term (§5.2).${skipped}`,
+        `It received a majority of the votes, and became the leader. A node votes for at most one candidate in a term (§5.2).${skippedTermText}`,
       'A node votes only for a candidate whose log is at least as up-to-date as its own: the last entry has a later term, or the same ' +
         `term and at least the same index (§5.4.1). Each committed entry is on some node of every majority, so the winner, n${id}, had them all.`,
     ],
@@ -138,7 +139,7 @@ function watchRestart(before: ShownView, input: TourInput): Progress {
   const { id, status } = at(listCrashed(before), 0);
   const node = findNode(input.view, id);
   if (node?.state === 'crashed')
-    return askOnNode(
+    return createNodePrompt(
       `n${id} has lost its memory, but not its disk. Restart it, and watch its log.`,
       `restart n${id}`,
       id,
@@ -169,7 +170,7 @@ function askToPartition({ view, executor }: TourInput): Prompt {
   const companions = names.splice(0, listVoters(view).length - view.quorum - 1);
   const command = `partition ${[`n${view.leader}`, ...companions].join(' ')} | ${names.join(' ')}`;
   const text = `Split the network so that the leader, n${view.leader}, is in the minority.`;
-  return askOnNode(text, command, view.leader, 'p');
+  return createNodePrompt(text, command, view.leader, 'p');
 }
 
 function watchPartition(before: ShownView, { view }: TourInput): Progress | undefined {
@@ -209,15 +210,17 @@ function watchHeal(before: ShownView, input: TourInput): Progress {
     return { text: 'Heal the network, and watch the logs of the minority.', command: 'heal', keys: 'h' };
   const obstacle = checkHealth(input);
   if (obstacle !== undefined) return obstacle;
-  const returned = listRunningVoters(before).filter((node) => isInMinority(before, node));
-  const overwritten = returned.flatMap((node) => describeOverwritten(node, findNode(view, node.id)) ?? []);
+  const rejoinedNodes = listRunningVoters(before).filter((node) => isInMinority(before, node));
+  const overwriteTexts = rejoinedNodes.flatMap(
+    (node) => describeOverwritten(node, findNode(view, node.id)) ?? [],
+  );
   return {
     pages: [
-      `${formatNodes(returned)} caught up with the majority, led by n${view.leader} in term ${view.term}. Each AppendEntries names the index and ` +
+      `${formatNodes(rejoinedNodes)} caught up with the majority, led by n${view.leader} in term ${view.term}. Each AppendEntries names the index and ` +
         'term of the entry before the new ones, and a follower refuses it unless its log has that entry. After this consistency ' +
         'check fails, the leader goes back until the logs agree, and sends its entries from there (§5.3).',
-      overwritten.length > 0
-        ? `${overwritten[0]} What it deleted was never committed, so no client was told of a success; a client may ` +
+      overwriteTexts.length > 0
+        ? `${overwriteTexts[0]} What it deleted was never committed, so no client was told of a success; a client may ` +
           'have sent its write again. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
         : "A follower deletes entries that conflict with the leader's: same index, different term. The logs show no such entry this " +
           'time. There is one when a leader takes a write after it was cut off, which is likely under load or with --slow.',
@@ -250,7 +253,12 @@ function checkMajority(input: TourInput): Prompt | undefined {
 
 function askToCrashMajority({ view }: TourInput): Prompt {
   const { id } = at(listFollowers(view), 0);
-  return askOnNode(`${countRunning(view)} Crash nodes until no majority is left.`, `crash n${id}`, id, 'c');
+  return createNodePrompt(
+    `${describeRunningNodes(view)} Crash nodes until no majority is left.`,
+    `crash n${id}`,
+    id,
+    'c',
+  );
 }
 
 function watchOutage(_: ShownView, input: TourInput): Progress | undefined {
@@ -262,7 +270,7 @@ function watchOutage(_: ShownView, input: TourInput): Progress | undefined {
     return { text: `Waiting for n${view.leader} to notice that it has lost its majority.` };
   return {
     pages: [
-      `${countRunning(view)} Without a majority no leader can be elected and no entry committed, so writes wait or fail: the cluster ` +
+      `${describeRunningNodes(view)} Without a majority no leader can be elected and no entry committed, so writes wait or fail: the cluster ` +
         `is unavailable. But it gives no wrong answer, and the committed entries, at least up to index ${findCommitIndex(view)}, are on the ` +
         'disks of a majority. Raft gives up availability, never safety (§2).',
     ],
@@ -271,15 +279,20 @@ function watchOutage(_: ShownView, input: TourInput): Progress | undefined {
 
 function watchRecovery(before: ShownView, input: TourInput): Progress {
   const { view } = input;
-  const crashed = listCrashed(view);
-  if (listVoters(view).length - crashed.length < view.quorum) {
-    const { id } = at(crashed, 0);
-    return askOnNode(`${countRunning(view)} Restart nodes until a majority runs.`, `restart n${id}`, id, 'r');
+  const crashedNodes = listCrashed(view);
+  if (listVoters(view).length - crashedNodes.length < view.quorum) {
+    const { id } = at(crashedNodes, 0);
+    return createNodePrompt(
+      `${describeRunningNodes(view)} Restart nodes until a majority runs.`,
+      `restart n${id}`,
+      id,
+      'r',
+    );
   }
   const index = findCommitIndex(before);
   const leader = findLeader(view)?.raft;
   if (leader === undefined || leader.commit < index)
-    return checkFaults(input, crashed) ?? { text: 'Waiting for the majority to elect a leader.' };
+    return checkFaults(input, crashedNodes) ?? { text: 'Waiting for the majority to elect a leader.' };
   return {
     pages: [
       `A majority ran again, and n${leader.id} led it in term ${leader.term}. Everything up to index ${index} was committed before, and ` +
@@ -309,7 +322,7 @@ function findCommitIndex(view: ShownView): number {
   return Math.max(0, ...view.nodes.map(({ status }) => status?.raft.commit ?? 0));
 }
 
-function countRunning(view: ShownView): string {
+function describeRunningNodes(view: ShownView): string {
   return `Running nodes: ${listRunningVoters(view).length} of ${listVoters(view).length}; a majority is ${view.quorum}.`;
 }
 

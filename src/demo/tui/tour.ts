@@ -19,9 +19,9 @@ export interface TourPage extends Prompt {
 export class Tour {
   readonly #executor: Executor;
   /** The index of the present step; undefined while the tour is closed. */
-  #step: number | undefined;
+  #stepIndex: number | undefined;
   /** The last view before the user's action; undefined while the cluster is not ready for it. */
-  #before: ShownView | undefined;
+  #viewBeforeAction: ShownView | undefined;
   /** The pages of the explanation that are still to be read. They do not change when the cluster does. */
   #pages: readonly string[] = [];
 
@@ -31,7 +31,7 @@ export class Tour {
 
   /** Starts the tour on a cluster in any state, unless it is running. */
   open(): void {
-    this.#step ??= 0;
+    this.#stepIndex ??= 0;
   }
 
   leave(): void {
@@ -43,26 +43,26 @@ export class Tour {
    * undo the fault.
    */
   turnPage(): void {
-    if (this.#step === undefined) return;
-    const next = this.#step + 1;
+    if (this.#stepIndex === undefined) return;
+    const next = this.#stepIndex + 1;
     if (this.#pages.length > 1) this.#pages = this.#pages.slice(1);
-    else this.#goTo(this.#pages.length === 0 && isRepair(next) ? next + 1 : next);
+    else this.#goTo(this.#pages.length === 0 && isRecoveryStep(next) ? next + 1 : next);
   }
 
   /** Follows the cluster and returns the present page. Call it several times a second: a view has only the newest entries. */
   observe(): TourPage | undefined {
-    if (this.#step === undefined) return undefined;
+    if (this.#stepIndex === undefined) return undefined;
     const view = this.#executor.cluster.view();
     // A simulated run can be rewound to before the action, or to before the fault that this step repairs.
-    if (this.#pages.length === 0 && view.atMs < (this.#before?.atMs ?? 0)) {
-      if (isRepair(this.#step)) this.#step -= 1;
-      this.#before = undefined;
+    if (this.#pages.length === 0 && view.atMs < (this.#viewBeforeAction?.atMs ?? 0)) {
+      if (isRecoveryStep(this.#stepIndex)) this.#stepIndex -= 1;
+      this.#viewBeforeAction = undefined;
     }
-    const title = `Tour ${this.#step + 1}/${STEPS.length}: ${at(STEPS, this.#step).title}`;
-    const progress = this.#pages.length > 0 ? { pages: this.#pages } : this.#advance(this.#step, view);
+    const title = `Tour ${this.#stepIndex + 1}/${STEPS.length}: ${at(STEPS, this.#stepIndex).title}`;
+    const progress = this.#pages.length > 0 ? { pages: this.#pages } : this.#advance(this.#stepIndex, view);
     if ('pages' in progress) {
       this.#pages = progress.pages;
-      const isLast = this.#step === STEPS.length - 1 && this.#pages.length === 1;
+      const isLast = this.#stepIndex === STEPS.length - 1 && this.#pages.length === 1;
       return { title, text: at(this.#pages, 0), next: isLast ? 'finish' : 'next' };
     }
     if (progress.command !== undefined || view.time?.isRunning !== false)
@@ -73,26 +73,26 @@ export class Tour {
   #advance(index: number, view: ShownView): Progress {
     const step = at(STEPS, index);
     const input = { view, executor: this.#executor };
-    if ('repair' in step) return step.repair(this.#before ?? view, input);
-    const progress = this.#before && step.watch(this.#before, input);
+    if ('repair' in step) return step.repair(this.#viewBeforeAction ?? view, input);
+    const progress = this.#viewBeforeAction && step.watch(this.#viewBeforeAction, input);
     if (progress !== undefined) {
       // The repair step that follows compares the cluster with this view, even if the user repaired the fault while still
       // reading.
-      if ('pages' in progress) this.#before = view;
+      if ('pages' in progress) this.#viewBeforeAction = view;
       return progress;
     }
     const obstacle = step.prepare(input);
-    this.#before = obstacle === undefined ? view : undefined;
+    this.#viewBeforeAction = obstacle === undefined ? view : undefined;
     return obstacle ?? step.ask(input);
   }
 
   #goTo(step: number): void {
-    this.#step = step < STEPS.length ? step : undefined;
+    this.#stepIndex = step < STEPS.length ? step : undefined;
     this.#pages = [];
-    if (!isRepair(step)) this.#before = undefined;
+    if (!isRecoveryStep(step)) this.#viewBeforeAction = undefined;
   }
 }
 
-function isRepair(step: number): boolean {
+function isRecoveryStep(step: number): boolean {
   return 'repair' in (STEPS[step] ?? {});
 }

@@ -21,8 +21,11 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const view = useSyncExternalStore(player.subscribe, () => player.view);
   const { scene, trace, nowMs, isPlaying } = view;
   const [dialog, setDialog] = useState<DialogName>();
-  const [place, isSolved, answer] = [scene?.name ?? '', view.isSolved && view.isOwnRun, view.answer];
-  const progress = useMemo(() => recordProgress(place, isSolved, answer), [place, isSolved, answer]);
+  const [lessonName, isSolved, answer] = [scene?.name ?? '', view.isSolved && view.isOwnRun, view.answer];
+  const progress = useMemo(
+    () => recordProgress(lessonName, isSolved, answer),
+    [lessonName, isSolved, answer],
+  );
   useClassroom(progress);
 
   const [story, setDiagram] = useDiagram(player, view);
@@ -53,8 +56,8 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const frameIndex = findFrameIndex(trace, nowMs);
   const frame = trace[frameIndex];
   if (scene === undefined || frame === undefined) return <Placeholder failure={view.notice} />;
-  const shared = { player, view, scene, frame, solved: progress.solved, onDialog: setDialog };
-  const toggle = (
+  const panelProps = { player, view, scene, frame, solved: progress.solved, onDialog: setDialog };
+  const viewToggle = (
     <button className="view-toggle" onClick={() => setDiagram(story === undefined)}>
       {story === undefined ? 'Diagram' : 'Show cluster'}
     </button>
@@ -62,19 +65,24 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   return (
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
-      <Header {...shared} />
-      <LessonPanel key={scene.address} {...shared} story={story} />
+      <Header {...panelProps} />
+      <LessonPanel key={scene.address} {...panelProps} story={story} />
       {story === undefined ? (
-        <Picture key={`picture ${scene.address}`} {...shared} frameIndex={frameIndex} toggle={toggle} />
+        <ClusterPane
+          key={`picture ${scene.address}`}
+          {...panelProps}
+          frameIndex={frameIndex}
+          toggle={viewToggle}
+        />
       ) : (
         <main className="stage wide">
-          {toggle}
+          {viewToggle}
           <SpaceTime story={story} />
           <Evidence story={story} />
         </main>
       )}
       <Timeline {...view} onSeek={seek} onPlayPause={playOrPause} onStep={step} onSpeed={player.setSpeed} />
-      {dialog !== undefined && <Dialogs name={dialog} {...shared} />}
+      {dialog !== undefined && <Dialogs name={dialog} {...panelProps} />}
     </div>
   );
 }
@@ -114,7 +122,7 @@ export function Placeholder({ failure }: { failure: string }): ReactNode {
 }
 
 /** The cluster and the side panel, which share the selection. */
-function Picture(props: PanelProps & { frameIndex: number; toggle: ReactNode }): ReactNode {
+function ClusterPane(props: PanelProps & { frameIndex: number; toggle: ReactNode }): ReactNode {
   const { player, view, scene, frame } = props;
   const { trace, nowMs } = view;
   const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
@@ -167,9 +175,13 @@ export function useKeys(handlers: Readonly<Record<string, () => void>>): void {
     // Windows reports AltGr as Ctrl and Alt together, and macOS types brackets with Alt alone.
     const isTyped = event.getModifierState('AltGraph') || (altKey && /^[^\w ]$/.test(key));
     if (event.defaultPrevented || metaKey || ((ctrlKey || altKey) && !isTyped)) return;
-    const owners = `dialog, select, input:not([type=range])${key === ' ' ? ', button, summary, [role=button]' : ''}`;
+    const keyConsumerSelector = `dialog, select, input:not([type=range])${key === ' ' ? ', button, summary, [role=button]' : ''}`;
     const handle = Object.hasOwn(handlers, key) ? handlers[key] : undefined;
-    if (key === '' || handle === undefined || (target instanceof Element && target.closest(owners) !== null))
+    if (
+      key === '' ||
+      handle === undefined ||
+      (target instanceof Element && target.closest(keyConsumerSelector) !== null)
+    )
       return;
     event.preventDefault();
     handle();

@@ -6,13 +6,14 @@ import { FREE_PLAY_NAME } from '../lessons/address.ts';
 import { type ClassSummary, type Report, encodeReport } from '../lessons/classroom.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { TOUR } from '../lessons/tour.ts';
-import { remember } from './progress.ts';
+import { syncStoredValue } from './progress.ts';
 import { formatText } from './prose.tsx';
 
 const TEACHER_FRAGMENT = /^#teacher(?:=(\w*))?$/;
-const NOBODY: ClassSummary = { learnerCount: 0, places: {}, solved: {}, votes: {} };
-const LOST = 'The server does not respond. Is "oxide-kv learn" still running?';
-const DENIED = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
+const EMPTY_SUMMARY: ClassSummary = { learnerCount: 0, places: {}, solved: {}, votes: {} };
+const CONNECTION_LOST_TEXT = 'The server does not respond. Is "oxide-kv learn" still running?';
+const ACCESS_DENIED_TEXT =
+  'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
 
 /** The steps of the tour and the levels, each with its name in links and its number in its lesson. */
 const STEPS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, lessons]) =>
@@ -26,9 +27,9 @@ function hasServer(): boolean {
 }
 
 /** Returns the random id by which the server recognizes this browser after a reload, and in another tab. */
-function getLearnerId(): string | undefined {
+function getStudentId(): string | undefined {
   const digits = Array.from(crypto.getRandomValues(new Uint8Array(32)), (byte) => (byte % 16).toString(16));
-  return remember('learner') ?? remember('learner', digits.join(''));
+  return syncStoredValue('learner') ?? syncStoredValue('learner', digits.join(''));
 }
 
 /** Reports the student's progress whenever it changes, which needs neither a timer nor an open connection. */
@@ -36,13 +37,14 @@ export function useClassroom(report: Report): void {
   const query = report.place === '' ? undefined : encodeReport(report);
   useEffect(() => {
     if (!hasServer() || query === undefined) return undefined;
-    const url = `report?learner=${getLearnerId()}&${query}`;
+    const url = `report?learner=${getStudentId()}&${query}`;
     // Every report is complete, so the next one makes up for one that is lost.
     const send = (): void => void fetch(url, { method: 'PUT', keepalive: true }).catch(() => undefined);
-    const listening = new AbortController();
-    for (const event of ['online', 'focus']) addEventListener(event, send, { signal: listening.signal });
+    const listenerController = new AbortController();
+    for (const event of ['online', 'focus'])
+      addEventListener(event, send, { signal: listenerController.signal });
     send();
-    return () => listening.abort();
+    return () => listenerController.abort();
   }, [query]);
 }
 
@@ -53,18 +55,20 @@ export function isTeacherAddress(): boolean {
 
 /** Shows how to join, and either the progress of the class or its votes on one question. */
 export function TeacherView(): ReactNode {
-  const [summary, setSummary] = useState(NOBODY);
+  const [summary, setSummary] = useState(EMPTY_SUMMARY);
   const [problem, setProblem] = useState<string>();
-  const [chosen, setChosen] = useState<Step>();
+  const [chosenStep, setChosen] = useState<Step>();
   useEffect(() => {
-    const token = remember('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
+    const token = syncStoredValue('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
     // In the address bar, the class could read the token on the projector.
     history.replaceState(null, '', '#teacher');
     const source = new EventSource(`class?token=${token}`);
     source.addEventListener('open', () => setProblem(undefined));
     source.addEventListener('message', ({ data }: MessageEvent<string>) => setSummary(JSON.parse(data)));
     // The browser reconnects by itself unless the server has rejected the request.
-    source.addEventListener('error', () => setProblem(source.readyState === source.CLOSED ? DENIED : LOST));
+    source.addEventListener('error', () =>
+      setProblem(source.readyState === source.CLOSED ? ACCESS_DENIED_TEXT : CONNECTION_LOST_TEXT),
+    );
     return () => source.close();
   }, []);
   const address = location.origin + location.pathname;
@@ -92,13 +96,13 @@ export function TeacherView(): ReactNode {
             <option key={name} value={name}>{`${kind} ${number}: ${title}`}</option>
           ))}
         </select>
-        {chosen === undefined ? (
+        {chosenStep === undefined ? (
           <div className="teacher-progress">
             <Progress kind="Tour" summary={summary} />
             <Progress kind="Level" summary={summary} />
           </div>
         ) : (
-          <Poll key={chosen.name} step={chosen} summary={summary} />
+          <Poll key={chosenStep.name} step={chosenStep} summary={summary} />
         )}
       </main>
     </div>

@@ -2,7 +2,7 @@
 import { type ReactNode, useMemo } from 'react';
 import { REQUEST_TIMEOUT_MS } from '../../sim/script/executor.ts';
 import type { Frame, Trace } from '../../sim/time-travel/trace.ts';
-import { At, Box } from './glyphs.tsx';
+import { PositionedGroup, Box } from './glyphs.tsx';
 
 /** Draws the request that was sent or answered last, up to a frame. */
 export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; nowMs: number }): ReactNode {
@@ -23,7 +23,7 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
   const responseText = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');
   const label = `The client sent ${request.text} to n${request.server}: ${responseText}`;
   return (
-    <At point={[71, 30]} role="img" aria-label={label}>
+    <PositionedGroup point={[71, 30]} role="img" aria-label={label}>
       <title>{label}</title>
       <Box width={134} height={52} rx={8} fill="var(--raised)" stroke="var(--wire)" />
       <text y={-15}>{`client → n${request.server}`}</text>
@@ -31,7 +31,7 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
       <text y={15} className={hasTimedOut ? 'unknown' : response?.outcome}>
         {shorten(responseText)}
       </text>
-    </At>
+    </PositionedGroup>
   );
 }
 

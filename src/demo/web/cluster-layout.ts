@@ -31,7 +31,7 @@ export interface PlacedMessage extends PendingMessage {
 }
 
 /** The distance between a message and its entries, and the least distance between two messages. */
-export const PITCH = 22;
+export const MESSAGE_SPACING = 22;
 export const LINE_HEIGHT = 15;
 const MESSAGES_PER_LINK_MAX = 4;
 
@@ -51,11 +51,11 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   const step = (2 * Math.PI) / ids.length;
   // A ring with an odd number of servers has none at the bottom, so it moves down to look centred.
   const shift = (1 + Math.cos(Math.floor(ids.length / 2) * step)) / 2;
-  const places = ids.map((id, i): [number, Point] => [
+  const centerEntries = ids.map((id, i): [number, Point] => [
     id,
     [width / 2 + rx * Math.sin(i * step), top + height / 2 + ry * (shift - Math.cos(i * step))],
   ]);
-  return { width, height: top + height, radius, centers: new Map(places) };
+  return { width, height: top + height, radius, centers: new Map(centerEntries) };
 }
 
 /** Measures the line from one server to another. */
@@ -73,9 +73,9 @@ export function measureLink(
 export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount: number): Area {
   const [x, y] = ring.centers.get(id) ?? [0, 0];
   const halfHeight = (lineCount * LINE_HEIGHT) / 2;
-  const lean = ring.centers.size > 6 ? (x - ring.width / 2) / 6 : 0;
+  const outwardShift = ring.centers.size > 6 ? (x - ring.width / 2) / 6 : 0;
   const centre: Point = [
-    Math.max(halfWidth, Math.min(ring.width - halfWidth, x + lean)),
+    Math.max(halfWidth, Math.min(ring.width - halfWidth, x + outwardShift)),
     y + (y > ring.height * 0.56 ? 1 : -1) * (ring.radius + 14 + halfHeight),
   ];
   return { centre, halfWidth, halfHeight };
@@ -92,7 +92,7 @@ export function placeMessages(
   nowMs: number | undefined,
   selectedId: number | undefined,
 ): readonly PlacedMessage[] {
-  const taken: Point[] = [];
+  const occupiedPoints: Point[] = [];
   const servers = [...ring.centers.values()];
   const isFree = ([x, y]: Point): boolean =>
     servers.every(([u, v]) => Math.hypot(x - u, y - v) > ring.radius + 8) &&
@@ -100,43 +100,43 @@ export function placeMessages(
       ({ centre: [u, v], halfWidth, halfHeight }) =>
         Math.abs(x - u) > halfWidth + 6 || Math.abs(y - v) > halfHeight + 9,
     ) &&
-    taken.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= PITCH ** 2);
+    occupiedPoints.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= MESSAGE_SPACING ** 2);
   return limitMessagesPerLink(pending, selectedId).flatMap((each) => {
     const [from, to] = [ring.centers.get(each.message.from), ring.centers.get(each.message.to)];
     if (from === undefined || to === undefined || from === to) return [];
     const { length, degrees } = measureLink(ring, each.message.from, each.message.to);
     const [dx, dy] = [(to[0] - from[0]) / length, (to[1] - from[1]) / length];
     const clearance = ring.radius + 17;
-    const room = Math.max(0, Math.floor((length - 2 * clearance) / PITCH) - 1);
-    const cargoCount = Math.min(each.message.entries.length, 3, room);
+    const entryCapacity = Math.max(0, Math.floor((length - 2 * clearance) / MESSAGE_SPACING) - 1);
+    const drawnEntryCount = Math.min(each.message.entries.length, 3, entryCapacity);
     const last = length - clearance - 4;
-    const first = Math.min(last, clearance + cargoCount * PITCH);
-    const wanted = first + measureProgress(each, nowMs) * (last - first);
-    const locate = ([ahead, aside]: Point, car = 0): Point => {
-      const [along, right] = [wanted + ahead - car * PITCH, 8 + aside];
+    const first = Math.min(last, clearance + drawnEntryCount * MESSAGE_SPACING);
+    const preferredDistance = first + measureProgress(each, nowMs) * (last - first);
+    const locate = ([ahead, aside]: Point, slot = 0): Point => {
+      const [along, right] = [preferredDistance + ahead - slot * MESSAGE_SPACING, 8 + aside];
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
     // The first position keeps the arrowhead free, and the others are those of the message, its entries and its "+N".
-    const parts = [
+    const slots = [
       -0.45,
-      ...Array.from({ length: cargoCount + (each.hiddenIds.length > 0 ? 2 : 1) }, (_, car) => car),
+      ...Array.from({ length: drawnEntryCount + (each.hiddenIds.length > 0 ? 2 : 1) }, (_, slot) => slot),
     ];
-    const fits = (detour: Point): boolean =>
-      wanted + detour[0] >= first &&
-      wanted + detour[0] <= last &&
-      parts.every((car) => isFree(locate(detour, car)));
-    const detour = ALTERNATIVE_OFFSETS.find(fits) ?? [0, 0];
-    taken.push(...parts.map((car) => locate(detour, car)));
-    const entryOffsets = parts
-      .slice(2, 2 + cargoCount)
-      .map((car): Point => [-dx * car * PITCH, -dy * car * PITCH]);
+    const fits = (offset: Point): boolean =>
+      preferredDistance + offset[0] >= first &&
+      preferredDistance + offset[0] <= last &&
+      slots.every((slot) => isFree(locate(offset, slot)));
+    const offset = ALTERNATIVE_OFFSETS.find(fits) ?? [0, 0];
+    occupiedPoints.push(...slots.map((slot) => locate(offset, slot)));
+    const entryOffsets = slots
+      .slice(2, 2 + drawnEntryCount)
+      .map((slot): Point => [-dx * slot * MESSAGE_SPACING, -dy * slot * MESSAGE_SPACING]);
     return [
       {
         ...each,
-        point: locate(detour),
+        point: locate(offset),
         degrees,
         entryOffsets: entryOffsets,
-        countPoint: locate(detour, cargoCount + 1),
+        countPoint: locate(offset, drawnEntryCount + 1),
       },
     ];
   });
@@ -163,17 +163,17 @@ function limitMessagesPerLink(
     const key = `${each.message.from}>${each.message.to}`;
     links.set(key, [...(links.get(key) ?? []), each]);
   }
-  const kept = [...links.values()].flatMap((all) => {
+  const keptMessages = [...links.values()].flatMap((all) => {
     const rest = all.slice(MESSAGES_PER_LINK_MAX - 1);
     const ids = rest.map(({ message }) => message.id);
-    const shown = Math.max(0, ids.indexOf(selectedId ?? -1));
-    const hiddenIds = [...ids.slice(shown + 1), ...ids.slice(0, shown)];
+    const shownIndex = Math.max(0, ids.indexOf(selectedId ?? -1));
+    const hiddenIds = [...ids.slice(shownIndex + 1), ...ids.slice(0, shownIndex)];
     return [
       ...all.slice(0, MESSAGES_PER_LINK_MAX - 1).map((each) => ({ ...each, hiddenIds: [] })),
-      ...rest.slice(shown, shown + 1).map((each) => ({ ...each, hiddenIds })),
+      ...rest.slice(shownIndex, shownIndex + 1).map((each) => ({ ...each, hiddenIds })),
     ];
   });
-  return kept.toSorted(
+  return keptMessages.toSorted(
     (a, b) => Number(b.status === 'held') - Number(a.status === 'held') || a.message.id - b.message.id,
   );
 }

@@ -7,20 +7,20 @@ import {
   layOutRing,
   LINE_HEIGHT,
   measureLink,
-  PITCH,
+  MESSAGE_SPACING,
   type PlacedMessage,
   placeLabel,
   placeMessages,
   type Ring,
 } from './cluster-layout.ts';
 import {
-  At,
+  PositionedGroup,
   Box,
   Glyph,
   type IconName,
-  Sample,
+  InlineSvg,
   type Selection,
-  Sign,
+  SvgIcon,
   Stroke,
   useIsPhone,
   useMedia,
@@ -37,7 +37,7 @@ export interface ClusterProps {
 
 /** Draws the cluster and its legend. With reduced motion, the picture changes only from frame to frame. */
 export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterProps): ReactNode {
-  const isStill = useMedia('(prefers-reduced-motion: reduce)');
+  const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const ids = frame.servers.map(({ id }) => id);
   const ring = layOutRing(ids, useIsPhone());
   const messageId = selection?.kind === 'message' ? selection.id : undefined;
@@ -47,7 +47,13 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
       .filter(({ fault }) => fault !== 'cut')
       .map(({ from, to }) => ({ centre: measureLink(ring, from, to).centre, halfWidth: 18, halfHeight: 7 })),
   ];
-  const messages = placeMessages(frame.pending, ring, labels, isStill ? undefined : nowMs, messageId);
+  const messages = placeMessages(
+    frame.pending,
+    ring,
+    labels,
+    prefersReducedMotion ? undefined : nowMs,
+    messageId,
+  );
   return (
     <>
       <svg
@@ -61,12 +67,12 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
           <Server
             key={server.id}
             {...{ server, ring, selection, onSelect }}
-            nowMs={isStill ? frame.atMs : nowMs}
+            nowMs={prefersReducedMotion ? frame.atMs : nowMs}
           />
         ))}
         <Client {...{ trace, frame, nowMs }} />
         {messages.map((placed) => (
-          <InFlight key={placed.message.id} {...{ placed, selection, onSelect }} />
+          <MessageInFlight key={placed.message.id} {...{ placed, selection, onSelect }} />
         ))}
       </svg>
       <Legend frame={frame} />
@@ -74,13 +80,16 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
   );
 }
 
-type Selector = Pick<ClusterProps, 'selection' | 'onSelect'>;
+type SelectionProps = Pick<ClusterProps, 'selection' | 'onSelect'>;
 
 /**
  * Makes a part of the picture a button. The button acts when the pointer is pressed, because a moving message is no longer under
  * the pointer when it is released.
  */
-function makeButton(part: NonNullable<Selection>, { selection, onSelect }: Selector): SVGProps<SVGGElement> {
+function createButtonProps(
+  part: NonNullable<Selection>,
+  { selection, onSelect }: SelectionProps,
+): SVGProps<SVGGElement> {
   const isSelected = selection?.kind === part.kind && selection.id === part.id;
   return {
     role: 'button',
@@ -110,7 +119,7 @@ function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring:
   const half = length / 2 - ring.radius - 12;
   const cutAt = Math.sign(listFaults(head).length - listFaults(tail).length) * Math.max(0, half - 24);
   return (
-    <At point={centre}>
+    <PositionedGroup point={centre}>
       <g transform={`rotate(${degrees})`} strokeWidth={1.7}>
         <Stroke
           d={`M${-half} 0${cuts.length > 0 ? `H${cutAt - 7}m14 0` : ''}H${half}`}
@@ -122,7 +131,7 @@ function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring:
         {cuts.length === 1 && <Stroke d={`M${half - 7}-5l7 5-7 5`} stroke="var(--muted)" />}
       </g>
       {cuts.length === 0 && faults[0] !== undefined && <text className="halo">{faults[0].fault}</text>}
-    </At>
+    </PositionedGroup>
   );
 }
 
@@ -158,77 +167,87 @@ function layOutLabel(server: ServerState, ring: Ring): { word: string; notes: st
   return { word, notes, area: placeLabel(ring, id, halfWidth, 1 + notes.length) };
 }
 
-function Server(props: Selector & { server: ServerState; ring: Ring; nowMs: number }): ReactNode {
+function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs: number }): ReactNode {
   const { server, ring, nowMs } = props;
   const { id, status, currentTerm, electionTimer: timer } = server;
   const [x, y] = ring.centers.get(id) ?? [0, 0];
   const { word, notes, area } = layOutLabel(server, ring);
   const badge = chooseBadge(server);
-  const left =
+  const timeLeftFraction =
     timer && status === 'running' ? (timer.deadlineMs - nowMs) / (timer.deadlineMs - timer.startMs) : 0;
   return (
-    <At
+    <PositionedGroup
       point={[x, y]}
       term={currentTerm}
       className={`server is-${describeRole(server)} is-${status}`}
-      {...makeButton({ kind: 'server', id }, props)}
+      {...createButtonProps({ kind: 'server', id }, props)}
     >
-      <circle className="outline" r={ring.radius + (left > 0 ? 10.5 : 6)} />
-      {left > 0 && (
-        <circle className="timer" r={ring.radius + 6} pathLength={1} strokeDasharray={`${left} 1`} />
+      <circle className="outline" r={ring.radius + (timeLeftFraction > 0 ? 10.5 : 6)} />
+      {timeLeftFraction > 0 && (
+        <circle
+          className="timer"
+          r={ring.radius + 6}
+          pathLength={1}
+          strokeDasharray={`${timeLeftFraction} 1`}
+        />
       )}
       <circle className="body" r={ring.radius} />
       <text y={-7} className="big">{`n${id}`}</text>
       <text y={12} className="in-color">{`term ${currentTerm}`}</text>
-      <At point={[area.centre[0] - x, area.centre[1] - y - (notes.length * LINE_HEIGHT) / 2]}>
+      <PositionedGroup point={[area.centre[0] - x, area.centre[1] - y - (notes.length * LINE_HEIGHT) / 2]}>
         <text x={badge === undefined ? 0 : 11} className="name role halo">
           {word.charAt(0).toUpperCase() + word.slice(1)}
         </text>
         {badge !== undefined && (
-          <Sign name={badge} at={[-word.length * 4.3 - 3, 0]} paint="var(--ink)" size={15} />
+          <SvgIcon name={badge} at={[-word.length * 4.3 - 3, 0]} paint="var(--ink)" size={15} />
         )}
         {notes.map((note, i) => (
           <text key={note} className="note" y={LINE_HEIGHT * (i + 1)}>
             {note}
           </text>
         ))}
-      </At>
-    </At>
+      </PositionedGroup>
+    </PositionedGroup>
   );
 }
 
 /** Draws a message on the right side of its link, pointing at its receiver, with its entries behind it. */
-function InFlight(props: Selector & { placed: PlacedMessage }): ReactNode {
+function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): ReactNode {
   const { message, status, point, entryOffsets, degrees, hiddenIds, countPoint } = props.placed;
   const { id, name, from, to, term, rpc, kind, entries } = message;
-  const tail = PITCH * entryOffsets.length;
-  const nose = rpc === 'heartbeat' && kind === 'request' ? 8.5 : 11.5;
+  const tail = MESSAGE_SPACING * entryOffsets.length;
+  const arrowheadX = rpc === 'heartbeat' && kind === 'request' ? 8.5 : 11.5;
   return (
     <g className={`message is-${status}`}>
-      <At point={point} term={term} {...makeButton({ kind: 'message', id }, props)}>
+      <PositionedGroup point={point} term={term} {...createButtonProps({ kind: 'message', id }, props)}>
         <title>{`${name} from n${from} to n${to}, term ${term}${status === 'inFlight' ? '' : `, ${status}`}`}</title>
         <g transform={`rotate(${degrees})`}>
           <rect className="outline" x={-14 - tail} y={-14} width={35 + tail} height={28} rx={14} />
           <Stroke d={`M0 0H${-tail}`} stroke="var(--c)" strokeWidth={1.5} />
-          {status !== 'lost' && <path d={`M${nose} -4l6 4-6 4z`} fill="var(--c)" />}
-          {status === 'held' && <Stroke d={`M${nose + 7} -6v12`} stroke="var(--ink)" strokeWidth={2} />}
-          {status === 'lost' && <Sign name="crash" at={[nose + 4, 0]} paint="var(--bad)" size={14} />}
+          {status !== 'lost' && <path d={`M${arrowheadX} -4l6 4-6 4z`} fill="var(--c)" />}
+          {status === 'held' && <Stroke d={`M${arrowheadX + 7} -6v12`} stroke="var(--ink)" strokeWidth={2} />}
+          {status === 'lost' && (
+            <SvgIcon name="crash" at={[arrowheadX + 4, 0]} paint="var(--bad)" size={14} />
+          )}
         </g>
         {entryOffsets.map((offset, i) => (
-          <At key={i} point={offset} term={entries[i]?.term ?? 0}>
+          <PositionedGroup key={i} point={offset} term={entries[i]?.term ?? 0}>
             <Box width={18} height={18} rx={5} className="cargo" />
             <text className="in-color">
               {i === entryOffsets.length - 1 && entries.length > entryOffsets.length ? '⋯' : entries[i]?.term}
             </text>
-          </At>
+          </PositionedGroup>
         ))}
         <Glyph rpc={rpc} kind={kind} />
-      </At>
+      </PositionedGroup>
       {hiddenIds[0] !== undefined && (
-        <At point={countPoint} {...makeButton({ kind: 'message', id: hiddenIds[0] }, props)}>
+        <PositionedGroup
+          point={countPoint}
+          {...createButtonProps({ kind: 'message', id: hiddenIds[0] }, props)}
+        >
           <title>{`+${hiddenIds.length} more messages on this link`}</title>
           <text className="halo">{`+${hiddenIds.length}`}</text>
-        </At>
+        </PositionedGroup>
       )}
     </g>
   );
@@ -243,17 +262,17 @@ function Legend({ frame }: { readonly frame: Frame }): ReactNode {
         .toSorted(([a], [b]) => b.localeCompare(a))
         .map(([key, message]) => (
           <span key={key}>
-            <Sample>
+            <InlineSvg>
               <Glyph {...message} />
-            </Sample>
-            {nameShape(message)}
+            </InlineSvg>
+            {getLegendLabel(message)}
           </span>
         ))}
       {frame.servers.some(({ electionTimer }) => electionTimer !== undefined) && (
         <span>
-          <Sample>
+          <InlineSvg>
             <Stroke d="M0-7A7 7 0 11-7 0" stroke="var(--muted)" strokeWidth={2.5} />
-          </Sample>
+          </InlineSvg>
           election timeout
         </span>
       )}
@@ -261,7 +280,7 @@ function Legend({ frame }: { readonly frame: Frame }): ReactNode {
   );
 }
 
-function nameShape({ rpc, kind }: Message): string {
+function getLegendLabel({ rpc, kind }: Message): string {
   if (kind === 'request') return rpc === 'other' ? 'other message' : rpc;
   if (rpc === 'RequestVote' || rpc === 'PreVote') return kind === 'accepted' ? 'granted' : 'refused';
   if (kind === 'rejected') return kind;

@@ -61,7 +61,7 @@ export function Icon({ name }: { readonly name: IconName }): ReactNode {
 }
 
 /** An icon inside an SVG picture, centred on a point. */
-export function Sign(props: { name: IconName; at?: Point; paint: string; size?: number }): ReactNode {
+export function SvgIcon(props: { name: IconName; at?: Point; paint: string; size?: number }): ReactNode {
   const { name, at: [x, y] = [0, 0], paint, size = 16 } = props;
   const transform = `translate(${x - size / 2} ${y - size / 2}) scale(${size / 16})`;
   const fill = name === 'leader' ? paint : 'none';
@@ -79,7 +79,7 @@ export function Box(props: SVGProps<SVGRectElement> & { width: number; height: n
 }
 
 /** Moves its children to a point, and gives them the colour of a term. */
-export function At(props: SVGProps<SVGGElement> & { point: Point; term?: number }): ReactNode {
+export function PositionedGroup(props: SVGProps<SVGGElement> & { point: Point; term?: number }): ReactNode {
   const { point, term = 0, ...rest } = props;
   return <g transform={`translate(${point[0]} ${point[1]})`} style={createTermStyle(term)} {...rest} />;
 }
@@ -98,7 +98,7 @@ export function EntryBox(props: {
     ? { fill: 'var(--c)' }
     : { fill: 'var(--tint)', stroke: 'var(--c)', strokeWidth: 1.2, strokeDasharray: '3.5 2.5' };
   return (
-    <At point={point} term={term}>
+    <PositionedGroup point={point} term={term}>
       <Box width={width} height={height} rx={5} {...paint} />
       <text y={-7.5} className={isCommitted ? 'name on-fill' : 'name in-color'}>
         {term}
@@ -106,7 +106,7 @@ export function EntryBox(props: {
       <text y={8.5} style={{ fill: isCommitted ? 'var(--page)' : 'var(--text)' }}>
         {command}
       </text>
-    </At>
+    </PositionedGroup>
   );
 }
 
@@ -117,26 +117,26 @@ export function Glyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
     ? { fill: 'var(--raised)', stroke: 'var(--c)', strokeWidth: 1.7 }
     : { fill: 'var(--c)' };
   const size = isReply ? 18 : 16;
-  const small = isReply ? 13 : 10;
+  const smallSize = isReply ? 13 : 10;
   const shapes: Record<Message['rpc'], ReactNode> = {
     RequestVote: <circle r={size / 2} {...paint} />,
     PreVote: <path d="M0-10.5L10.5 0 0 10.5-10.5 0z" strokeLinejoin="round" {...paint} />,
     AppendEntries: <Box width={size} height={size} rx={4} {...paint} />,
-    heartbeat: <Box width={small} height={small} rx={2} {...paint} />,
+    heartbeat: <Box width={smallSize} height={smallSize} rx={2} {...paint} />,
     InstallSnapshot: <path d="M-5.5-9.5h11L11 0 5.5 9.5h-11L-11 0z" strokeLinejoin="round" {...paint} />,
-    other: <circle r={small / 2} {...paint} />,
+    other: <circle r={smallSize / 2} {...paint} />,
   };
   const signSize = rpc === 'RequestVote' || rpc === 'AppendEntries' ? 13 : 10;
   return (
     <>
       {shapes[rpc]}
-      {isReply && <Sign name={kind === 'accepted' ? 'check' : 'crash'} paint="var(--c)" size={signSize} />}
+      {isReply && <SvgIcon name={kind === 'accepted' ? 'check' : 'crash'} paint="var(--c)" size={signSize} />}
     </>
   );
 }
 
 /** A small picture in a line of text. Its children draw around the origin, within 11 units. */
-export function Sample({ term = 0, children }: { term?: number; children: ReactNode }): ReactNode {
+export function InlineSvg({ term = 0, children }: { term?: number; children: ReactNode }): ReactNode {
   return (
     <svg className="sample" viewBox="-11 -11 22 22" aria-hidden="true" style={createTermStyle(term)}>
       {children}

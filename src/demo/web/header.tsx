@@ -13,20 +13,24 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
   const showSafety = (): void => onDialog('safety');
   const rule = broken === undefined ? undefined : describeRule(broken);
   const verdict = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
-  const style = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
+  const getNavClassName = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
   return (
     <header>
       <Brand caption="simulated in your browser" />
       <nav aria-label="Main">
-        <a className={style('tour')} href="#tour-1">
+        <a className={getNavClassName('tour')} href="#tour-1">
           Tour
         </a>
-        <button className={style('level')} aria-haspopup="dialog" onClick={() => onDialog('levels')}>
+        <button
+          className={getNavClassName('level')}
+          aria-haspopup="dialog"
+          onClick={() => onDialog('levels')}
+        >
           {number === 0 ? 'Levels' : `Level ${number}`}
           {number > 0 && <span className="muted roomy">of {LEVELS.length}</span>}
           <Icon name="down" />
         </button>
-        <a className={style('free')} href={`#${FREE_PLAY_NAME}`}>
+        <a className={getNavClassName('free')} href={`#${FREE_PLAY_NAME}`}>
           Free play
         </a>
       </nav>
@@ -84,6 +88,6 @@ export function ThemeButton(): ReactNode {
 
 function toggleTheme(): void {
   const { style } = document.documentElement;
-  const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
-  style.colorScheme = (style.colorScheme || system) === 'dark' ? 'light' : 'dark';
+  const systemTheme = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
+  style.colorScheme = (style.colorScheme || systemTheme) === 'dark' ? 'light' : 'dark';
 }

@@ -2,7 +2,7 @@
 import type { ReactNode } from 'react';
 import type { Frame, PendingMessage, Reception, ServerState } from '../../sim/time-travel/trace.ts';
 import { describeRole } from './cluster.tsx';
-import { Glyph, Icon, Sample, type Selection, Term } from './glyphs.tsx';
+import { Glyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
 import { findLogEnd } from './log-columns.ts';
 import { Prose } from './prose.tsx';
 import type { ToolAction } from './tools.ts';
@@ -60,14 +60,14 @@ function Fields({ fields }: { fields: readonly (readonly [name: string, value: R
 }
 
 function ServerDetails(props: { server: ServerState; frame: Frame; isLearnerCode: boolean }): ReactNode {
-  const { server, frame, isLearnerCode: isForeign } = props;
+  const { server, frame, isLearnerCode: isStudentCode } = props;
   const { id, status, currentTerm, votedFor, commitIndex, lastApplied, snapshot, faults } = server;
   const end = findLogEnd(server);
   const state = {
     currentTerm,
     votedFor: votedFor === undefined ? 'none' : `n${votedFor}`,
     commitIndex: status === 'crashed' ? 'lost' : commitIndex,
-    ...(!isForeign && { lastApplied: status === 'crashed' ? 'lost' : lastApplied }),
+    ...(!isStudentCode && { lastApplied: status === 'crashed' ? 'lost' : lastApplied }),
     lastLogIndex: end.index,
     lastLogTerm: end.term,
     ...snapshot,
@@ -83,7 +83,7 @@ function ServerDetails(props: { server: ServerState; frame: Frame; isLearnerCode
         <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
       </h2>
       <Fields fields={Object.entries(state)} />
-      {!isForeign && (
+      {!isStudentCode && (
         <p>
           <Prose text={describeSituation(server, frame)} />
         </p>
@@ -127,9 +127,9 @@ function MessageDetails(props: { pending: PendingMessage; reception: Reception |
   return (
     <>
       <h2>
-        <Sample term={term}>
+        <InlineSvg term={term}>
           <Glyph {...message} />
-        </Sample>
+        </InlineSvg>
         {message.name} <small>{`${status === 'inFlight' ? '' : `${status} · `}n${from} → n${to}`}</small>
       </h2>
       <Fields fields={fields} />

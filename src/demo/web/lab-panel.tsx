@@ -85,13 +85,15 @@ function ErrorDetails({ error: { message, remedy, location, fields } }: { error:
 function StepDetails({ failure, position, last }: LabPanelProps): ReactNode {
   const { start, steps, stepCount, end } = failure;
   const step = steps[position - 1];
-  const earlier = [...start, ...steps.slice(0, position - 1)];
+  const earlierSteps = [...start, ...steps.slice(0, position - 1)];
   const messageId = step?.input.kind === 'message' ? step.input.id : undefined;
-  const message = earlier.flatMap(({ sent }) => sent).find(({ id }) => id === messageId);
-  const changes = listChanges(earlier.findLast(({ node }) => node === step?.node)?.state, step?.state);
+  const message = earlierSteps.flatMap(({ sent }) => sent).find(({ id }) => id === messageId);
+  const changes = listChanges(earlierSteps.findLast(({ node }) => node === step?.node)?.state, step?.state);
   const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms`;
-  const printers = position === 0 ? start : step === undefined ? [] : [step];
-  const printed = printers.flatMap((each) => each.printed.map((line) => `n${each.node} prints: ${line}`));
+  const printingSteps = position === 0 ? start : step === undefined ? [] : [step];
+  const printed = printingSteps.flatMap((each) =>
+    each.printed.map((line) => `n${each.node} prints: ${line}`),
+  );
   const timers = end.map(({ node, isDown, timers: running }) => {
     const texts = running.map(({ name, remainingMs }) => `"${name}" in ${Math.round(remainingMs)} ms`);
     return `n${node}: ${isDown ? 'down' : texts.join(', ') || 'no timer is running'}`;
@@ -138,8 +140,8 @@ function describeInput({ node, input }: FailureStep, message: SentMessage | unde
     case 'restart':
       return `n${node} crashes${input.isTorn ? ' after its last send(), before the next persist(),' : ''} and restarts.`;
     case 'message': {
-      const what = message === undefined ? 'a message' : `${message.type} from n${message.from}`;
-      return `n${node} receives ${what}${input.isRepeated ? ' again' : ''}.`;
+      const messageText = message === undefined ? 'a message' : `${message.type} from n${message.from}`;
+      return `n${node} receives ${messageText}${input.isRepeated ? ' again' : ''}.`;
     }
     default:
       return unreachable(input);

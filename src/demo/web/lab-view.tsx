@@ -74,10 +74,10 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
       {isDiagram ? (
         <main className="stage wide">
           {toggle}
-          <SpaceTime story={createStory(failure, trace, position)} />
+          <SpaceTime story={createDiagram(failure, trace, position)} />
         </main>
       ) : (
-        <Picture {...{ trace, frameIndex, toggle }} actor={failure.steps[position - 1]?.node ?? 1} />
+        <ClusterPane {...{ trace, frameIndex, toggle }} actor={failure.steps[position - 1]?.node ?? 1} />
       )}
       <Timeline
         trace={trace}
@@ -85,7 +85,7 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
         endMs={last * STEP_MS}
         violation={{ frameIndex: trace.length - 1 }}
         isPlaying={isPlaying}
-        formatTime={(ms) => namePosition(failure, Math.round(ms / STEP_MS))}
+        formatTime={(ms) => formatPosition(failure, Math.round(ms / STEP_MS))}
         onSeek={(ms) => goTo(ms / STEP_MS)}
         onPlayPause={playOrPause}
         onStep={(direction) => goTo(position + direction)}
@@ -94,7 +94,7 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
   );
 }
 
-function namePosition({ steps }: LinkedFailure, position: number): string {
+function formatPosition({ steps }: LinkedFailure, position: number): string {
   return position === 0 ? 'start' : position > steps.length ? 'end' : `step ${position}`;
 }
 
@@ -102,13 +102,19 @@ function namePosition({ steps }: LinkedFailure, position: number): string {
  * Shows the cluster, the logs and the inspector. Until the student selects something, the inspector follows the node that takes
  * the step.
  */
-function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggle: ReactNode }): ReactNode {
+function ClusterPane(props: {
+  trace: Trace;
+  frameIndex: number;
+  actor: number;
+  toggle: ReactNode;
+}): ReactNode {
   const { trace, frameIndex } = props;
-  const [chosen, onSelect] = useState<Selection>();
-  const selection = chosen ?? { kind: 'server', id: props.actor };
+  const [userSelection, onSelect] = useState<Selection>();
+  const selection = userSelection ?? { kind: 'server', id: props.actor };
   const frame = trace[frameIndex];
   const ids = frame?.pending.map(({ message }) => message.id) ?? [];
-  const nextId = ids[(ids.indexOf(chosen?.kind === 'message' ? chosen.id : -1) + 1) % ids.length];
+  const nextId =
+    ids[(ids.indexOf(userSelection?.kind === 'message' ? userSelection.id : -1) + 1) % ids.length];
   useKeys({
     ...Object.fromEntries(
       (frame?.servers ?? []).map(({ id }) => [id, () => onSelect({ kind: 'server', id })]),
@@ -139,7 +145,7 @@ function Picture(props: { trace: Trace; frameIndex: number; actor: number; toggl
  * step that the lab reports as the cause. `buildStory` is not used because it interprets messages, and the student's message
  * format is unknown.
  */
-function createStory(failure: LinkedFailure, trace: Trace, position: number): Story {
+function createDiagram(failure: LinkedFailure, trace: Trace, position: number): Story {
   const { property, definition, steps, cause, index, error } = failure;
   const history = readHistory(trace.slice(0, findFrameIndex(trace, position * STEP_MS) + 1));
   const { deliveries, events } = history;
@@ -147,9 +153,9 @@ function createStory(failure: LinkedFailure, trace: Trace, position: number): St
     deliveries.at(-DIAGRAM_MESSAGES_MAX)?.receivedAt ?? 0,
     events.at(-DIAGRAM_EVENTS_MAX)?.at ?? 0,
   );
-  const mark = (marked: number, symbol: string, label: string): Story['steps'] => {
-    const at = findFrameIndex(trace, marked * STEP_MS);
-    const server = findServer(trace, at, steps[marked - 1]?.node ?? 0);
+  const createMarker = (markedPosition: number, symbol: string, label: string): Story['steps'] => {
+    const at = findFrameIndex(trace, markedPosition * STEP_MS);
+    const server = findServer(trace, at, steps[markedPosition - 1]?.node ?? 0);
     return server === undefined || at < startAt ? [] : [{ at, server, symbol, label, text: label }];
   };
   const isEnd = history.trace.length === trace.length;
@@ -157,13 +163,13 @@ function createStory(failure: LinkedFailure, trace: Trace, position: number): St
   const isFailingStep =
     isEnd && position === steps.length && (steps.at(-1)?.atMs === undefined || error !== undefined);
   const causePosition = (cause?.step ?? Infinity) + 1;
-  const appended = events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
-  const entries = new Map(appended.map((entry) => [JSON.stringify(entry), entry]));
+  const appendedEntries = events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
+  const entries = new Map(appendedEntries.map((entry) => [JSON.stringify(entry), entry]));
   return {
     title: 'The run so far',
     steps: [
-      ...(causePosition < position ? mark(causePosition, '!', `cause: step ${causePosition}`) : []),
-      ...mark(position, isFailingStep ? '×' : '•', `step ${position}`),
+      ...(causePosition < position ? createMarker(causePosition, '!', `cause: step ${causePosition}`) : []),
+      ...createMarker(position, isFailingStep ? '×' : '•', `step ${position}`),
     ],
     history,
     startAt,

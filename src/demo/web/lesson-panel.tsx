@@ -8,7 +8,7 @@ import type { Story } from '../lessons/story.ts';
 import { TOUR } from '../lessons/tour.ts';
 import { CHAPTERS, type PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
-import { PAUSED } from './player.ts';
+import { PAUSED_NOTICE } from './player.ts';
 import { formatText, Paragraphs } from './prose.tsx';
 import type { Scene } from './scene.ts';
 import { StorySteps } from './space-time.tsx';
@@ -30,9 +30,11 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
   const { question, hints, why } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint =
-    isDone || (notice !== '' && notice !== PAUSED) ? undefined : hints[Math.min(hintCount, hints.length) - 1];
+    isDone || (notice !== '' && notice !== PAUSED_NOTICE)
+      ? undefined
+      : hints[Math.min(hintCount, hints.length) - 1];
   const text = isDone && why !== '' ? why : lesson.text;
-  const isAsked = isSolved ? view.answer !== undefined : !hasStory && !isDone;
+  const showsQuestion = isSolved ? view.answer !== undefined : !hasStory && !isDone;
   const hasTools = !hasStory && (kind === 'free' || (kind === 'level' && !isDone));
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
@@ -49,7 +51,7 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
           </div>
         )}
         {!hasStory && isLevel(lesson) && !scene.isRuleRestored && <Goal {...props} level={lesson} />}
-        {question !== undefined && isAsked && <Prediction {...props} question={question} />}
+        {question !== undefined && showsQuestion && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedback}>
           {!hasStory && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, response]} />}
         </div>
@@ -59,7 +61,7 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
       {kind === 'level' && (
         <div className="course roomy">
           <small>{`${LEVELS.filter(({ name }) => solved.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
-          <Ticks {...props} levels={LEVELS} />
+          <LevelProgressMarks {...props} levels={LEVELS} />
         </div>
       )}
       <div className="actions">{listChoices(props).map(drawChoice)}</div>
@@ -81,12 +83,12 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
   const goal = parseGoals(level)
     .map(({ says }) => says)
     .join(', and ');
-  const best = countSolutionActions(level);
+  const solutionMoveCount = countSolutionActions(level);
   return (
     <p className="goal">
       <small>
         <b>{isSolved ? 'Solved' : 'Goal'}</b>
-        {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${best === 0 ? '' : ` · best ${best}`}`}
+        {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${solutionMoveCount === 0 ? '' : ` · best ${solutionMoveCount}`}`}
       </small>
       {formatText(`${isSolved ? 'You reached' : 'Reach'} a state in which ${goal}.`)}
     </p>
@@ -97,12 +99,12 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isSolved } = view;
   const { text, choices, right } = question;
-  const shown = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === right));
+  const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === right));
   const verdict = answer === right ? 'Your prediction was right.' : `The answer is: ${choices.get(right)}`;
   return (
     <div className="prediction" role="group" aria-label="Prediction">
       <b>{formatText(text)}</b>
-      {shown.map(([key, choice]) => (
+      {shownChoices.map(([key, choice]) => (
         <button key={key} aria-pressed={key === answer} onClick={() => void player.predict(key)}>
           {isSolved && <Icon name={key === right ? 'check' : 'crash'} />}
           <span>{formatText(choice)}</span>
@@ -115,7 +117,7 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
   );
 }
 
-function Ticks({ scene, solved, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
+function LevelProgressMarks({ scene, solved, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
   return (
     <span className="ticks">
       {levels.map(({ name }) => (
@@ -127,14 +129,14 @@ function Ticks({ scene, solved, levels }: PanelProps & { levels: readonly Level[
 
 /** Each chapter leads to its first unsolved level. */
 function Chapters(props: PanelProps): ReactNode {
-  const isOpen = ({ name }: Level): boolean => !props.solved.includes(name);
+  const isUnsolved = ({ name }: Level): boolean => !props.solved.includes(name);
   return (
     <nav className="chapters" aria-label="Chapters">
       {CHAPTERS.map(({ title, levels }, i) => (
-        <a key={title} href={`#${(levels.find(isOpen) ?? levels[0])?.name}`}>
+        <a key={title} href={`#${(levels.find(isUnsolved) ?? levels[0])?.name}`}>
           <small>{i + 1}</small>
           <span className="grow">{title}</span>
-          <Ticks {...props} levels={levels} />
+          <LevelProgressMarks {...props} levels={levels} />
         </a>
       ))}
     </nav>
@@ -155,30 +157,30 @@ function listChoices({ player, view, scene, onDialog }: PanelProps): readonly Ch
   const undo: Choice = ['Undo', () => player.undo()];
   const share: Choice = ['Share', () => onDialog('share')];
   const play: Choice = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
-  const free: Choice = ['Free play', FREE_PLAY_NAME];
-  if (kind === 'opening') return [['Start the tour', 'tour-1'], free];
+  const freePlayChoice: Choice = ['Free play', FREE_PLAY_NAME];
+  if (kind === 'opening') return [['Start the tour', 'tour-1'], freePlayChoice];
   if (kind === 'free') return [share, undo, reset];
   if (kind === 'tour') {
     const back: readonly Choice[] = previous === undefined ? [] : [['Back', previous]];
     if (isSolved) {
-      const onward: Choice =
+      const nextChoice: Choice =
         next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE_PLAY_NAME] : ['Next', next];
-      return [onward, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
+      return [nextChoice, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
     }
     if (lesson.question !== undefined && view.answer === undefined)
       return [['Skip', next ?? FREE_PLAY_NAME], ...back];
     const command = !isPlaying && moveCount === 0 ? lesson.solution.find(isAction) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }
-  const onward: Choice = next === undefined ? free : ['Next level', next];
-  if (scene.isRuleRestored === true) return [onward, play, reset];
+  const nextChoice: Choice = next === undefined ? freePlayChoice : ['Next level', next];
+  if (scene.isRuleRestored === true) return [nextChoice, play, reset];
   if (!isSolved) {
     const hasMoves = hintCount >= lesson.hints.length && lesson.solution.length > 0;
     const hint: Choice = [hasMoves ? 'Reveal' : 'Hint', () => player.hint()];
     return [play, hint, undo, reset, share];
   }
-  if (lesson.broken === undefined) return [onward, reset, share];
-  return [['Replay with the rule on', () => player.replayWithRuleOn()], onward, reset, share];
+  if (lesson.broken === undefined) return [nextChoice, reset, share];
+  return [['Replay with the rule on', () => player.replayWithRuleOn()], nextChoice, reset, share];
 }
 
 /** The buttons are keyed by position, so that the focus stays on the main one when its meaning changes. */

@@ -17,7 +17,7 @@ export interface RemovedEntry extends LogEntry {
 }
 
 /** How long a removed entry stays in view, in virtual time. */
-const REMOVED_MS = 2000;
+const REMOVED_ENTRY_VISIBLE_MS = 2000;
 
 /** Returns the index and term at which the log ends, which may be the end of the snapshot. */
 export function findLogEnd({ log, snapshot }: ServerState): Pick<LogEntry, 'index' | 'term'> {
@@ -35,7 +35,7 @@ export function findRemovedEntries(trace: Trace, frameIndex: number): readonly R
   return servers.flatMap((server) => {
     const removed = new Map<number, RemovedEntry>();
     let after = server;
-    for (let i = frameIndex; i > 0 && (trace[i]?.atMs ?? 0) >= atMs - REMOVED_MS; i--) {
+    for (let i = frameIndex; i > 0 && (trace[i]?.atMs ?? 0) >= atMs - REMOVED_ENTRY_VISIBLE_MS; i--) {
       const before = trace[i - 1]?.servers.find(({ id }) => id === server.id);
       if (before === undefined) break;
       const cause = before.status === 'crashed' || after.status === 'crashed' ? 'lost' : 'overwritten';
@@ -69,14 +69,15 @@ export function chooseColumns(
   );
   const ends = servers.flatMap((each) => [findLogEnd(each).index, findCompactedEnd(each), each.commitIndex]);
   const end = Math.max(3, ...ends, ...marked);
-  const shown = new Set([end, ...ends, ...conflicts, ...marked].filter((index) => index > 0));
-  const oldest = Math.min(end, ...servers.map(({ log }) => log[0]?.index ?? end));
-  const foldCount = (): number => [...shown].filter((index) => index > 1 && !shown.has(index - 1)).length;
-  for (let index = end; index >= (end <= capacity ? 1 : oldest); index--) {
-    if (end > capacity && shown.size + 1 + foldCount() / 2 > capacity) break;
-    shown.add(index);
+  const shownIndexes = new Set([end, ...ends, ...conflicts, ...marked].filter((index) => index > 0));
+  const oldestIndex = Math.min(end, ...servers.map(({ log }) => log[0]?.index ?? end));
+  const countFolds = (): number =>
+    [...shownIndexes].filter((index) => index > 1 && !shownIndexes.has(index - 1)).length;
+  for (let index = end; index >= (end <= capacity ? 1 : oldestIndex); index--) {
+    if (end > capacity && shownIndexes.size + 1 + countFolds() / 2 > capacity) break;
+    shownIndexes.add(index);
   }
-  return [...shown]
+  return [...shownIndexes]
     .toSorted((a, b) => a - b)
     .flatMap((index, i, all) => {
       const first = (all[i - 1] ?? 0) + 1;

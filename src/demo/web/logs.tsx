@@ -33,16 +33,18 @@ export function Logs(props: LogsProps): ReactNode {
   const ballots = useMemo(() => findSplitVote(trace, frameIndex), [frame]);
   if (frame === undefined) return undefined;
   const { servers, pending } = frame;
-  const chosen = selection?.kind === 'server' ? servers.find(({ id }) => id === selection.id) : undefined;
-  const source = chosen !== undefined && chosen.progress.length > 0 ? chosen : findLeader(frame);
+  const selectedServer =
+    selection?.kind === 'server' ? servers.find(({ id }) => id === selection.id) : undefined;
+  const source =
+    selectedServer !== undefined && selectedServer.progress.length > 0 ? selectedServer : findLeader(frame);
   const arriving = pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   )?.message;
   // Folded logs still show where the removed entries of each server begin.
-  const marked = isUnfolded
+  const markedEntries = isUnfolded
     ? [...removed, ...servers.flatMap(({ log }) => log)]
     : removed.filter(({ server }, i) => server !== removed[i - 1]?.server || i === removed.length - 1);
-  const columns = chooseColumns(servers, [...new Set(marked.map(({ index }) => index))], capacity);
+  const columns = chooseColumns(servers, [...new Set(markedEntries.map(({ index }) => index))], capacity);
   const size = ballots.length > 0 ? 'flat' : servers.length > 5 ? 'low' : '';
   return (
     <>
@@ -63,7 +65,7 @@ export function Logs(props: LogsProps): ReactNode {
               <Row
                 key={server.id}
                 {...{ server, columns, source, onSelect }}
-                isSelected={server === chosen}
+                isSelected={server === selectedServer}
                 removed={removed.filter((entry) => entry.server === server.id)}
                 arriving={arriving?.to === server.id ? arriving.entries : []}
               />
@@ -128,10 +130,11 @@ function Row(props: RowProps): ReactNode {
   const compactedEnd = findCompactedEnd(server);
   const compactedCount = columns.filter(({ last }) => last <= compactedEnd).length;
   const progress = source?.progress.find((each) => each.id === id);
-  const mark = (index: number): string => (index === commitIndex && status !== 'crashed' ? 'commit' : '');
+  const getCommitClass = (index: number): string =>
+    index === commitIndex && status !== 'crashed' ? 'commit' : '';
   return (
     <tr data-log={id} className={`is-${status}`}>
-      <th scope="row" className={mark(0)}>
+      <th scope="row" className={getCommitClass(0)}>
         <button
           aria-pressed={isSelected}
           aria-label={`n${id}, ${describeRole(server)}, commitIndex ${status === 'crashed' ? 'lost' : commitIndex}`}
@@ -142,7 +145,7 @@ function Row(props: RowProps): ReactNode {
         </button>
       </th>
       {compactedCount > 0 && (
-        <td colSpan={compactedCount} className={mark(compactedEnd)} data-snapshot={compactedEnd}>
+        <td colSpan={compactedCount} className={getCommitClass(compactedEnd)} data-snapshot={compactedEnd}>
           <Entry
             entry={{ index: compactedEnd, term: snapshot?.lastIncludedTerm ?? 0, command: 'snapshot' }}
             look="snapshot committed"
@@ -151,7 +154,7 @@ function Row(props: RowProps): ReactNode {
         </td>
       )}
       {columns.slice(compactedCount).map((column) => (
-        <td key={column.first} className={mark(column.last)}>
+        <td key={column.first} className={getCommitClass(column.last)}>
           <Cell {...props} column={column} />
         </td>
       ))}
@@ -168,10 +171,10 @@ function Cell({ server, column, removed, arriving }: RowProps & { column: Column
   const index = column.first;
   const entry = findEntry(server, index);
   if (column.isFolded) return entry && <div className="folded">⋯</div>;
-  const old = removed.find((each) => each.index === index);
+  const removedEntry = removed.find((each) => each.index === index);
   const outline = arriving.some((each) => each.index === index) ? 'arriving' : '';
   const isCommitted = index <= server.commitIndex;
-  if (entry === undefined && old === undefined)
+  if (entry === undefined && removedEntry === undefined)
     return <div className={`cell ${outline}`}>{outline && <span>in flight</span>}</div>;
   return (
     <>
@@ -182,7 +185,9 @@ function Cell({ server, column, removed, arriving }: RowProps & { column: Column
           remark={`n${server.id} ${isCommitted ? 'knows' : 'does not know'} it to be committed.`}
         />
       )}
-      {old !== undefined && <Entry entry={old} look="removed" remark={`It was ${old.cause}.`} />}
+      {removedEntry !== undefined && (
+        <Entry entry={removedEntry} look="removed" remark={`It was ${removedEntry.cause}.`} />
+      )}
     </>
   );
 }
@@ -209,11 +214,13 @@ function RemovalNote({ removed }: { readonly removed: readonly RemovedEntry[] })
   const entry = removed.find(({ command }) => command !== 'no-op') ?? removed[0];
   if (entry === undefined) return undefined;
   const { index, term, command, cause } = entry;
-  const same = removed.filter((each) => each.index === index && each.term === term && each.cause === cause);
+  const matchingEntries = removed.filter(
+    (each) => each.index === index && each.term === term && each.cause === cause,
+  );
   return (
     <small>
       <code>{command}</code> (index {index}, <Term term={term} />) was {cause} on{' '}
-      {same.map(({ server }) => `n${server}`).join(', ')}.
+      {matchingEntries.map(({ server }) => `n${server}`).join(', ')}.
     </small>
   );
 }

@@ -6,18 +6,18 @@ export const { performance, TextDecoder, TextEncoder, setTimeout, clearTimeout, 
   globalThis;
 
 const channel = new MessageChannel();
-const waiting: (() => void)[] = [];
+const pendingCallbacks: (() => void)[] = [];
 /** The number of the present turn of the event loop. */
 let turn = 0;
 channel.port1.addEventListener('message', () => {
   turn += 1;
-  waiting.shift()?.();
+  pendingCallbacks.shift()?.();
 });
 channel.port1.start();
 
 /** Uses a message channel, since browsers delay timers by some milliseconds. */
 export function setImmediate(run: () => void): void {
-  waiting.push(run);
+  pendingCallbacks.push(run);
   channel.port2.postMessage(undefined);
 }
 

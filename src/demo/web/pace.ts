@@ -46,18 +46,18 @@ export function isNotable(
 }
 
 /** Returns the speed at a moment: slow while messages are in flight, and fast while nothing happens. */
-export function chooseSpeed(trace: Trace, atMs: number, chosen: number): number {
+export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): number {
   const index = findFrameIndex(trace, atMs);
-  const flying = (trace[index]?.pending ?? []).filter(
+  const messagesInFlight = (trace[index]?.pending ?? []).filter(
     ({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) > atMs,
   );
-  const flightsMs = flying.flatMap(({ message }) =>
+  const flightsMs = messagesInFlight.flatMap(({ message }) =>
     isRoutine(message) ? [] : [Math.max(2, (message.dueMs ?? 0) - message.sentMs)],
   );
   if (flightsMs.length > 0)
-    return chosen * Math.min(EMPTY_NETWORK_FACTOR, Math.min(...flightsMs) / FLIGHT_MS / DEFAULT_SPEED);
-  const recent = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
-  const isQuiet = !recent.some((frame, i) => i > 0 && isNotable(frame, recent[i - 1]));
-  if (flying.length > 0) return isQuiet ? chosen * EMPTY_NETWORK_FACTOR : chosen;
-  return chosen * (isQuiet ? QUIET_FACTOR : EMPTY_NETWORK_FACTOR);
+    return chosenSpeed * Math.min(EMPTY_NETWORK_FACTOR, Math.min(...flightsMs) / FLIGHT_MS / DEFAULT_SPEED);
+  const recentFrames = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
+  const isQuiet = !recentFrames.some((frame, i) => i > 0 && isNotable(frame, recentFrames[i - 1]));
+  if (messagesInFlight.length > 0) return isQuiet ? chosenSpeed * EMPTY_NETWORK_FACTOR : chosenSpeed;
+  return chosenSpeed * (isQuiet ? QUIET_FACTOR : EMPTY_NETWORK_FACTOR);
 }

@@ -10,9 +10,9 @@ import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
-import { commentOnPause, QUIET, watchForPause } from '../lessons/pauses.ts';
+import { commentOnPause, QUIET_REASON, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './pace.ts';
-import { parseMove, Run, SETTLE_MS } from './run.ts';
+import { parseMove, Run, EVENT_MARGIN_MS } from './run.ts';
 import {
   MOVES_MAX,
   parseAddress,
@@ -59,7 +59,7 @@ export const IDLE_MS = 60_000;
  * This notice follows a move while time is paused, because a request, a restart or a delivery has no visible effect until time
  * runs.
  */
-export const PAUSED = 'Time is paused. Let it run to see what follows.';
+export const PAUSED_NOTICE = 'Time is paused. Let it run to see what follows.';
 /** A replay that takes more real time than this is aborted. */
 const LOAD_MS_MAX = 30_000;
 /** A slow animation frame counts as no more real time than this. */
@@ -68,13 +68,19 @@ const TICK_MS_MAX = 100;
 const SLICE_MS = 1.5;
 const SPEED_MIN = DEFAULT_SPEED / 8;
 const STEP_MS_MAX = 1000;
-const UNPLAYED: Playthrough = { moves: [], endMs: 0 };
+const EMPTY_PLAYTHROUGH: Playthrough = { moves: [], endMs: 0 };
 const NO_SCENE = { scene: undefined, trace: [], violation: undefined } as const;
-const FRESH = { isSolved: false, isOwnRun: true, isPlaying: false, notice: '', response: '' } as const;
+const INITIAL_RUN_STATE = {
+  isSolved: false,
+  isOwnRun: true,
+  isPlaying: false,
+  notice: '',
+  response: '',
+} as const;
 
 export class Player {
   view: PlayerView = {
-    ...FRESH,
+    ...INITIAL_RUN_STATE,
     ...NO_SCENE,
     nowMs: 0,
     endMs: 0,
@@ -87,8 +93,8 @@ export class Player {
   readonly #listeners: Set<() => void> = new Set();
   #run: Run | undefined;
   #queue: Promise<unknown> = Promise.resolve();
-  #loading = new AbortController();
-  #pauses: ReturnType<typeof watchForPause> | undefined;
+  #loadController = new AbortController();
+  #findPauseReason: ReturnType<typeof watchForPause> | undefined;
   /** The steps of a tour page that are still to be played, and when the first of them began. */
   #script: { readonly actions: readonly Action[]; readonly sinceMs: number } | undefined;
   #idleMs = 0;
@@ -101,16 +107,21 @@ export class Player {
 
   /** Opens what the fragment of an address names. Like all methods, it reports a failure in the view and does not reject. */
   open(fragment: string, mayAutoplay = true): Promise<void> {
-    this.#loading.abort(new OxideError('closed', 'Another page was opened'));
+    this.#loadController.abort(new OxideError('closed', 'Another page was opened'));
     return this.#enqueue(async () => {
       try {
         const { scene, shared } = await parseAddress(fragment);
         const isPlaying = mayAutoplay && shared === undefined && scene.lesson.isRunning === true;
         const isOwnRun = shared === undefined;
-        await this.#load(scene, shared ?? UNPLAYED, { hintCount: 0, answer: undefined, isPlaying, isOwnRun });
+        await this.#load(scene, shared ?? EMPTY_PLAYTHROUGH, {
+          hintCount: 0,
+          answer: undefined,
+          isPlaying,
+          isOwnRun,
+        });
       } catch (error) {
         await this.#closeRun();
-        this.#update({ ...FRESH, ...NO_SCENE, notice: getErrorMessage(error) });
+        this.#update({ ...INITIAL_RUN_STATE, ...NO_SCENE, notice: getErrorMessage(error) });
       }
     });
   }
@@ -119,27 +130,31 @@ export class Player {
   reset(): Promise<void> {
     return this.#withRun(async (_, { address }) => {
       const { scene, shared } = await parseAddress(address);
-      await this.#load(scene, shared ?? UNPLAYED, scene.kind === 'tour' ? { answer: undefined } : {});
+      await this.#load(
+        scene,
+        shared ?? EMPTY_PLAYTHROUGH,
+        scene.kind === 'tour' ? { answer: undefined } : {},
+      );
     });
   }
 
   /** Carries out a command at the moment that is shown. In the past, this discards what followed. */
   move(command: string): Promise<void> {
-    return this.#withRun(async (present, scene) => {
+    return this.#withRun(async (currentRun, scene) => {
       const action = parseMove(command);
       const { nowMs, isPlaying } = this.view;
       if (!isAllowed(scene, this.view.isSolved, command))
         throw new OxideError('bad_request', 'That command is not among the tools here');
-      if (nowMs < present.startMs) {
-        this.#update({ nowMs: present.startMs });
+      if (nowMs < currentRun.startMs) {
+        this.#update({ nowMs: currentRun.startMs });
         throw new OxideError('bad_request', 'That moment is part of the setup. You can act from here on');
       }
-      const moves = present.moves.filter(({ atMs }) => atMs <= nowMs);
+      const moves = currentRun.moves.filter(({ atMs }) => atMs <= nowMs);
       if (moves.length >= MOVES_MAX) throw new OxideError('too_large', 'This run is full. Reset it to go on');
-      const run = nowMs < present.nowMs ? await this.#load(scene, { moves, endMs: nowMs }) : present;
+      const run = nowMs < currentRun.nowMs ? await this.#load(scene, { moves, endMs: nowMs }) : currentRun;
       this.#update({ response: '' });
       await this.#perform(run, action);
-      this.#showPresent(run, { isPlaying, notice: isPlaying ? '' : PAUSED });
+      this.#showPresent(run, { isPlaying, notice: isPlaying ? '' : PAUSED_NOTICE });
     });
   }
 
@@ -147,8 +162,8 @@ export class Player {
     return this.#withRun(async ({ moves }, scene) => {
       const last = moves.at(-1);
       if (last === undefined) throw new OxideError('bad_request', 'There is no move to undo');
-      const played = { moves: moves.slice(0, -1), endMs: last.atMs };
-      await this.#load(scene, played, { notice: `Undone: \`${last.text}\`` });
+      const playthrough = { moves: moves.slice(0, -1), endMs: last.atMs };
+      await this.#load(scene, playthrough, { notice: `Undone: \`${last.text}\`` });
     });
   }
 
@@ -168,7 +183,9 @@ export class Player {
       const { hints, solution } = scene.lesson;
       const hintCount = this.view.hintCount + 1;
       if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount, notice: '' });
-      const run = await this.#load((await parseAddress(scene.address)).scene, UNPLAYED, { hintCount });
+      const run = await this.#load((await parseAddress(scene.address)).scene, EMPTY_PLAYTHROUGH, {
+        hintCount,
+      });
       const isOver = (): boolean => this.#meetsGoals(run, scene);
       for (const action of [...solution, 'run 3s'].map(parseAction)) {
         if (isOver() || (action.kind !== 'runFor' && run.moves.length >= hintCount - hints.length)) break;
@@ -189,13 +206,13 @@ export class Player {
     return this.#withRun(async ({ moves, nowMs, executor }, scene) => {
       if (!isLevel(scene.lesson)) return;
       const ruleEffect = await findRuleEffect(scene.lesson, moves, executor);
-      const endMs = Math.max(nowMs, ruleEffect?.atMs ?? 0) + SETTLE_MS;
+      const endMs = Math.max(nowMs, ruleEffect?.atMs ?? 0) + EVENT_MARGIN_MS;
       const notice = `**With the rule on:** ${ruleEffect?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
       await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
-      // A move made at a pause comes `SETTLE_MS` after its event. The view stops before that move, which would hide what the
+      // A move made at a pause comes `EVENT_MARGIN_MS` after its event. The view stops before that move, which would hide what the
       // notice describes.
       if (ruleEffect !== undefined)
-        this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + SETTLE_MS / 2) });
+        this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + EVENT_MARGIN_MS / 2) });
     });
   }
 
@@ -211,7 +228,7 @@ export class Player {
 
   setPlaying(isPlaying: boolean): void {
     if (this.view.scene === undefined) return;
-    this.#pauses = undefined;
+    this.#findPauseReason = undefined;
     this.noteInput();
     this.#update(isPlaying ? { isPlaying, notice: '' } : { isPlaying });
   }
@@ -239,8 +256,8 @@ export class Player {
         const trace = run.executor.time.trace();
         for (let i = findFrameIndex(trace, nowMs); i >= 0 && i < trace.length; i += direction) {
           const frame = at(trace, i);
-          const isBeyond = direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * SETTLE_MS;
-          if (isBeyond && isNotable(frame, trace[i - 1])) return frame.atMs + SETTLE_MS;
+          const isBeyond = direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * EVENT_MARGIN_MS;
+          if (isBeyond && isNotable(frame, trace[i - 1])) return frame.atMs + EVENT_MARGIN_MS;
         }
         return undefined;
       };
@@ -249,7 +266,10 @@ export class Player {
       this.#update({ nowMs: endMs, notice: '' });
       if (scene.kind === 'tour' && !this.view.isSolved) return this.#advance(run, scene, SLICE_MS);
       const isFound = await run.advance(STEP_MS_MAX, () => findStopMs() !== undefined);
-      this.#showPresent(run, { isPlaying: false, notice: this.#comment(run, scene, isFound ? '' : QUIET) });
+      this.#showPresent(run, {
+        isPlaying: false,
+        notice: this.#describePause(run, scene, isFound ? '' : QUIET_REASON),
+      });
     });
   }
 
@@ -270,7 +290,7 @@ export class Player {
   }
 
   async close(): Promise<void> {
-    this.#loading.abort(new OxideError('closed', 'The page was closed'));
+    this.#loadController.abort(new OxideError('closed', 'The page was closed'));
     await this.#enqueue(() => this.#closeRun());
   }
 
@@ -282,15 +302,15 @@ export class Player {
       return this.#update({ isPlaying: false, notice: 'This run is full. Reset it to go on.' });
     if (scene.kind === 'tour' && !isSolved) return await this.#advanceScript(run, scene, ms);
     if (isLevel(scene.lesson) && !isSolved)
-      this.#pauses ??= watchForPause(scene.lesson, run.executor, run.moves);
+      this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.moves);
     let reason: string | undefined;
     await run.advance(ms, () => {
-      reason ??= this.#pauses?.();
+      reason ??= this.#findPauseReason?.();
       return reason !== undefined || (!isSolved && this.#meetsGoals(run, scene));
     });
     this.#showPresent(
       run,
-      reason === undefined ? {} : { isPlaying: false, notice: this.#comment(run, scene, reason) },
+      reason === undefined ? {} : { isPlaying: false, notice: this.#describePause(run, scene, reason) },
     );
   }
 
@@ -313,7 +333,7 @@ export class Player {
 
   async #perform(run: Run, action: Action): Promise<void> {
     const { result } = await run.move(action);
-    this.#pauses = undefined;
+    this.#findPauseReason = undefined;
     if (action.kind !== 'request' && action.kind !== 'change') return;
     const report = (outcome: string): void => {
       if (this.#run === run) this.#update({ response: `\`${formatAction(action)}\` → ${outcome}` });
@@ -325,7 +345,7 @@ export class Player {
   }
 
   /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
-  #comment({ executor, moves }: Run, { lesson }: Scene, reason: string): string {
+  #describePause({ executor, moves }: Run, { lesson }: Scene, reason: string): string {
     if (!isLevel(lesson) || this.view.isSolved || moves.length === 0) return reason;
     return commentOnPause(lesson, executor, moves, reason);
   }
@@ -346,37 +366,40 @@ export class Player {
     const violation = run.executor.time.violation();
     const hasEnded = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
     const isPlaying = view.isPlaying && !hasEnded;
-    if (!isPlaying) this.#pauses = undefined;
+    if (!isPlaying) this.#findPauseReason = undefined;
     const times = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };
     const notice = hasEnded && changes.scene === undefined ? '' : view.notice;
     this.#update({ ...view, ...times, violation, isSolved, isPlaying, notice, moveCount: run.moves.length });
   }
 
   /** Replaces the run. The old run stays if the new one cannot be played. */
-  async #load(scene: Scene, played: Playthrough, changes: Partial<PlayerView> = {}): Promise<Run> {
-    const loading = new AbortController();
-    this.#loading = loading;
-    const tooLong = new OxideError('too_large', 'This run takes too long to play in a browser');
-    const watchdog = setTimeout(() => loading.abort(tooLong), LOAD_MS_MAX);
+  async #load(scene: Scene, playthrough: Playthrough, changes: Partial<PlayerView> = {}): Promise<Run> {
+    const loadController = new AbortController();
+    this.#loadController = loadController;
+    const timeoutError = new OxideError('too_large', 'This run takes too long to play in a browser');
+    const watchdog = setTimeout(() => loadController.abort(timeoutError), LOAD_MS_MAX);
     // The first prelude is slow, since its code is not compiled yet. A visitor sees the new servers in the meantime.
     const preview = (trace: Trace): void => {
-      if (scene.kind === 'opening' && this.view.scene === undefined) this.#update({ ...FRESH, scene, trace });
+      if (scene.kind === 'opening' && this.view.scene === undefined)
+        this.#update({ ...INITIAL_RUN_STATE, scene, trace });
     };
-    const run = await Run.start(scene, played, loading.signal, preview).finally(() => clearTimeout(watchdog));
+    const run = await Run.start(scene, playthrough, loadController.signal, preview).finally(() =>
+      clearTimeout(watchdog),
+    );
     await this.#closeRun();
     this.#run = run;
     this.noteInput();
     // In the tour, only the script of the page makes moves, so a run that has advanced has already finished that script.
     this.#script =
-      scene.kind === 'tour' && played.endMs > run.startMs ? { actions: [], sinceMs: 0 } : undefined;
-    this.#showPresent(run, { ...FRESH, scene, violation: undefined, ...changes });
+      scene.kind === 'tour' && playthrough.endMs > run.startMs ? { actions: [], sinceMs: 0 } : undefined;
+    this.#showPresent(run, { ...INITIAL_RUN_STATE, scene, violation: undefined, ...changes });
     return run;
   }
 
   async #closeRun(): Promise<void> {
     const run = this.#run;
     this.#run = undefined;
-    this.#pauses = undefined;
+    this.#findPauseReason = undefined;
     await run?.close();
   }
 

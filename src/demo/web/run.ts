@@ -15,7 +15,7 @@ import { startLesson } from '../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
 
 /** A run stops this long after an event, so that rounding cannot put a repeated move before that event. */
-export const SETTLE_MS = 0.001;
+export const EVENT_MARGIN_MS = 0.001;
 /** A replay checks this often whether it is still wanted. */
 const REPLAY_SLICE_MS = 250;
 
@@ -46,15 +46,15 @@ export class Run {
    */
   static async start(
     scene: Scene,
-    played: Playthrough,
+    playthrough: Playthrough,
     signal: AbortSignal,
     onPrelude: (trace: Trace) => void,
   ): Promise<Run> {
-    const beginning = { engine: 'memory', ...scene.lesson } as const;
+    const setup = { engine: 'memory', ...scene.lesson } as const;
     // Both a prelude and a recording start the servers themselves, so `isForReplay` saves starting them twice.
     const run = new Run(
       await VirtualCluster.start({
-        ...beginning,
+        ...setup,
         breaker: mutantRegistry,
         isForReplay: true,
         isTraced: true,
@@ -64,7 +64,7 @@ export class Run {
     const stop = (): void => void run.#cluster.stop();
     signal.addEventListener('abort', stop);
     try {
-      await run.#replay(scene, played, signal, onPrelude);
+      await run.#replay(scene, playthrough, signal, onPrelude);
       signal.throwIfAborted();
       return run;
     } catch (error) {
@@ -84,16 +84,16 @@ export class Run {
    * @throws OxideError if the move is impossible
    */
   async move(action: Action): Promise<{ readonly result: ReturnType<Executor['perform']> }> {
-    const { result: answered } = await this.executor.begin(action);
-    await waitForNextLine(action, answered);
+    const { result: pendingResult } = await this.executor.begin(action);
+    await waitForNextLine(action, pendingResult);
     this.moves = [...this.moves, ...this.executor.time.commands().slice(-1)];
-    return { result: answered };
+    return { result: pendingResult };
   }
 
   /** Lets time pass for `ms`, or until `isDone` holds. Returns whether it does. */
   async advance(ms: number, isDone: () => boolean = () => false): Promise<boolean> {
     const hasStopped = await this.executor.time.runFor(ms, isDone);
-    if (hasStopped) await this.executor.time.runFor(SETTLE_MS, () => false);
+    if (hasStopped) await this.executor.time.runFor(EVENT_MARGIN_MS, () => false);
     return hasStopped;
   }
 
@@ -104,7 +104,7 @@ export class Run {
 
   async #replay(
     { lesson, recording }: Scene,
-    played: Playthrough,
+    playthrough: Playthrough,
     signal: AbortSignal,
     onPrelude: (trace: Trace) => void,
   ): Promise<void> {
@@ -116,17 +116,17 @@ export class Run {
       });
       this.startMs = this.nowMs;
     } else {
-      const atMs = Math.min(recording.position.atMs, played.moves[0]?.atMs ?? played.endMs);
+      const atMs = Math.min(recording.position.atMs, playthrough.moves[0]?.atMs ?? playthrough.endMs);
       const acts = recording.acts.filter((each) => each.position.atMs <= atMs);
       const hash = atMs === recording.position.atMs ? recording.position.hash : '';
       await this.#cluster.play({ ...recording, acts, position: { ...recording.position, atMs, hash } });
     }
     const advanceTo = async (atMs: number): Promise<void> => {
-      while (atMs - this.nowMs > SETTLE_MS / 2 && !signal.aborted)
+      while (atMs - this.nowMs > EVENT_MARGIN_MS / 2 && !signal.aborted)
         await this.advance(Math.min(REPLAY_SLICE_MS, atMs - this.nowMs));
       signal.throwIfAborted();
     };
-    for (const { atMs, text } of played.moves) {
+    for (const { atMs, text } of playthrough.moves) {
       const action = parseMove(text);
       await advanceTo(atMs);
       // A link also contains the moves that were rejected, and a move may be impossible once a rule is on again.
@@ -134,6 +134,6 @@ export class Run {
         if (!(error instanceof OxideError)) throw error;
       });
     }
-    await advanceTo(played.endMs);
+    await advanceTo(playthrough.endMs);
   }
 }

@@ -68,7 +68,7 @@ function collectMarks(
   deliveries: readonly Delivery[],
 ): Omit<Layout, 'length'> {
   const marks = new Map<string, Mark>();
-  const obtain = (at: number, serverId: number): Mark => {
+  const getOrCreateMark = (at: number, serverId: number): Mark => {
     const mark = marks.get(`${at} ${serverId}`) ?? { at, serverId, chips: [], start: 0, end: 0 };
     marks.set(`${at} ${serverId}`, mark);
     return mark;
@@ -76,8 +76,8 @@ function collectMarks(
   // The arrows come first, so that a sender precedes its receiver within a frame.
   const arrows = deliveries.map((each) => ({
     ...each,
-    from: obtain(each.sentAt, each.message.from),
-    to: obtain(each.receivedAt, each.message.to),
+    from: getOrCreateMark(each.sentAt, each.message.from),
+    to: getOrCreateMark(each.receivedAt, each.message.to),
   }));
   const busyTerms = new Set([
     ...deliveries.map(({ message }) => message.term),
@@ -88,29 +88,30 @@ function collectMarks(
     for (const server of frame.servers) {
       const { id, currentTerm: term } = server;
       const cutFrom = listCuts(frame, id);
-      if (cutFrom.join() !== (cuts.get(id) ?? '')) obtain(at, id).cutFrom = cutFrom;
+      if (cutFrom.join() !== (cuts.get(id) ?? '')) getOrCreateMark(at, id).cutFrom = cutFrom;
       cuts.set(id, cutFrom.join());
       const kind = server.status === 'crashed' ? 'crashed' : isLeading(server) ? 'leader' : 'follower';
       const band = bands.get(id);
       if (band?.kind === kind && (kind === 'crashed' || band.lastTerm === term)) continue;
       const isIdle = band?.kind === 'follower' && !busyTerms.has(term) && !busyTerms.has(band.lastTerm);
       if (isIdle && kind === 'follower' && term > band.lastTerm) band.lastTerm = term;
-      else bands.set(id, (obtain(at, id).band = { kind, term, lastTerm: term }));
+      else bands.set(id, (getOrCreateMark(at, id).band = { kind, term, lastTerm: term }));
     }
   }
   for (const entry of entries)
     for (const { at, server } of listEvents(history, 'appended', entry))
-      if (at >= startAt) obtain(at, server.id).chips.push({ entry, time: 0 });
+      if (at >= startAt) getOrCreateMark(at, server.id).chips.push({ entry, time: 0 });
   const ids = [...bands.keys()].toSorted((a, b) => a - b);
   const pins = steps.map((step, i) => {
-    const nearest = Math.sign(ids.indexOf(step.server.id) - (ids.length - 1) / 2);
+    const nearestRail = Math.sign(ids.indexOf(step.server.id) - (ids.length - 1) / 2);
     // The steps of the middle lane alternate between the two rails. So do the steps of one frame, which may lie at the same
     // point.
-    const takesTurns = nearest === 0 || steps.some((other) => other !== step && other.at === step.at);
+    const alternatesRails =
+      nearestRail === 0 || steps.some((other) => other !== step && other.at === step.at);
     return {
       ...step,
-      mark: obtain(step.at, step.server.id),
-      rail: takesTurns ? ((steps.length - i) % 2) * 2 - 1 : nearest,
+      mark: getOrCreateMark(step.at, step.server.id),
+      rail: alternatesRails ? ((steps.length - i) % 2) * 2 - 1 : nearestRail,
     };
   });
   return { ids, arrows, pins, marks: [...marks.values()].toSorted((a, b) => a.at - b.at) };

@@ -4,7 +4,7 @@ import type { Message } from '../../sim/time-travel/trace.ts';
 import { findEntry, findServer } from '../lessons/run-history.ts';
 import { formatServers } from '../lessons/story-steps.ts';
 import { STEP_LETTERS, type Story } from '../lessons/story.ts';
-import { At, Box, EntryBox, Glyph, type Point, Sign, createTermStyle } from './glyphs.tsx';
+import { PositionedGroup, Box, EntryBox, Glyph, type Point, SvgIcon, createTermStyle } from './glyphs.tsx';
 import { type Band, type Layout, formatTerms, measureCommand, shortenCommand } from './space-time-layout.ts';
 
 /** What all parts of the diagram share. */
@@ -62,8 +62,8 @@ export function Lane({ canvas, id }: { canvas: Canvas; id: number }): ReactNode 
         const chipStarts = chips
           .filter(({ time }) => time > start)
           .map(({ time, entry }) => time - measureCommand(entry.command) / 2);
-        const room = isPhone ? 0 : Math.min(end, ...chipStarts) - start;
-        return band && <LaneBand key={i} {...{ canvas, id, band, start, end, room }} />;
+        const labelLength = isPhone ? 0 : Math.min(end, ...chipStarts) - start;
+        return band && <LaneBand key={i} {...{ canvas, id, band, start, end, room: labelLength }} />;
       })}
       {marks.map(({ cutFrom = [], start }, i) => {
         if (cutFrom.length === 0) return undefined;
@@ -84,17 +84,17 @@ export function Lane({ canvas, id }: { canvas: Canvas; id: number }): ReactNode 
       {chips.map(({ time, entry }, i) => {
         const command = shortenCommand(entry.command, isPhone);
         return (
-          <At key={i} point={place(id, time)} term={entry.term}>
+          <PositionedGroup key={i} point={place(id, time)} term={entry.term}>
             <Box width={measureCommand(command)} height={20} rx={5} className="chip" />
             <text className="in-color">{command}</text>
-          </At>
+          </PositionedGroup>
         );
       })}
     </g>
   );
 }
 
-/** `room` is the length that a label may take, up to the band's first entry. */
+/** `labelLength` is the length that a label may take, up to the band's first entry. */
 function LaneBand(props: {
   canvas: Canvas;
   id: number;
@@ -109,7 +109,7 @@ function LaneBand(props: {
     return (
       <g>
         <Line from={place(id, start + 22)} to={place(id, end)} className="down" />
-        <Sign name="crash" at={place(id, start + 11)} paint="var(--ink)" size={18} />
+        <SvgIcon name="crash" at={place(id, start + 11)} paint="var(--ink)" size={18} />
         {room > 84 && (
           <Label at={place(id, (start + 18 + end) / 2)} className="halo">
             crashed
@@ -129,7 +129,7 @@ function LaneBand(props: {
         to={place(id, end - 1, half)}
         className={`band ${band.kind}`}
       />
-      {isLeader && <Sign name="leader" at={place(id, start + 12)} paint="var(--page)" size={13} />}
+      {isLeader && <SvgIcon name="leader" at={place(id, start + 12)} paint="var(--page)" size={13} />}
       <Label at={place(id, start + offset)} className={className}>
         {room > offset + words.length * 7.8 + 6 ? words : terms}
       </Label>
@@ -233,13 +233,15 @@ export function FinalLogs({
       ))}
       {trace.at(-1)?.servers.map((server) => {
         const { id, log, snapshot } = server;
-        const compacted = snapshot?.lastIncludedIndex ?? 0;
+        const snapshotIndex = snapshot?.lastIncludedIndex ?? 0;
         // A crashed server has no `commitIndex`, so its entries are drawn as they were when it last ran.
-        const ranAt = trace.findLastIndex((_, at) => findServer(trace, at, id)?.status !== 'crashed');
-        const commitIndex = findServer(trace, ranAt, id)?.commitIndex ?? 0;
+        const lastRunningFrame = trace.findLastIndex(
+          (_, at) => findServer(trace, at, id)?.status !== 'crashed',
+        );
+        const commitIndex = findServer(trace, lastRunningFrame, id)?.commitIndex ?? 0;
         return (
           <g key={id}>
-            {first > 1 && log.length + compacted > 0 && (
+            {first > 1 && log.length + snapshotIndex > 0 && (
               <Label at={place(id, toTime(first - 0.5) - 9)}>⋯</Label>
             )}
             {(log.at(-1)?.index ?? 0) > last && <Label at={place(id, toTime(last + 0.5) + 9)}>⋯</Label>}
@@ -247,7 +249,7 @@ export function FinalLogs({
               const [entry, point] = [findEntry(server, index), place(id, toTime(index))];
               if (entry === undefined)
                 return (
-                  index <= compacted && (
+                  index <= snapshotIndex && (
                     <Label key={index} at={point}>
                       snap.
                     </Label>

@@ -1,7 +1,7 @@
 /** The space-time diagram of a story: one lane for each server. Time runs to the right, and on a phone downwards. */
 import { type ReactNode, useMemo, useState } from 'react';
 import { STEP_LETTERS, type Story } from '../lessons/story.ts';
-import { Box, type Point, Sample, Sign, useIsPhone } from './glyphs.tsx';
+import { Box, type Point, InlineSvg, SvgIcon, useIsPhone } from './glyphs.tsx';
 import { Prose } from './prose.tsx';
 import { layOut, measureCommand } from './space-time-layout.ts';
 import { Arrows, Callouts, type Canvas, FinalLogs, Lane, SmallGlyph } from './space-time-parts.tsx';
@@ -9,20 +9,22 @@ import { Arrows, Callouts, type Canvas, FinalLogs, Lane, SmallGlyph } from './sp
 /** "Show all" draws at most this many of the latest messages. */
 const MESSAGES_MAX = 150;
 /** The size for which the diagram is made, along the time axis and across it. A crowded run makes it longer. */
-const WIDE = { length: 928, breadth: 452, lanes: 304 };
-const PHONE = { length: 710, breadth: 390, lanes: 270 };
+const WIDE_SIZE = { length: 928, breadth: 452, lanes: 304 };
+const PHONE_SIZE = { length: 710, breadth: 390, lanes: 270 };
 
 /** Divides the picture between the time axis and the logs, and spreads the lanes. */
 function createCanvas(story: Story, deliveries: Story['deliveries'], isPhone: boolean): Canvas {
-  const size = isPhone ? PHONE : WIDE;
+  const size = isPhone ? PHONE_SIZE : WIDE_SIZE;
   const entries = story.history.trace.at(-1)?.servers.flatMap(({ log }) => log) ?? [];
   // The logs show their last three indexes, or up to five around the conflicts.
   const end = entries.reduce((max, { index }) => Math.max(max, index), Math.max(0, ...story.conflicts));
   const first = Math.max(1, Math.min(end - 1, ...story.conflicts) - 1);
   const last = Math.min(end, Math.max(first + 2, ...story.conflicts), first + 4);
   const indexes = Array.from({ length: last - first + 1 }, (_, i) => first + i);
-  const shown = entries.filter(({ index }) => indexes.includes(index));
-  const cellLength = isPhone ? 46 : Math.max(52, ...shown.map(({ command }) => measureCommand(command))) + 4;
+  const shownEntries = entries.filter(({ index }) => indexes.includes(index));
+  const cellLength = isPhone
+    ? 46
+    : Math.max(52, ...shownEntries.map(({ command }) => measureCommand(command))) + 4;
   const margins = 100 + indexes.length * cellLength;
   const layout = layOut(story, deliveries, size.length - margins, isPhone);
   const gaps = Math.max(1, layout.ids.length - 1);
@@ -40,16 +42,19 @@ function createCanvas(story: Story, deliveries: Story['deliveries'], isPhone: bo
 export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
   const isPhone = useIsPhone();
   const [showsAll, setShowsAll] = useState(false);
-  const all = useMemo(
+  const allDeliveries = useMemo(
     () => story.history.deliveries.filter(({ sentAt }) => sentAt >= story.startAt),
     [story],
   );
   const canvas = useMemo(() => {
-    const deliveries = new Set([...story.deliveries, ...(showsAll ? all.slice(-MESSAGES_MAX) : [])]);
+    const deliveries = new Set([
+      ...story.deliveries,
+      ...(showsAll ? allDeliveries.slice(-MESSAGES_MAX) : []),
+    ]);
     return createCanvas(story, [...deliveries], isPhone);
-  }, [story, all, showsAll, isPhone]);
+  }, [story, allDeliveries, showsAll, isPhone]);
   // A diagram that is much too long scrolls instead of shrinking until nobody can read it.
-  const stretch = canvas.corner[0] / WIDE.length;
+  const stretch = canvas.corner[0] / WIDE_SIZE.length;
   const [tabIndex, minWidth] = stretch > 1.25 ? [0, `${stretch * 90}%`] : [];
   return (
     <div className="space-time">
@@ -72,10 +77,10 @@ export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
       <div className="legend">
         <Symbols {...canvas} />
         <span>
-          {canvas.arrows.length} of {all.length} messages
-          {all.length > story.deliveries.length && (
+          {canvas.arrows.length} of {allDeliveries.length} messages
+          {allDeliveries.length > story.deliveries.length && (
             <button type="button" onClick={() => setShowsAll(!showsAll)}>
-              {showsAll ? 'show fewer' : `show ${all.length > MESSAGES_MAX ? 'more' : 'all'}`}
+              {showsAll ? 'show fewer' : `show ${allDeliveries.length > MESSAGES_MAX ? 'more' : 'all'}`}
             </button>
           )}
         </span>
@@ -88,7 +93,7 @@ export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
 function Symbols({ arrows, marks }: Canvas): ReactNode {
   const symbols = new Map<string, ReactNode>();
   symbols.set('currentTerm', <text className="in-color">2</text>);
-  symbols.set('leader', <Sign name="leader" paint="var(--c)" />);
+  symbols.set('leader', <SvgIcon name="leader" paint="var(--c)" />);
   for (const { message } of arrows)
     if (message.kind === 'request') symbols.set(message.rpc, <SmallGlyph {...message} at={[0, 0]} />);
   symbols.set('reply', <path d="M-10 0H10" className="line reply" />);
@@ -97,7 +102,7 @@ function Symbols({ arrows, marks }: Canvas): ReactNode {
     symbols.set('cut links', <path d="M-10 0H10" className="line cut" />);
   return Array.from(symbols, ([name, symbol]) => (
     <span key={name}>
-      <Sample>{symbol}</Sample>
+      <InlineSvg>{symbol}</InlineSvg>
       {name}
     </span>
   ));

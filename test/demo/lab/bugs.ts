@@ -313,7 +313,7 @@ export const DEVIATIONS: readonly Deviation[] = [
 ];
 
 /** These nodes implement Raft correctly, but break conventions of the lab. The error must point at a line that breaks one. */
-export const UNCONVENTIONAL: readonly Fixture[] = [
+export const UNCONVENTIONAL_NODES: readonly Fixture[] = [
   { name: 'course: real timers', file: 'course/raft.ts' },
   {
     name: 'course: await',

@@ -1,7 +1,7 @@
 /** Runs the whole lab on a few fixtures. `corpus.long.test.ts` and `npm run tool -- lab` check the others. */
 import { expect, test } from 'vitest';
 import { runLab } from '../../../src/demo/lab/run-lab.ts';
-import { BUGS, DEVIATIONS, UNCONVENTIONAL } from './bugs.ts';
+import { BUGS, DEVIATIONS, UNCONVENTIONAL_NODES } from './bugs.ts';
 import { SOLUTIONS, applyEdit, readSource, withFixture } from './fixtures.ts';
 import { createMutants } from './mutants.ts';
 import { SURVIVORS } from './survivors.ts';
@@ -14,7 +14,7 @@ test('an edit must apply in exactly one place', () => {
 });
 
 test('the edits of every fixture apply, and no two fixtures have the same source', () => {
-  const fixtures = [...SOLUTIONS, ...BUGS, ...DEVIATIONS, ...UNCONVENTIONAL];
+  const fixtures = [...SOLUTIONS, ...BUGS, ...DEVIATIONS, ...UNCONVENTIONAL_NODES];
   expect(new Set(fixtures.map(readSource)).size).toBe(fixtures.length);
 });
 
@@ -33,7 +33,7 @@ test.for([
   expect(isFound(bug, result)).toBe(true);
 });
 
-test.for(UNCONVENTIONAL)(
+test.for(UNCONVENTIONAL_NODES)(
   'the report on $name shows the line that breaks a convention, and a remedy',
   async (fixture) => {
     expect(findCodeError(await checkFixture(fixture, 1))).toMatchObject({

@@ -24,16 +24,16 @@ afterAll(async () => {
   await executor.cluster.stop();
 });
 
-const SOLVED = LEVELS.filter(({ solution }) => solution.length > 0);
+const LEVELS_WITH_SOLUTION = LEVELS.filter(({ solution }) => solution.length > 0);
 
 test('only the last level has no known solution, and breaks no rule', () => {
-  const others = LEVELS.filter((level) => !SOLVED.includes(level));
+  const others = LEVELS.filter((level) => !LEVELS_WITH_SOLUTION.includes(level));
   expect(others.map(({ name, broken }) => [name, broken])).toEqual([['try-to-break-it', undefined]]);
   expect(others).toEqual(LEVELS.slice(-1));
 });
 
 /** One level of each chapter. */
-const SAMPLE = [...new Map(SOLVED.map((level) => [level.chapter, level])).values()];
+const SAMPLE = [...new Map(LEVELS_WITH_SOLUTION.map((level) => [level.chapter, level])).values()];
 
 test.each(SAMPLE)('$name is solved by its solution', async (level) => {
   const { evidence } = await playLevel(level, level.solution, executor);

@@ -11,7 +11,7 @@ import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 
-const BROKEN = LEVELS.filter(({ broken }) => broken !== undefined);
+const LEVELS_WITH_RULE_OFF = LEVELS.filter(({ broken }) => broken !== undefined);
 
 let executor: Executor;
 
@@ -41,27 +41,30 @@ async function pressPlay(level: Level): Promise<string | undefined> {
   return reason;
 }
 
-test.each(BROKEN)('$name can be solved by acting only when time has stopped by itself', async (level) => {
-  await startLesson(level, executor);
-  for (const line of level.solution) {
-    const action = parseAction(line);
-    if (action.kind !== 'runFor') {
-      await move(line);
-      continue;
+test.each(LEVELS_WITH_RULE_OFF)(
+  '$name can be solved by acting only when time has stopped by itself',
+  async (level) => {
+    await startLesson(level, executor);
+    for (const line of level.solution) {
+      const action = parseAction(line);
+      if (action.kind !== 'runFor') {
+        await move(line);
+        continue;
+      }
+      const endMs = executor.clock.nowMs() + action.ms;
+      const isOver = (): boolean =>
+        executor.clock.nowMs() >= endMs || (action.until !== undefined && executor.holds(action.until));
+      while (!isSolved(level) && !isOver()) await pressPlay(level);
     }
-    const endMs = executor.clock.nowMs() + action.ms;
-    const isOver = (): boolean =>
-      executor.clock.nowMs() >= endMs || (action.until !== undefined && executor.holds(action.until));
-    while (!isSolved(level) && !isOver()) await pressPlay(level);
-  }
-  expect(isSolved(level)).toBe(true);
-  // These moves happen at other times than those of the solution, but the step that the rule prevents must still be found.
-  const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
-  expect(ruleEffect?.text).toMatch(RULE_EFFECTS.get(level.name) ?? /^$/);
-});
+    expect(isSolved(level)).toBe(true);
+    // These moves happen at other times than those of the solution, but the step that the rule prevents must still be found.
+    const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
+    expect(ruleEffect?.text).toMatch(RULE_EFFECTS.get(level.name) ?? /^$/);
+  },
+);
 
 test('time stops when elections repeat for ever', async () => {
-  const level = at(BROKEN, 0);
+  const level = at(LEVELS_WITH_RULE_OFF, 0);
   await startLesson(level, executor);
   await move('partition n1 | n2 | n3 | n4');
   expect(await pressPlay(level)).toContain('cannot get votes from a majority');

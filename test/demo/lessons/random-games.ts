@@ -12,7 +12,7 @@ import { startExecutor } from './start-executor.ts';
 const ACTION_COUNT = 12;
 const PAUSES_MS = [1, 20, 100, 400];
 /** This value is longer than the preview that nodes report of a value, and it looks the same at both ends. */
-const LONG = `=${'long '.repeat(60)}`;
+const LONG_VALUE = `=${'long '.repeat(60)}`;
 const FORBIDDEN_CONDITIONS = ['violated'].map((text) => defined(parseCondition(text), text));
 
 interface Game {
@@ -46,7 +46,7 @@ async function playGame(seed: number, executor: Executor): Promise<Game> {
 /** Generates a command from its syntax in the help, with random nodes and another value. */
 function generateCommand(form: string, random: Random): string {
   const names = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
-  const value = random.pick(['1', '2', `${LONG}1`, `${LONG}2`]);
+  const value = random.pick(['1', '2', `${LONG_VALUE}1`, `${LONG_VALUE}2`]);
   return form
     .replaceAll(/\bn(\d)/g, (_, id: string) => at(names, Number(id) - 1))
     .replace(/^set x 1/, () => `set x ${value}`);

@@ -6,21 +6,27 @@ import { play, withExecutor } from '../../sim/time-travel/traced-executor.ts';
 import { makeLongWhere } from '../../support/long.ts';
 import { expectTruePredictions } from './predictions.ts';
 
-const BEHIND =
+const LAGGING_LOG_SCRIPT =
   'run until leader n1; run 20ms; isolate n2; set x 1; run 20ms; heal; crash n1; timeout n2; run 1ms';
-const OLDER = 'The candidate’s log is less up-to-date: the same last term, and last index 1 against 2';
+const STALE_LOG_TEXT =
+  'The candidate’s log is less up-to-date: the same last term, and last index 1 against 2';
 
 test.each([
-  [{}, BEHIND, 'On delivery, n3 will move to term 2 and refuse its vote', OLDER],
+  [{}, LAGGING_LOG_SCRIPT, 'On delivery, n3 will move to term 2 and refuse its vote', STALE_LOG_TEXT],
   [
     { broken: 'any-log-wins' },
-    BEHIND,
+    LAGGING_LOG_SCRIPT,
     'On delivery, n3 will move to term 2 and grant its vote',
-    `${OLDER}, but this rule is off`,
+    `${STALE_LOG_TEXT}, but this rule is off`,
   ],
-  [{}, `${BEHIND}; freeze n3`, 'Once it is thawed, n3 will move to term 2 and refuse its vote', OLDER],
-  [{}, `${BEHIND}; crash n3`, 'n3 will not receive it', 'n3 is down'],
-  [{}, `${BEHIND}; cut n2>n3`, 'n3 will not receive it', 'The link from n2 to n3 is cut'],
+  [
+    {},
+    `${LAGGING_LOG_SCRIPT}; freeze n3`,
+    'Once it is thawed, n3 will move to term 2 and refuse its vote',
+    STALE_LOG_TEXT,
+  ],
+  [{}, `${LAGGING_LOG_SCRIPT}; crash n3`, 'n3 will not receive it', 'n3 is down'],
+  [{}, `${LAGGING_LOG_SCRIPT}; cut n2>n3`, 'n3 will not receive it', 'The link from n2 to n3 is cut'],
 ])('explains a RequestVote: %j, %s', (rule, script, summary, text) => {
   const context = { ...rule, extensions: [] };
   return withExecutor({ ...context, eager: [1] }, async (executor) => {

@@ -25,13 +25,16 @@ interface Claims {
   readonly end?: readonly string[];
 }
 
-const onAll = (fact: string): readonly string[] => [1, 2, 3, 4, 5].map((id) => `n${id} ${fact}`);
+const repeatForAllServers = (fact: string): readonly string[] =>
+  [1, 2, 3, 4, 5].map((id) => `n${id} ${fact}`);
 const X = 'log no-op@1 x=1@1';
 
 const CLAIMS: Readonly<Record<string, Claims>> = {
-  'Replicated state machines': { start: [...onAll(`${X} y=2@1`), ...onAll('applied 3')] },
+  'Replicated state machines': {
+    start: [...repeatForAllServers(`${X} y=2@1`), ...repeatForAllServers('applied 3')],
+  },
   'The election timeout': {
-    start: [...onAll('follower 0'), 'n1 times out next'],
+    start: [...repeatForAllServers('follower 0'), 'n1 times out next'],
     answer: 'n1',
     end: ['n1 candidate 1', 'n1 voted n1', 'n2 follower 0'],
   },
@@ -46,15 +49,20 @@ const CLAIMS: Readonly<Record<string, Claims>> = {
     end: ['n1 leader 1', 'n2 follower 1'],
   },
   Heartbeats: {
-    start: ['n1 leader 1', ...onAll('log no-op@1')],
+    start: ['n1 leader 1', ...repeatForAllServers('log no-op@1')],
     answer: 'The leader keeps sending messages',
-    end: [...onAll('received heartbeat').slice(1), 'n1 leader 1'],
+    end: [...repeatForAllServers('received heartbeat').slice(1), 'n1 leader 1'],
   },
-  'Log entries': { start: onAll('log no-op@1'), end: [`n1 ${X}`, 'n2 log no-op@1'] },
+  'Log entries': { start: repeatForAllServers('log no-op@1'), end: [`n1 ${X}`, 'n2 log no-op@1'] },
   'Committing an entry': {
     start: [`n1 ${X}`, 'n1 commit 1', 'n2 log no-op@1', 'n1>n4 slow', 'n1>n5 slow', 'client waiting'],
     answer: 'When it knows that three servers store it',
-    end: [...onAll(X).slice(0, 3), ...onAll('log no-op@1').slice(3), 'n1 commit 2', 'client ok'],
+    end: [
+      ...repeatForAllServers(X).slice(0, 3),
+      ...repeatForAllServers('log no-op@1').slice(3),
+      'n1 commit 2',
+      'client ok',
+    ],
   },
   'Applying an entry': {
     start: ['n1 commit 2', 'n1 applied 2', `n2 ${X}`, 'n2 commit 1', 'n2 applied 1'],
@@ -67,7 +75,12 @@ const CLAIMS: Readonly<Record<string, Claims>> = {
     end: ['n1 crashed', `n1 ${X}`, 'n2 leader 2'],
   },
   'Up-to-date logs': {
-    start: ['n1 crashed', ...onAll(X).slice(0, 3), ...onAll('log no-op@1').slice(3), 'n2 commit 2'],
+    start: [
+      'n1 crashed',
+      ...repeatForAllServers(X).slice(0, 3),
+      ...repeatForAllServers('log no-op@1').slice(3),
+      'n2 commit 2',
+    ],
     answer: 'No',
     end: ['n2 refused n5', 'n3 refused n5', 'n2 leader 3'],
   },
@@ -79,7 +92,7 @@ const CLAIMS: Readonly<Record<string, Claims>> = {
   'Overwriting an entry': {
     start: [`n1 ${X} y=2@1`, 'n1 commit 2', `n2 ${X} no-op@2`, 'n2 leader 2'],
     answer: 'It is overwritten',
-    end: [...onAll(`${X} no-op@2`), 'client unknown'],
+    end: [...repeatForAllServers(`${X} no-op@2`), 'client unknown'],
   },
   'The safety properties': { start: ['n1 leader 1'] },
 };

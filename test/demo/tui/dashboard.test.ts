@@ -10,10 +10,10 @@ import { Executor } from '../../../src/sim/script/executor.ts';
 import { LONG, makeLongWhere } from '../../support/long.ts';
 import { drawScreen, LARGE, openSession, SMALL } from './support.ts';
 
-const SIZES = [SMALL, { width: 101, height: 30 }, LARGE];
+const SIZES = [SMALL_TERMINAL, { width: 101, height: 30 }, LARGE_TERMINAL];
 
 /** A frame fills the terminal except for its last row and column, every border is in its place, and the hotkeys are listed. */
-function expectWellFormed(frame: string, { width, height }: typeof SMALL): void {
+function expectWellFormed(frame: string, { width, height }: typeof SMALL_TERMINAL): void {
   const lines = frame.split('\n');
   expect(lines.length, frame).toBe(height - 1);
   for (const line of lines) {
@@ -67,9 +67,9 @@ describe('a frame', () => {
     await writes;
     for (const keys of ['', '\r', `:${texts.join('').replaceAll('\n', '')}`]) {
       await type(keys, 0);
-      for (const size of [SMALL, LARGE]) expectWellFormed(await draw(size), size);
+      for (const size of [SMALL_TERMINAL, LARGE_TERMINAL]) expectWellFormed(await draw(size), size);
     }
-    expect(await draw(LARGE)).toContain('␛[2J');
+    expect(await draw(LARGE_TERMINAL)).toContain('␛[2J');
     expect(makePrintable('a\u001b🙂')).toBe('a␛⟨U+1F642⟩');
   });
 
@@ -81,7 +81,7 @@ describe('a frame', () => {
 
   test('mentions threads only for a real cluster', async () => {
     const { session, draw } = await openSession(3);
-    for (const size of [SMALL, LARGE]) {
+    for (const size of [SMALL_TERMINAL, LARGE_TERMINAL]) {
       const simulated = await draw(size);
       expect(simulated).toMatch(/simulated.*Space.*step.*rewind/s);
       expect(simulated).not.toMatch(/\bthr|real/);
@@ -103,10 +103,10 @@ describe('the keys', () => {
   test('all take effect when several arrive in one chunk', async () => {
     const { type, draw } = await openSession(5);
     await type('2c3z4xl:set ab\u007f 1\r');
-    const frame = await draw(SMALL);
+    const frame = await draw(SMALL_TERMINAL);
     expect(frame).toMatch(/n2 × down.*crashed.*\n.*n3.*frozen.*\n.*n4.*isolated/);
     await type('r3z4x', 6000);
-    expect(await draw(SMALL)).toMatch(/HEALTHY.*› a +1 /s);
+    expect(await draw(SMALL_TERMINAL)).toMatch(/HEALTHY.*› a +1 /s);
     expect(splitKeys('c', { meta: true })).toEqual(['escape', 'c']);
   });
 
@@ -121,7 +121,7 @@ describe('the keys', () => {
   ])('respond to %j with a remedy', async (keys, remedy) => {
     const { type, draw } = await openSession(3);
     await type(keys, 6000);
-    expect((await draw(SMALL)).replaceAll(/\s+/g, ' ')).toContain(remedy);
+    expect((await draw(SMALL_TERMINAL)).replaceAll(/\s+/g, ' ')).toContain(remedy);
   });
 
   test('partition the selected node into the largest minority', async () => {
@@ -154,16 +154,16 @@ describe('the keys', () => {
     };
     for (const { key } of MENU) {
       await type(`h2m${key}`, 'tnar'.includes(key) ? 3000 : 0);
-      expect(await draw(SMALL)).toMatch(effects[key] ?? 'an effect for this item');
+      expect(await draw(SMALL_TERMINAL)).toMatch(effects[key] ?? 'an effect for this item');
     }
   });
 
   test('restart a node whose disk has failed before a healthy one', async () => {
     const { type, draw } = await openSession(3);
     await type('2mx:set x 1\r');
-    expect(await draw(SMALL)).toContain('disk failed');
+    expect(await draw(SMALL_TERMINAL)).toContain('disk failed');
     await type('3r');
-    expect(await draw(SMALL)).toContain('HEALTHY');
+    expect(await draw(SMALL_TERMINAL)).toContain('HEALTHY');
   });
 
   test('help and quit can be typed at the prompt too', () => {
@@ -176,13 +176,13 @@ describe('the keys', () => {
     await type(':set a 1\r');
     await type(':set b 2\r');
     await type('c');
-    expect(await draw(SMALL)).toContain(' 2 acked');
+    expect(await draw(SMALL_TERMINAL)).toContain(' 2 acked');
     while (session.getSnapshot().keyspace.matchCount > 1) {
       await type(',', 0);
       await cluster.time.waitForStep();
-      await draw(SMALL);
+      await draw(SMALL_TERMINAL);
     }
-    expect(await draw(SMALL)).toMatch(/ [01] acked/);
+    expect(await draw(SMALL_TERMINAL)).toMatch(/ [01] acked/);
   });
 
   test('rewind a simulated cluster, and share its run', async () => {
@@ -190,10 +190,10 @@ describe('the keys', () => {
     await type('c');
     await type(',', 0);
     await cluster.time.waitForStep();
-    expect(await draw(LARGE)).toContain('rewound');
+    expect(await draw(LARGE_TERMINAL)).toContain('rewound');
     await type('u', 0);
-    await vi.waitFor(async () => expect(await draw(LARGE)).toContain('HEALTHY'));
-    expect(await draw(LARGE)).not.toContain('wins term 2');
+    await vi.waitFor(async () => expect(await draw(LARGE_TERMINAL)).toContain('HEALTHY'));
+    expect(await draw(LARGE_TERMINAL)).not.toContain('wins term 2');
     await type('y', 0);
     await vi.waitFor(() => expect(session.exitMessage).toContain('oxide-kv replay "'));
   });
@@ -209,7 +209,8 @@ describe('the keyspace', () => {
       await writes;
     }
     await type(':set mine 7\r');
-    const shows = (pattern: RegExp): Promise<void> => expect.poll(() => draw(SMALL)).toMatch(pattern);
+    const shows = (pattern: RegExp): Promise<void> =>
+      expect.poll(() => draw(SMALL_TERMINAL)).toMatch(pattern);
     await shows(/1–\d+ of 2001.*› mine +7.*key1000/s);
     session.press(['pageDown']);
     await shows(/› mine[^\n]*\n│ key10(?!00)/);
@@ -221,7 +222,7 @@ describe('the keyspace', () => {
 
   test.each([9, 10, 12, 16])('keeps the headings of %i replicas apart at 80 columns', async (count) => {
     const { session, draw } = await openSession(1);
-    await draw(SMALL);
+    await draw(SMALL_TERMINAL);
     const nodes = Array.from({ length: count }, (_, i) => ({ ...createNode(2, 2), id: i + 1 }));
     const size = { width: 80, height: 40 };
     const frame = drawScreen({ ...session.getSnapshot(), nodes }, size);
@@ -233,8 +234,8 @@ describe('the keyspace', () => {
     const { type, draw } = await openSession(3);
     await type(':set x old\r');
     await type('3x:set x new\r');
-    expect(await draw(LARGE)).toMatch(/› x +new += += +old/);
-    expect(await draw(SMALL)).toMatch(/› x +new += += +≠/);
+    expect(await draw(LARGE_TERMINAL)).toMatch(/› x +new += += +old/);
+    expect(await draw(SMALL_TERMINAL)).toMatch(/› x +new += += +≠/);
   });
 });
 
@@ -276,7 +277,7 @@ describe('the logs', () => {
   test('tell compacted, committed, uncommitted and missing entries apart', async () => {
     const { session } = await openSession(1);
     const nodes = [{ ...createNode(5, 6, 6), firstIndex: 5 }];
-    expect(drawScreen({ ...session.getSnapshot(), nodes }, LARGE)).toContain('░░░  1 ▌(2)  · ');
+    expect(drawScreen({ ...session.getSnapshot(), nodes }, LARGE_TERMINAL)).toContain('░░░  1 ▌(2)  · ');
   });
 
   test('show no follower ahead of its leader, even if its status is newer than that of the leader', async () => {
@@ -299,16 +300,16 @@ test('the history is shown as partly checked if the executor missed the start of
 
 test('a session publishes nothing while nothing changes', async () => {
   const { session, draw } = await openSession(3);
-  await draw(LARGE);
+  await draw(LARGE_TERMINAL);
   const shown = session.getSnapshot();
-  await draw(LARGE);
+  await draw(LARGE_TERMINAL);
   expect(session.getSnapshot()).toBe(shown);
 });
 
 test('a node without a quorum does not fill the events with repetitions', async () => {
   const { session, type, draw } = await openSession(3);
   await type('2c3c', 10_000);
-  await draw(SMALL);
+  await draw(SMALL_TERMINAL);
   const texts = session.getSnapshot().events.map(({ text }) => text);
   expect(texts.slice(texts.indexOf('steps down: lost its quorum')).length).toBeLessThan(6);
 });

@@ -7,7 +7,7 @@ import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
 import { awaitConvergence, startCluster, until } from '../../cluster/support.ts';
 import { makeLongWhere } from '../../support/long.ts';
 
-const TOP: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
+const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
 /**
  * Formats each row like `x=2 = = 1`. The newest value is followed by one sign for each of three replicas, which is `=` if it
@@ -28,7 +28,7 @@ async function read(
   window: Partial<KeyspaceWindow> = {},
   keyspace = new Keyspace(cluster),
 ): Promise<KeyspaceView> {
-  await keyspace.update({ ...TOP, ...window });
+  await keyspace.update({ ...FIRST_WINDOW, ...window });
   return keyspace.current;
 }
 
@@ -37,7 +37,7 @@ async function readRows(cluster: ShownCluster): Promise<readonly string[]> {
 }
 
 /** Three simulated nodes that n1 leads. Time stands still between the calls. */
-async function simulate(engine: 'memory' | 'lsm' = 'memory') {
+async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, eager: [1], engine });
   onTestFinished(() => cluster.stop());
   const client = cluster.client({ node: 1 });
@@ -57,7 +57,7 @@ async function simulate(engine: 'memory' | 'lsm' = 'memory') {
 
 describe('a simulated cluster', () => {
   test('shows what stale replicas have, in the present and in the past', async () => {
-    const { cluster, client, complete, settle } = await simulate();
+    const { cluster, client, complete, settle } = await startSimulatedCluster();
     await complete(Promise.all([client.set('x', '1'), client.set('gone', '1')]));
     await settle();
     const healthyMs = cluster.view().atMs;
@@ -77,7 +77,7 @@ describe('a simulated cluster', () => {
   });
 
   test('does not report normal replication lag as a difference', async () => {
-    const { cluster, client, complete } = await simulate();
+    const { cluster, client, complete } = await startSimulatedCluster();
     await complete(client.set('x', '0'));
     const seen = new Set<string>();
     const written = client.set('x', '1');
@@ -95,7 +95,7 @@ describe('a simulated cluster', () => {
     'behaves the same whether or not its keyspace is read (%s)',
     async (engine) => {
       const run = async (isRead: boolean): Promise<string> => {
-        const { cluster, client, complete, settle } = await simulate(engine);
+        const { cluster, client, complete, settle } = await startSimulatedCluster(engine);
         for (const key of ['a', 'b', 'c']) {
           await complete(client.set(key, key));
           if (isRead) expect((await read(cluster, { filter: key })).rows).toHaveLength(1);
@@ -108,7 +108,7 @@ describe('a simulated cluster', () => {
   );
 
   test('says when there are more keys than it lists', async () => {
-    const { cluster, client, complete, settle } = await simulate();
+    const { cluster, client, complete, settle } = await startSimulatedCluster();
     await complete(client.set('x', '1'));
     await settle();
     expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 1, isCut: false });
@@ -122,7 +122,7 @@ describe('a simulated cluster', () => {
   });
 
   test('reads nothing while nothing changes, and keeps its rows when all nodes are down', async () => {
-    const { cluster, client, complete, settle } = await simulate();
+    const { cluster, client, complete, settle } = await startSimulatedCluster();
     await complete(client.set('x', '1'));
     await settle();
     const keyspace = new Keyspace(cluster);

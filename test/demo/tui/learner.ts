@@ -10,7 +10,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 const TURNS_MAX = 600;
 
 /** A user at a simulated cluster. The tour sees a view every 100 ms, as it does on a real cluster. */
-export class Learner {
+export class Student {
   readonly executor: Executor;
   /** The explanations that were read, by step. */
   readonly read: string[] = [];
@@ -40,11 +40,11 @@ export class Learner {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') throw new Error(`${command}: ${parsed.why}`);
     this.typed.push(command);
-    const ended: unknown[] = [];
-    const end = (result: unknown): number => ended.push(result);
-    void (await this.executor.begin(parsed.action)).result.then(end, end);
+    const results: unknown[] = [];
+    const recordResult = (result: unknown): number => results.push(result);
+    void (await this.executor.begin(parsed.action)).result.then(recordResult, recordResult);
     do await this.wait();
-    while (ended.length === 0 && parsed.action.kind === 'change');
+    while (results.length === 0 && parsed.action.kind === 'change');
   }
 
   async wait(ms = 100): Promise<void> {
@@ -77,19 +77,19 @@ export class Learner {
 }
 
 /** Starts a cluster that stops with the test, types the commands, and then starts the tour. */
-export async function startLearner(
+export async function startStudent(
   nodes: number,
   seed: number,
   ...commands: readonly string[]
-): Promise<Learner> {
+): Promise<Student> {
   const cluster = await VirtualCluster.start({ nodes, seed });
-  const learner = new Learner(new Executor(cluster));
+  const student = new Student(new Executor(cluster));
   onTestFinished(async () => {
-    await learner.executor.close();
+    await student.executor.close();
     await cluster.stop();
   });
-  await learner.wait(1000);
-  for (const command of commands) await learner.type(command);
-  learner.tour.open();
-  return learner;
+  await student.wait(1000);
+  for (const command of commands) await student.type(command);
+  student.tour.open();
+  return student;
 }

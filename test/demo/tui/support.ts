@@ -10,8 +10,8 @@ import { Session } from '../../../src/demo/tui/session.ts';
 import type { Snapshot } from '../../../src/demo/tui/snapshot.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
-export const SMALL: Size = { width: 80, height: 24 };
-export const LARGE: Size = { width: 120, height: 40 };
+export const SMALL_TERMINAL: Size = { width: 80, height: 24 };
+export const LARGE_TERMINAL: Size = { width: 120, height: 40 };
 
 export function drawScreen(snapshot: Snapshot, terminal: Size): string {
   const screen = createElement(Screen, { snapshot, terminal });

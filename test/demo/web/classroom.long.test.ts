@@ -12,8 +12,8 @@ const STEP = `tour-${INDEX + 1}`;
 const QUESTION = defined(at(TOUR, INDEX).question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
 
-async function choose(learner: Page, index: number): Promise<void> {
-  await learner.getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
+async function choose(student: Page, index: number): Promise<void> {
+  await student.getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
 }
 
 describe('the classroom', NEEDS_CHROMIUM, () => {
@@ -85,25 +85,25 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
       .getByRole('region', { name: 'Levels' })
       .getByRole('listitem')
       .filter({ hasText: title });
-    const learner = await open(name);
+    const student = await open(name);
     await row.getByText('1 here').waitFor();
     expect(await row.locator('b').innerText()).toBe('');
-    await learner.getByRole('button', { name: /^Crash/ }).click();
-    for (let i = 0; i < 6; i++) await learner.keyboard.press(']');
-    const run = learner.getByRole('article').getByRole('button', { name: 'Run', exact: true });
+    await student.getByRole('button', { name: /^Crash/ }).click();
+    for (let i = 0; i < 6; i++) await student.keyboard.press(']');
+    const run = student.getByRole('article').getByRole('button', { name: 'Run', exact: true });
     if (await run.isVisible()) await run.click();
     await expect.poll(() => row.locator('b').innerText()).toBe('1');
   });
 
   test("the teacher's view needs the token", async () => {
-    const learner = await open('teacher');
-    expect(await learner.getByRole('alert').innerText()).toContain('needs the teacher’s link');
+    const student = await open('teacher');
+    expect(await student.getByRole('alert').innerText()).toContain('needs the teacher’s link');
   });
 
   test('the file makes no request when it is opened from a disk', async () => {
-    const learner = await open(STEP, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
-    await choose(learner, 0);
-    await learner.getByRole('button', { pressed: true }).first().waitFor();
+    const student = await open(STEP, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
+    await choose(student, 0);
+    await student.getByRole('button', { pressed: true }).first().waitFor();
     expect(requests.filter((url) => !/oxide-kv\.html|^data:/.test(url))).toEqual([]);
   });
 });

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { LESSONS_BY_NAME } from '../../../src/demo/lessons/address.ts';
-import { Classroom, LEARNERS_MAX, encodeReport, parseReport } from '../../../src/demo/lessons/classroom.ts';
+import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/demo/lessons/classroom.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at } from '../../../src/lib/assert.ts';
@@ -16,7 +16,7 @@ const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
 );
 const { name: STEP, keys } = at(QUESTIONS, 0);
-const [FIRST, SECOND] = [at(keys, 0), at(keys, 1)];
+const [FIRST_CHOICE, SECOND_CHOICE] = [at(keys, 0), at(keys, 1)];
 const LEVEL = at(LEVELS, 0).name;
 const [ANN, BEN] = ['a'.repeat(32), 'b'.repeat(32)];
 let server: PageServer;
@@ -60,18 +60,21 @@ test('serves the page with the attribute that enables classroom reports', async 
 });
 
 test('counts only the first answer of each student, and keeps what is solved', async () => {
-  await getStatus('PUT', `report?learner=${ANN}&place=${STEP}&answer=${STEP}:${FIRST}&solved=${LEVEL}`);
-  await getStatus('PUT', `report?learner=${ANN}&place=free`);
-  await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL}&answer=${STEP}:${SECOND}`);
   await getStatus(
     'PUT',
-    `report?learner=${BEN}&place=free&answer=${STEP}:${FIRST}&solved=${LEVEL}&solved=${LEVEL}`,
+    `report?learner=${ANN}&place=${STEP}&answer=${STEP}:${FIRST_CHOICE}&solved=${LEVEL}`,
+  );
+  await getStatus('PUT', `report?learner=${ANN}&place=free`);
+  await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL}&answer=${STEP}:${SECOND_CHOICE}`);
+  await getStatus(
+    'PUT',
+    `report?learner=${BEN}&place=free&answer=${STEP}:${FIRST_CHOICE}&solved=${LEVEL}&solved=${LEVEL}`,
   );
   expect(await readSummary()).toEqual({
     learnerCount: 2,
     places: { [LEVEL]: 1, free: 1 },
     solved: { [LEVEL]: 2 },
-    votes: { [STEP]: { [FIRST]: 2 } },
+    votes: { [STEP]: { [FIRST_CHOICE]: 2 } },
   });
 });
 
@@ -130,10 +133,10 @@ test('a machine that registers fake students evicts only its own', () => {
   const classroom = new Classroom();
   const honest = { place: STEP, solved: [], answers: new Map() };
   classroom.record(ANN, '10.0.0.1', honest);
-  for (let i = 0; i < LEARNERS_MAX + 50; i++)
+  for (let i = 0; i < STUDENTS_MAX + 50; i++)
     classroom.record(String(i), '10.0.0.66', { ...honest, place: 'free' });
   classroom.record(BEN, '10.0.0.2', honest);
-  expect(classroom.summarize()).toMatchObject({ learnerCount: LEARNERS_MAX, places: { [STEP]: 2 } });
+  expect(classroom.summarize()).toMatchObject({ learnerCount: STUDENTS_MAX, places: { [STEP]: 2 } });
 });
 
 /** Replaces the server by one whose limits a test can reach. */

@@ -16,7 +16,7 @@ import { type Edit, withFixture } from '../lab/fixtures.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-const FIRST = at(LEVELS, 0);
+const FIRST_LEVEL = at(LEVELS, 0);
 const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true, isMobile: true };
 
 const TEACHERS_LEVEL = `# Away with n1
@@ -97,14 +97,14 @@ describe('the page', NEEDS_CHROMIUM, () => {
       } else if (solution.length > 0) await click(page, /^Run/);
       await click(page, /^(?:Next|Go to the levels)$/);
     }
-    await page.getByRole('heading', { name: FIRST.title }).waitFor();
+    await page.getByRole('heading', { name: FIRST_LEVEL.title }).waitFor();
   });
 
   test('solves a level by touch, remembers that, and shares the run', async () => {
     const page = await open('', PHONE);
     await click(page, 'Levels');
-    await page.getByRole('dialog').getByRole('link', { name: FIRST.title }).tap();
-    await page.getByRole('heading', { name: FIRST.title }).waitFor();
+    await page.getByRole('dialog').getByRole('link', { name: FIRST_LEVEL.title }).tap();
+    await page.getByRole('heading', { name: FIRST_LEVEL.title }).waitFor();
     await page.getByLabel('Speed').selectOption('1');
     await click(page, 'Crash');
     await click(page, 'Run');
@@ -142,7 +142,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
   test('works with the keyboard alone, with AltGr and without storage, and opens a level from a link', async () => {
     const page = await open(
-      FIRST.name,
+      FIRST_LEVEL.name,
       {},
       `Object.defineProperty(window, 'localStorage', { get() { throw new Error('Blocked'); } })`,
     );

@@ -3,7 +3,12 @@ import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { expect, test } from 'vitest';
 import { Client } from '../../../src/demo/web/client.tsx';
-import { layOutRing, PITCH, placeLabel, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
+import {
+  layOutRing,
+  MESSAGE_SPACING,
+  placeLabel,
+  placeMessages,
+} from '../../../src/demo/web/cluster-layout.ts';
 import { findLeader } from '../../../src/demo/web/cluster.tsx';
 import { findSplitVote } from '../../../src/demo/web/votes.tsx';
 import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
@@ -28,7 +33,7 @@ function createFrame(atMs: number, ...servers: ServerState[]): Frame {
   return { atMs, servers, links: [], pending: [], received: [], sent: [], occurrences: [] };
 }
 
-function createHeld(id: number, from: number, to: number): PendingMessage {
+function createHeldMessage(id: number, from: number, to: number): PendingMessage {
   const content = {
     rpc: 'RequestVote',
     name: 'RequestVote',
@@ -120,9 +125,9 @@ test.each([2, 3, 5, 7, 9])('messages between %i servers cover neither each other
   const pending = ids
     .slice(1)
     .flatMap((id) => [
-      createHeld(3 * id, 1, id),
-      createHeld(3 * id + 1, 1, id),
-      createHeld(3 * id + 2, id, 1),
+      createHeldMessage(3 * id, 1, id),
+      createHeldMessage(3 * id + 1, 1, id),
+      createHeldMessage(3 * id + 2, id, 1),
     ]);
   for (const isPhone of [false, true]) {
     const ring = layOutRing(ids, isPhone);
@@ -138,12 +143,12 @@ test.each([2, 3, 5, 7, 9])('messages between %i servers cover neither each other
     const distances = points.flatMap(([x, y], i) =>
       points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)),
     );
-    expect(Math.min(...distances)).toBeGreaterThan(PITCH - 0.01);
+    expect(Math.min(...distances)).toBeGreaterThan(MESSAGE_SPACING - 0.01);
   }
 });
 
 test('every message of a crowded link can be reached', () => {
-  const pending = Array.from({ length: 20 }, (_, id) => createHeld(id, 1, 2));
+  const pending = Array.from({ length: 20 }, (_, id) => createHeldMessage(id, 1, 2));
   const seen = new Set<number>();
   let selectedId: number | undefined;
   for (const _ of pending) {

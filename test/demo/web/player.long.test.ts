@@ -4,7 +4,7 @@ import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { isAction } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { PAUSED, type PlayerView } from '../../../src/demo/web/player.ts';
+import { PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
 import {
   createPartition,
   listClusterActions,
@@ -19,7 +19,7 @@ import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 afterEach(closePlayers);
 
 /** Returns the commands of all buttons that some selection shows. */
-function listOffered(view: PlayerView): readonly string[] {
+function listOfferedCommands(view: PlayerView): readonly string[] {
   const scene = defined(view.scene, 'scene');
   const frame = at(view.trace, view.trace.length - 1);
   const ids = frame.servers.map(({ id }) => id);
@@ -61,10 +61,10 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
       isToRun = false;
       if (player.view.isSolved) break;
       const wanted = formatAction(parseAction(line));
-      const offered = listOffered(player.view);
+      const offered = listOfferedCommands(player.view);
       expect(offered.map(dropNext)).toContain(dropNext(wanted));
       await player.move(offered.includes(wanted) ? wanted : dropNext(wanted));
-      expect(player.view.notice).toBe(player.view.isSolved ? '' : PAUSED);
+      expect(player.view.notice).toBe(player.view.isSolved ? '' : PAUSED_NOTICE);
     }
     await playUntil(() => player.view.isSolved);
     expect(player.view.isSolved, player.view.notice).toBe(true);

@@ -4,7 +4,7 @@ import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { isAction } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { IDLE_MS, PAUSED, type PlayerView } from '../../../src/demo/web/player.ts';
+import { IDLE_MS, PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { LONG } from '../../support/long.ts';
@@ -12,16 +12,16 @@ import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './pla
 
 afterEach(closePlayers);
 
-const FIRST = at(LEVELS, 0);
-const BROKEN = defined(
+const FIRST_LEVEL = at(LEVELS, 0);
+const LEVEL_WITH_RULE_OFF = defined(
   LEVELS.find(({ name }) => name === 'figure-8'),
   'Figure 8',
 );
 
 describe('a level', () => {
   test('is solved by its moves, and undo takes that back', async () => {
-    const player = await openPlayer(FIRST.name);
-    for (const line of FIRST.solution.filter(isAction)) await player.move(line);
+    const player = await openPlayer(FIRST_LEVEL.name);
+    for (const line of FIRST_LEVEL.solution.filter(isAction)) await player.move(line);
     expect(player.view.isSolved).toBe(false);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ isSolved: true, isOwnRun: true, moveCount: 1 });
@@ -41,8 +41,8 @@ describe('a level', () => {
   });
 
   test('gives feedback on a typical wrong attempt, and rejects commands that are not among its tools', async () => {
-    const player = await openPlayer(FIRST.name);
-    const { actions, feedback } = at(FIRST.tries, 0);
+    const player = await openPlayer(FIRST_LEVEL.name);
+    const { actions, feedback } = at(FIRST_LEVEL.tries, 0);
     for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.move(line);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
@@ -51,9 +51,9 @@ describe('a level', () => {
   });
 
   test('says that time is paused after a move, and a hint replaces any notice', async () => {
-    const player = await openPlayer(BROKEN.name);
+    const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
     await player.move('crash n1');
-    expect(player.view.notice).toBe(PAUSED);
+    expect(player.view.notice).toBe(PAUSED_NOTICE);
     await playUntilPaused(player);
     expect(player.view.notice).toContain('send a write to n5');
     await player.hint();
@@ -70,7 +70,7 @@ describe('a level', () => {
     expect(player.view.scene?.isRuleRestored).toBe(true);
     await player.reset();
     expect(player.view.scene).not.toHaveProperty('isRuleRestored');
-    expect(player.view.scene?.lesson.broken).toBe(BROKEN.broken);
+    expect(player.view.scene?.lesson.broken).toBe(LEVEL_WITH_RULE_OFF.broken);
     await player.open('free');
     expect(player.view.scene?.lesson).not.toHaveProperty('broken');
   });

@@ -21,8 +21,8 @@ export function Details({ snapshot: { inspected }, ...size }: AreaProps): ReactN
   const title = [`n${id}`, state, threadId && `thread ${threadId}`, client && `client ${client}`]
     .filter(Boolean)
     .join(' · ');
-  const trouble = makePrintable([reason, ...(status?.problems ?? [])].join(' ').trim());
-  const warnings = trouble === '' ? [] : wrap(trouble, size.width - 4, 2);
+  const problemText = makePrintable([reason, ...(status?.problems ?? [])].join(' ').trim());
+  const warnings = problemText === '' ? [] : wrap(problemText, size.width - 4, 2);
   const lists = status === undefined ? [] : arrangeLists(status, size.width);
   const listSize = {
     width: Math.floor((size.width - 4) / lists.length),
@@ -46,10 +46,10 @@ function arrangeLists(status: Status, width: number): readonly (readonly Row[])[
 }
 
 function List({ rows, width, height }: Size & { readonly rows: readonly Row[] }): ReactNode {
-  const shown = rows.length > height ? [...rows.slice(0, height - 1), '⋯'] : rows;
+  const shownRows = rows.length > height ? [...rows.slice(0, height - 1), '⋯'] : rows;
   return (
     <Box flexDirection="column" width={width}>
-      {shown.map((row, position) =>
+      {shownRows.map((row, position) =>
         typeof row === 'string' ? (
           <Span key={position} bold>
             {row}
@@ -67,7 +67,7 @@ function List({ rows, width, height }: Size & { readonly rows: readonly Row[] })
 
 function listRaftState({ raft, local }: Status): readonly Row[] {
   const { role, term, vote, first, last, commit, applied, leader, peers } = raft;
-  const common: Row[] = [
+  const commonRows: Row[] = [
     'Persistent state',
     ['currentTerm', term],
     ['votedFor', formatNode(vote)],
@@ -78,13 +78,13 @@ function listRaftState({ raft, local }: Status): readonly Row[] {
   ];
   if (role !== 'leader') {
     const timeout = `${Math.round(local.timerTotalMs)} ms`;
-    return [...common, ['leader', formatNode(leader)], ['timeout', timeout]];
+    return [...commonRows, ['leader', formatNode(leader)], ['timeout', timeout]];
   }
   const progress = peers.map(({ id, next, match, mode }): Row => [
     `n${id}`,
     `${alignLeft(next, 10)}${match}${mode === 'replicate' ? '' : ` ${mode}`}`,
   ]);
-  return [...common, `${alignLeft('As leader', NAME_COLUMNS)}nextIndex matchIndex`, ...progress];
+  return [...commonRows, `${alignLeft('As leader', NAME_COLUMNS)}nextIndex matchIndex`, ...progress];
 }
 
 function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: Status): readonly Row[] {

@@ -4,7 +4,7 @@ import type { ReactNode } from 'react';
 import { type KeyAction, HOTKEYS, TIME_KEYS } from '../actions.ts';
 import type { Controls } from '../snapshot.ts';
 import { makePrintable, measure, wrap } from '../text.ts';
-import { Accent, Lines, Muted, type RowProps, Span, Spread } from './theme.tsx';
+import { Accent, Lines, Muted, type RowProps, Span, SpaceBetween } from './theme.tsx';
 
 type Hint = Pick<KeyAction, 'key' | 'label'>;
 
@@ -34,13 +34,13 @@ export function Footer({ snapshot: { controls, selected, summary }, width }: Row
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
       <Lines lines={wrapNotice(controls, width)} tone={notice?.tone ?? 'plain'} bold />
-      <Spread>
+      <SpaceBetween>
         {drawHints(HOTKEYS, gap)}
         <Span>
           <Muted>{width >= 100 ? 'target ' : 'on '}</Muted>
           <Accent>n{selected}</Accent>
         </Span>
-      </Spread>
+      </SpaceBetween>
       {time !== undefined && drawHints(timeKeys, gap)}
       {input === undefined ? drawHints(OTHER_KEYS, gap) : drawPrompt(input, width - 2)}
     </Box>
@@ -67,13 +67,13 @@ function drawPrompt({ kind, text }: NonNullable<Controls['input']>, width: numbe
   let shown = makePrintable(text.slice(-width));
   while (measure(shown) > width - help.length - 4) shown = shown.replace(/^.\p{Mn}*/su, '');
   return (
-    <Spread>
+    <SpaceBetween>
       <Span>
         <Accent>{kind === 'command' ? ': ' : '/ '}</Accent>
         {shown}█{text === '' && <Muted> {example}</Muted>}
       </Span>
       <Muted>{help}</Muted>
-    </Spread>
+    </SpaceBetween>
   );
 }
 

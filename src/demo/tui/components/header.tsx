@@ -3,7 +3,7 @@ import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import type { Summary } from '../snapshot.ts';
 import { formatNode } from '../text.ts';
-import { Accent, Muted, type RowProps, Span, Spread } from './theme.tsx';
+import { Accent, Muted, type RowProps, Span, SpaceBetween } from './theme.tsx';
 import { Sparkline } from './throughput.tsx';
 
 export const HEADER_ROWS = 2;
@@ -24,7 +24,7 @@ export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasC
   const isWide = width >= 105;
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
-      <Spread>
+      <SpaceBetween>
         <Span>
           <Span bold>oxide-kv </Span>
           <Span tone={HEALTH_TONES[health]} inverse bold>{` ${health} `}</Span>
@@ -38,8 +38,8 @@ export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasC
         ) : (
           <VirtualTime time={time} />
         )}
-      </Spread>
-      <Spread>
+      </SpaceBetween>
+      <SpaceBetween>
         <Box columnGap={1}>
           <Span bold>{acknowledgedCount}</Span>
           <Span>
@@ -49,7 +49,7 @@ export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasC
           {!hasChart && <Sparkline snapshot={snapshot} width={isWide ? 16 : 6} />}
         </Box>
         {clientAddress !== '' && <Metric name={isWide ? 'client port' : 'client'} value={clientAddress} />}
-      </Spread>
+      </SpaceBetween>
     </Box>
   );
 }
@@ -65,12 +65,14 @@ function Metric({ name, value }: { readonly name: string; readonly value: string
 
 function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }): ReactNode {
   const { isRunning, isPast, speed, atMs } = time;
-  const pace = speed === Infinity ? 'max' : speed < 1 ? `1/${Math.round(1 / speed)}×` : `${speed}×`;
+  const speedText = speed === Infinity ? 'max' : speed < 1 ? `1/${Math.round(1 / speed)}×` : `${speed}×`;
   return (
     <Box columnGap={1}>
       <Accent>simulated</Accent>
       <Span>{(atMs / 1000).toFixed(isRunning ? 1 : 3)}s</Span>
-      <Span tone={isRunning ? 'muted' : 'warning'}>{isRunning ? pace : isPast ? 'rewound' : 'paused'}</Span>
+      <Span tone={isRunning ? 'muted' : 'warning'}>
+        {isRunning ? speedText : isPast ? 'rewound' : 'paused'}
+      </Span>
     </Box>
   );
 }
@@ -78,6 +80,6 @@ function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }):
 function describeRealCluster({ baseDelayMs = 0, transport }: Summary, isWide: boolean): string {
   const isTcp = transport === 'tcp';
   if (!isWide) return `${baseDelayMs > 0 ? 'real, slow' : 'real cluster'}${isTcp ? ', TCP' : ''}`;
-  const link = isTcp ? 'TCP' : 'MessageChannel';
-  return `real cluster · ${baseDelayMs > 0 ? `${link}, ${baseDelayMs} ms delay` : `threads over ${link}`}`;
+  const transportName = isTcp ? 'TCP' : 'MessageChannel';
+  return `real cluster · ${baseDelayMs > 0 ? `${transportName}, ${baseDelayMs} ms delay` : `threads over ${transportName}`}`;
 }

@@ -21,15 +21,18 @@ export function measureKeyspace({ nodes }: Snapshot): number {
 export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
   const { keyspace, nodes, controls } = snapshot;
   const rows = [keyspace.pinned ?? [], keyspace.rows].flat().slice(0, height - PANEL_CHROME_ROWS);
-  const replicaRoom = Math.floor((width - 4 - KEY_AND_VALUE_COLUMNS_WANTED) / nodes.length);
-  const heads = nodes.map(({ id }) =>
-    ` ${replicaRoom >= 2 ? 'n' : ''}${id}`.padStart(
-      replicaRoom >= REPLICA_COLUMNS_WIDE ? REPLICA_COLUMNS_WIDE : 0,
+  const widthPerReplica = Math.floor((width - 4 - KEY_AND_VALUE_COLUMNS_WANTED) / nodes.length);
+  const headings = nodes.map(({ id }) =>
+    ` ${widthPerReplica >= 2 ? 'n' : ''}${id}`.padStart(
+      widthPerReplica >= REPLICA_COLUMNS_WIDE ? REPLICA_COLUMNS_WIDE : 0,
     ),
   );
-  const room = Math.max(2, width - 4 - heads.join('').length);
-  const keyWidth = Math.min(Math.ceil(room * 0.6), Math.max(8, ...rows.map(({ key }) => measure(key) + 3)));
-  const valueWidth = room - keyWidth;
+  const availableWidth = Math.max(2, width - 4 - headings.join('').length);
+  const keyWidth = Math.min(
+    Math.ceil(availableWidth * 0.6),
+    Math.max(8, ...rows.map(({ key }) => measure(key) + 3)),
+  );
+  const valueWidth = availableWidth - keyWidth;
   const filter = clip(makePrintable(controls.filter), 10);
   return (
     <Panel
@@ -38,7 +41,7 @@ export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
       width={width}
       height={height}
     >
-      <Muted>{alignLeft('key', keyWidth) + alignLeft('value', valueWidth) + heads.join('')}</Muted>
+      <Muted>{alignLeft('key', keyWidth) + alignLeft('value', valueWidth) + headings.join('')}</Muted>
       {rows.length === 0 && (
         <Muted>{filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.'}</Muted>
       )}
@@ -49,7 +52,7 @@ export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
           </Span>
           <Span bold={row.value !== undefined}>{alignLeft(row.value ?? '(none)', valueWidth)}</Span>
           <Span>
-            {nodes.map(({ id }, column) => drawReplica(row, id, keyspace, at(heads, column).length))}
+            {nodes.map(({ id }, column) => drawReplica(row, id, keyspace, at(headings, column).length))}
           </Span>
         </Box>
       ))}

@@ -6,10 +6,10 @@ import { CARD_ROWS, type Layout } from '../layout.ts';
 import type { NodeSummary } from '../snapshot.ts';
 import { alignLeft, alignRight, clip, formatNode } from '../text.ts';
 import { formatIndexes, LogLegend, LogRow, planLogs } from './logs.tsx';
-import { Muted, Panel, ROLES, type RowProps, Span, Spread, styleTerm } from './theme.tsx';
+import { Muted, Panel, ROLES, type RowProps, Span, SpaceBetween, styleTerm } from './theme.tsx';
 
 const CARD_COLUMNS_MAX = 40;
-const PROGRESS_HEAD = ' matchIndex nextIndex';
+const PROGRESS_HEADING = ' matchIndex nextIndex';
 
 /** A row of cards, one for each node. */
 export function NodeCards({ snapshot, width }: RowProps): ReactNode {
@@ -35,12 +35,12 @@ function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSum
       width={width}
       flexGrow={width < CARD_COLUMNS_MAX ? 1 : 0}
     >
-      <Spread>
+      <SpaceBetween>
         <Span tone={tone} bold={node.role === 'leader'}>{`${sign} ${name}`}</Span>
         <Span {...styleTerm(node.term, true)}>
           {width >= 23 && node.term < 10 ? ` term ${node.term} ` : `term ${node.term}`}
         </Span>
-      </Spread>
+      </SpaceBetween>
       {drawField('commitIndex', node.commitIndex)}
       {drawField('lastApplied', node.lastApplied)}
       {drawField('votedFor', formatNode(node.votedFor))}
@@ -53,10 +53,10 @@ function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSum
 
 function drawField(name: string, value: string | number): ReactNode {
   return (
-    <Spread>
+    <SpaceBetween>
       <Muted>{name}</Muted>
       <Span>{value}</Span>
-    </Spread>
+    </SpaceBetween>
   );
 }
 
@@ -67,19 +67,21 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
   const hasThreads = snapshot.summary.time === undefined;
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
   const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
-  const facts = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} `;
-  const heads = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + facts;
+  const stateHeadings = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} `;
+  const headings = layout.hasCards
+    ? alignLeft('index', nameWidth + 3)
+    : ' '.repeat(nameWidth) + stateHeadings;
   const hasProgress = layout.hasCards || width >= 115;
-  const logs = planLogs(nodes, width - 4 - heads.length - (hasProgress ? PROGRESS_HEAD.length : 0));
+  const logs = planLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
   return (
     <Panel
       title={layout.hasCards ? 'Replicated log' : 'Nodes and logs'}
       note={<LogLegend snapshot={snapshot} width={width} />}
     >
       <Box>
-        <Muted>{heads}</Muted>
+        <Muted>{headings}</Muted>
         <Muted>{formatIndexes(logs)}</Muted>
-        {hasProgress && <Muted>{PROGRESS_HEAD}</Muted>}
+        {hasProgress && <Muted>{PROGRESS_HEADING}</Muted>}
       </Box>
       <Box flexDirection="column" rowGap={layout.logGap}>
         {nodes.map((node) => (
@@ -90,7 +92,7 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
             <Span tone={ROLES[node.role].tone}>
               {alignLeft(ROLES[node.role].sign, layout.hasCards ? 3 : 2)}
             </Span>
-            {!layout.hasCards && drawFacts(node, hasThreads, stateWidth)}
+            {!layout.hasCards && drawStateColumns(node, hasThreads, stateWidth)}
             <LogRow node={node} logs={logs} />
             {hasProgress && <Span>{formatProgress(node)}</Span>}
           </Box>
@@ -100,7 +102,7 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
   );
 }
 
-function drawFacts(node: NodeSummary, hasThreads: boolean, stateWidth: number): ReactNode {
+function drawStateColumns(node: NodeSummary, hasThreads: boolean, stateWidth: number): ReactNode {
   const { name, tone } = ROLES[node.role];
   return (
     <>

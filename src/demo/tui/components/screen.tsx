@@ -83,8 +83,8 @@ function Body(props: BodyProps): ReactNode {
 
 function LowerPanels({ snapshot, layout: { hasChart }, width, height }: BodyProps): ReactNode {
   if (height <= PANEL_CHROME_ROWS) return <Events snapshot={snapshot} width={width} height={height} />;
-  const wanted = Math.max(measureKeyspace(snapshot), Math.floor(width * (width >= 100 ? 0.5 : 0.47)));
-  const leftWidth = width - wanted < EVENTS_COLUMNS_MIN ? width : wanted;
+  const preferredWidth = Math.max(measureKeyspace(snapshot), Math.floor(width * (width >= 100 ? 0.5 : 0.47)));
+  const leftWidth = width - preferredWidth < EVENTS_COLUMNS_MIN ? width : preferredWidth;
   const gap = width >= 100 ? 1 : 0;
   return (
     <Box columnGap={gap}>

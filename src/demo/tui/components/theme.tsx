@@ -22,8 +22,8 @@ const TONE_COLORS: Readonly<Record<Tone, string | undefined>> = {
 };
 
 /** The colours of terms repeat in the order blue, ochre, green, violet, teal and pink. */
-const TERM_FILLS = [25, 94, 29, 97, 24, 125];
-const TERM_INKS = [33, 172, 35, 135, 37, 169];
+const TERM_BACKGROUND_COLORS = [25, 94, 29, 97, 24, 125];
+const TERM_TEXT_COLORS = [33, 172, 35, 135, 37, 169];
 
 export const ROLES: Readonly<Record<NodeSummary['role'], { sign: string; name: string; tone: Tone }>> = {
   leader: { sign: '★', name: 'LEADER', tone: 'good' },
@@ -49,12 +49,16 @@ export function Muted({ children }: TextProps): ReactNode {
 
 /** Returns the style of a term: text on its colour if `isFilled`, and otherwise text in its colour. */
 export function styleTerm(term: number, isFilled: boolean): TextProps {
-  const color = `ansi256(${(isFilled ? TERM_FILLS : TERM_INKS).at((term - 1) % TERM_FILLS.length)})`;
+  const color = `ansi256(${(isFilled ? TERM_BACKGROUND_COLORS : TERM_TEXT_COLORS).at((term - 1) % TERM_BACKGROUND_COLORS.length)})`;
   return isFilled ? { color: 'ansi256(231)', backgroundColor: color } : { color };
 }
 
 /** One line with its first child on the left and its second on the right. */
-export function Spread({ children }: { readonly children: readonly [ReactNode, ReactNode] }): ReactNode {
+export function SpaceBetween({
+  children,
+}: {
+  readonly children: readonly [ReactNode, ReactNode];
+}): ReactNode {
   return (
     <Box flexShrink={0} justifyContent="space-between">
       {children[0]}

@@ -52,15 +52,21 @@ export class PageServer {
   /** The secret that opens the teacher's view. */
   readonly teacherToken: string = randomBytes(16).toString('hex');
   readonly #server: Server;
-  readonly #names: ReadonlySet<string>;
+  readonly #hostNames: ReadonlySet<string>;
   readonly #gzippedPage: Uint8Array;
   readonly #classroom: Classroom = new Classroom();
-  readonly #teachers: Set<ServerResponse> = new Set();
+  readonly #teacherStreams: Set<ServerResponse> = new Set();
   #updateTimer: NodeJS.Timeout | undefined;
 
   private constructor(server: Server, html: string, { host, name = host }: PageServerOptions) {
-    const own = hostname().toLowerCase();
-    this.#names = new Set(['localhost', own, `${own}.local`, host.toLowerCase(), name.toLowerCase()]);
+    const machineName = hostname().toLowerCase();
+    this.#hostNames = new Set([
+      'localhost',
+      machineName,
+      `${machineName}.local`,
+      host.toLowerCase(),
+      name.toLowerCase(),
+    ]);
     // Only a page with this attribute sends reports. A copy on a disk or on another web server makes no request.
     this.#gzippedPage = gzipSync(html.replace('<html', '<html data-classroom'));
     this.#server = server;
@@ -109,7 +115,7 @@ export class PageServer {
   #respond({ method, headers, socket, url = '' }: IncomingMessage, response: ServerResponse): void {
     const [path, search] = url.split('?');
     const query = new URLSearchParams(search);
-    if (!isOwnHost(headers.host, this.#names))
+    if (!isOwnHost(headers.host, this.#hostNames))
       return reject(response, 403, 'To allow this host name, start the server with --name NAME');
     if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
       return reject(response, 413, 'This server accepts only requests without a body');
@@ -135,22 +141,22 @@ export class PageServer {
     this.#classroom.record(id, source, report);
     this.#updateTimer ??= setTimeout(() => {
       this.#updateTimer = undefined;
-      for (const teacher of this.#teachers) this.#sendSummary(teacher);
+      for (const teacher of this.#teacherStreams) this.#sendSummary(teacher);
     }, UPDATE_DELAY_MS);
     return void response.writeHead(204, HEADERS).end();
   }
 
   #streamSummaries(query: URLSearchParams, response: ServerResponse): void {
-    const [given, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
-    if (given.length !== token.length || !timingSafeEqual(given, token))
+    const [givenToken, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
+    if (givenToken.length !== token.length || !timingSafeEqual(givenToken, token))
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
     // The stream is silent while no student reports anything, so TCP keep-alive replaces the idle timeout.
     response.socket?.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS);
     // `X-Accel-Buffering` stops proxies from buffering.
     response.writeHead(200, { ...HEADERS, 'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'no' });
-    response.on('close', () => this.#teachers.delete(response));
+    response.on('close', () => this.#teacherStreams.delete(response));
     response.on('drain', () => this.#sendSummary(response));
-    this.#teachers.add(response);
+    this.#teacherStreams.add(response);
     return this.#sendSummary(response);
   }
 
@@ -177,8 +183,8 @@ function reject(response: ServerResponse, status: number, reason: string): void 
 }
 
 function listAddresses(server: Server, host: string): readonly [string, ...string[]] {
-  const bound = server.address();
-  const port = typeof bound === 'object' && bound !== null ? bound.port : 0;
+  const boundAddress = server.address();
+  const port = typeof boundAddress === 'object' && boundAddress !== null ? boundAddress.port : 0;
   const toUrl = (name: string): string => `http://${name.includes(':') ? `[${name}]` : name}:${port}/`;
   if (host !== '0.0.0.0' && host !== '::') return [toUrl(host)];
   const [first = toUrl('127.0.0.1'), ...others] = Object.values(networkInterfaces())
