@@ -285,7 +285,7 @@ export class Core {
     return oldest === undefined ? 0 : this.#getWriteAgeMs(oldest);
   }
 
-  #getWriteAgeMs({ issuedMs: issuedMs }: { readonly issuedMs: number }): number {
+  #getWriteAgeMs({ issuedMs }: { readonly issuedMs: number }): number {
     return this.nowMs - Math.max(issuedMs, this.#exhaustionReportedMs);
   }
 

@@ -7,6 +7,7 @@ import { assert, defined } from '../../lib/assert.ts';
 import { InFlight } from '../../lib/in-flight.ts';
 import { Random } from '../../lib/random.ts';
 import type { Envelope, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
+import { createErrorReply } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { CrashMode } from './disk.ts';
@@ -72,11 +73,7 @@ const ROUNDING_MS = 1e-6;
 /** Lost frames are kept for display, for about as long as they would have travelled. `LOST_FRAMES_MAX` limits their number. */
 const LOST_FRAME_MS = 5;
 const LOST_FRAMES_MAX = 40;
-const CONNECTION_REFUSED: Reply = {
-  kind: 'error',
-  code: 'unavailable',
-  message: 'Connection refused: the node is down',
-};
+const CONNECTION_REFUSED = createErrorReply('unavailable', 'Connection refused: the node is down');
 
 export class Scheduler {
   readonly network: Network;

@@ -138,27 +138,19 @@ function describeRaftMessage(message: RaftMessage): MessageContent {
         entries: entries.map(describeEntry),
       };
     }
-    case 'appendReply':
-      return createContent(
-        'AppendEntries',
-        'accepted',
-        term,
-        { success: true, matchIndex: message.match },
-        NOTES.match,
-      );
+    case 'appendReply': {
+      const fields = { success: true, matchIndex: message.match };
+      return createContent('AppendEntries', 'accepted', term, fields, NOTES.match);
+    }
     case 'appendReject': {
       const { rejected, hint } = message;
       const fields = { success: false, prevLogIndex: rejected, hintIndex: hint.index, hintTerm: hint.term };
       return createContent('AppendEntries', 'rejected', term, fields, NOTES.hint);
     }
-    case 'heartbeat':
-      return createContent(
-        'heartbeat',
-        'request',
-        term,
-        { leaderId: sender, leaderCommit: message.commit },
-        NOTES.heartbeat,
-      );
+    case 'heartbeat': {
+      const fields = { leaderId: sender, leaderCommit: message.commit };
+      return createContent('heartbeat', 'request', term, fields, NOTES.heartbeat);
+    }
     case 'heartbeatReply':
       // The core rejects every AppendEntries of an earlier term with a reply to round 0.
       if (message.round === 0) return createContent('AppendEntries', 'rejected', term, { success: false });
