@@ -21,7 +21,12 @@ test('close() stops refreshing the members, even while a status request is in fl
     const kv = await connect([getServerEndpoint(await openServer(node))]);
     while (node.requests.length < 2) await new Promise(setImmediate);
     await kv.close();
-    expect(clear.mock.lastCall?.[0]).toBe(set.mock.results.at(-1)?.value);
+    // The server runs in this process and sets timers too, so the refresh timer is recognized by its callback.
+    const lastRefresh = set.mock.calls.findLastIndex(([callback]) =>
+      String(callback).includes('scheduleRefresh'),
+    );
+    expect(lastRefresh).not.toBe(-1);
+    expect(clear.mock.calls.flat()).toContain(set.mock.results[lastRefresh]?.value);
   } finally {
     vi.restoreAllMocks();
     syncBuiltinESMExports();

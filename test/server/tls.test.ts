@@ -10,7 +10,14 @@ import { Random } from '../../src/lib/random.ts';
 import type { Certificates } from '../../src/net/tls.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { Context } from '../../src/server/etcd/context.ts';
-import { AUTHORITY, BROWSABLE, ELSEWHERE, EXPIRED, NODE, STRANGER } from '../support/certificates.ts';
+import {
+  AUTHORITY,
+  BROWSER_CERT,
+  OTHER_HOST_CERT,
+  EXPIRED,
+  NODE,
+  UNTRUSTED_CERT,
+} from '../support/certificates.ts';
 import { LONG } from '../support/long.ts';
 import { createGetReply } from '../support/requests.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';

@@ -8,7 +8,7 @@ import { makePrintable, measure } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { LONG, makeLongWhere } from '../../support/long.ts';
-import { drawScreen, LARGE, openSession, SMALL } from './support.ts';
+import { drawScreen, LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 
 const SIZES = [SMALL_TERMINAL, { width: 101, height: 30 }, LARGE_TERMINAL];
 

@@ -57,7 +57,7 @@ test('all other actions work on a real cluster under load', async () => {
 });
 
 test('another program that writes and deletes the same keys causes no false violation', LONG, async () => {
-  const cluster = await healthy();
+  const cluster = await getSharedCluster();
   const { executor, run } = openExecutor(cluster);
   const other = await connect(cluster.node(1).client);
   onTestFinished(() => other.close());

@@ -88,7 +88,7 @@ describe('VirtualRun', () => {
   });
 
   test('replay() ends in the same state after going back and forward a hundred times', LONG, async () => {
-    const run = begin();
+    const run = startRun();
     const positions = play(run);
     for (let i = 0; i < 100; i++) {
       const from = (i * 7) % 20;
