@@ -86,7 +86,7 @@ describe('encodeCommand(), decodeCommand()', () => {
 
 describe('encodeCommand()', () => {
   it('rejects a key that is not latin-1, and session numbers that are not safe integers', () => {
-    expect(() => encodeCommand(createLogCommand(createDelete('Ā')))).toThrow('one byte a character');
+    expect(() => encodeCommand(createLogCommand(createDelete('Ā')))).toThrow('latin-1');
     expect(() => encodeCommand(createLogCommand(createDelete('k'), { ...SESSION, seq: 0 }))).toThrow(
       'session numbers',
     );

@@ -329,7 +329,7 @@ describe('LogStore', () => {
     const { store } = open(newDisk());
     append(store, 1, 1, 5);
     store.saveSnapshot({ index: 3, term: 1 }, CONFIG, []);
-    expect(() => store.compact(4)).toThrow('A checkpoint covers');
+    expect(() => store.compact(4)).toThrow('A checkpoint must cover');
     expect(() => store.saveSnapshot({ index: 3, term: 1 }, CONFIG, [])).toThrow('only go forward');
   });
 
