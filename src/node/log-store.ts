@@ -232,8 +232,10 @@ function trimToCheckpoint(
     );
   }
   const entryAtSnapshot = replay.entries[snapshot.index - replay.base.index - 1];
-  // The term of the base is unknown if its segment was deleted. Then only a complete log is sure to continue the snapshot.
-  const isBaseTrusted = !isIncomplete || replay.base.term === snapshot.term;
+  // The term of the base is unknown if its segment was deleted. An incomplete log is then sure to continue the snapshot only if
+  // its base was committed, because there is only one committed entry at each index (State Machine Safety, Figure 3).
+  const isBaseTrusted =
+    !isIncomplete || replay.base.term === snapshot.term || replay.hard.commit >= snapshot.index;
   const continuesSnapshot =
     snapshot.index === replay.base.index ? isBaseTrusted : entryAtSnapshot?.term === snapshot.term;
   // After a crash between installing a peer's snapshot and writing the log, the log does not reach the snapshot.

@@ -155,6 +155,36 @@ describe('LogStore.open() of a damaged log', () => {
     },
   );
 
+  test.each([2, 3, 4])(
+    'keeps the entries after the snapshot during a repair, with commit index %i',
+    (commit) => {
+      const fs = createDiskWithFourEntries();
+      damage(fs, 1);
+      const covered = { position: { index: 0, term: 0 } };
+      const { store } = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+      // The leader sends entries of term 2, which do not end the loss in term 3. Entry 3 begins a new segment.
+      for (let index = 2; index <= 4; index++) {
+        const hard = { term: 3, vote: 3, commit: Math.min(index, commit) };
+        const write = { after: index - 1, entries: createPutEntries(2, index, index) };
+        store.write(
+          { seq: index, mark: { accTerm: 3, index }, hard, append: write },
+          index === 3 ? 1 : Infinity,
+        );
+      }
+      covered.position = { index: 2, term: 2 };
+      store.compact(2);
+      store.close();
+      expect(fs.list('data/wal')).toEqual(['000002.wal']);
+      const opened = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+      opened.store.close();
+      expect(opened.recovered).toMatchObject({
+        hard: { commit },
+        entries: [{ index: 3 }, { index: 4 }],
+        lost: { term: 3 },
+      });
+    },
+  );
+
   test('loses nothing more in a power cut at any call', () => {
     for (let n = 1; ; n++) {
       const fs = createDiskWithFourEntries();
