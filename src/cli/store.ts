@@ -17,7 +17,7 @@ export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
 /** The timeout of the readiness check that finds out why a command waits. */
 const READINESS_MS_MAX = 900;
 
-/** The exit codes of errors that say nothing about the keys. Scripts must be able to distinguish them from "not found". */
+/** The exit codes of errors where the store gave no answer. Scripts must be able to distinguish them from "not found". */
 const NO_RESPONSE_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unavailable', EXIT.unavailable],
   ['overloaded', EXIT.unavailable],

@@ -87,7 +87,7 @@ export class RemoteTransport implements ClientTransport {
    * @param endpoints at least one `host:port`
    * @param timeoutMs the timeout of requests
    * @param certificates enables TLS
-   * @param existingConnection connects to a node
+   * @param open connects to a node
    */
   constructor(
     endpoints: readonly string[],

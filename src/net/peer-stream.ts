@@ -43,6 +43,7 @@ const NOOP_LISTENER: StreamListener = { data: () => undefined, end: () => undefi
 export interface Handshake {
   readonly protocol: number;
   readonly id: NodeId;
+  /** A random number that identifies the process of the sender. */
   readonly run: number;
   readonly version: string;
 }

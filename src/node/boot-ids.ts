@@ -1,7 +1,7 @@
 /**
  * The boot ids of a data directory, one for each start of its node. They are stored as the names of empty files:
  *
- *   life.17.3.2868904731     start 17, aged 3 times, by the process with this random number
+ *   life.17.3.2868904731     the 17th boot, with age 3 (see below) and the random process id 2868904731
  *
  * Peers record the newest boot id of a node, and require it in every later handshake. This lets them detect an old copy of the
  * directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically increments the age in its
@@ -56,7 +56,7 @@ export class BootIds {
     );
   }
 
-  /** Returns whether {@link age} should be called now. Call it every turn, with the last index of the log. */
+  /** Returns whether {@link age} should be called now. Call it in every iteration of the node's loop, with the last log index. */
   isDue(nowMs: number, last: LogIndex): boolean {
     this.#lastAged ??= { atMs: nowMs, last };
     return nowMs - this.#lastAged.atMs >= AGE_INTERVAL_MS && last > this.#lastAged.last;

@@ -31,7 +31,7 @@ export class Http2ClientConnection implements Connection {
   readonly #requests: Set<HttpListener> = new Set();
   #openCount = 0;
   #leaderSeenAtMs: number;
-  /** The last value of `Http2.unfinished`, and since when it is unchanged. */
+  /** The last value of `Http2Connection.unfinished`, and since when it is unchanged. */
   #unfinished: Http2Connection['unfinished'];
   #unfinishedSinceMs = 0;
   #finishedAtMs: number | undefined;

@@ -180,7 +180,7 @@ function formatCallMetrics(metrics: ServerMetrics): readonly string[] {
   ];
 }
 
-/** Spells an outcome as gRPC does, for example `OK_TRAILERS` or `NotFound`. */
+/** Spells an outcome as gRPC does, for example `OK` or `NotFound`. */
 function formatGrpcCode(outcome: CallOutcome): string {
   return outcome === 'ok' ? 'OK' : `${outcome.charAt(0).toUpperCase()}${outcome.slice(1)}`;
 }

@@ -3,11 +3,11 @@ import { measureMemberChanges } from './members-run.ts';
 import { machine, print, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Grows a running cluster of threads by two nodes under load, shrinks it again, replaces every node and hands
-leadership around, and takes the longest time without an acknowledged write around each change. The target, on an idle
+leadership around, and measures the longest gap between acknowledged writes around each change. The target, on an idle
 machine: below the election timeout of 250 ms. Exit code 1 when an acknowledged write is lost.`;
 
 const args = readArguments('members', DESCRIPTION, {
-  rounds: { help: 'how often the whole programme runs', value: '3' },
+  rounds: { help: 'how many times the sequence of changes runs', value: '3' },
   nodes: { help: 'nodes of the cluster', value: '3' },
   inflight: { help: 'writes under way at any time', value: '64' },
   snapshot: { help: 'entries between two snapshots of a node', value: '5000' },

@@ -183,7 +183,7 @@ describe('Handshakes', () => {
         'an --id of its own, and --peers with the addresses of all initial members',
     ],
     [
-      'that was told of other founders',
+      'that was started with other initial members',
       { founders: [2, 3] },
       'n2 was started as one of n2 n3, but this cluster began with n1 n2 n3',
     ],
@@ -288,7 +288,7 @@ describe('Handshakes', () => {
     ).toBeDefined();
   });
 
-  test('reports for a while that a second process connects as a live node', () => {
+  test('temporarily reports a second process that uses the id of a running node', () => {
     const handshakes = open(createDurableDisk());
     handshakes.receive(2, createHello(2));
     expect(handshakes.rejectDuplicate(2, 9, 1000)).toMatchObject({ isNew: true });
@@ -443,7 +443,7 @@ describe('Handshakes during membership changes', () => {
     expect(getRejectReason(again, 2, createHello(2, 'first'))).toContain('a new data directory');
   });
 
-  test("keeps a member's directory while its removal may be rolled back", () => {
+  test("remembers a member's directory id while its removal may be rolled back", () => {
     const handshakes = open(createDurableDisk());
     handshakes.receive(2, createHello(2, 'first'));
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, false);
@@ -503,7 +503,7 @@ describe('Handshakes during membership changes', () => {
     expect(ahead.isRejected).toBe(false);
   });
 
-  test('restarts the handshake after a delay with a non-member that sends messages without a hello', () => {
+  test('if a non-member sends messages without a hello, restarts the handshake after a delay', () => {
     const handshakes = open(createDurableDisk());
     handshakes.onConnected(7);
     for (let nowMs = 0; nowMs < 10_000; nowMs++) handshakes.takeDuePeers(nowMs);

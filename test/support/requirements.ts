@@ -1,6 +1,7 @@
 /**
  * Options that skip a test or a suite on a machine that lacks something, and record the reason. `.ci/run` lists the reasons, and
- * as root it accepts only a refusal by the kernel. A program that is required here also belongs in the table of `.ci/run`.
+ * when run as root, it fails on any skip that a refusal by the kernel did not cause.
+ * A program that is required here also belongs in the table of `.ci/run`.
  *
  * @example
  * test('answers curl', requirePrograms('curl'), async () => { … });

@@ -241,7 +241,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * The third phase applies the locks in the background. If it fails, the clients that find the locks apply them, and a sweep
+   * The third phase applies the locked writes and releases the locks, in the background. If it fails, the clients that find the
+   * locks do so, and a sweep
    * deletes the record.
    */
   #finish(locks: readonly Lock[], next?: Coordinator): void {
@@ -261,7 +262,7 @@ export class TwoPhaseCommit {
     await this.#end(locks, false).catch(ignoreExpectedError);
   }
 
-  /** Applies or rolls back locks, with one transaction per shard. Locks that are already gone are skipped. */
+  /** Applies or discards the locked writes and releases the locks that still exist, with one transaction per shard. */
   async #end(locks: readonly Lock[], isCommitted: boolean): Promise<void> {
     const end = async (shard: number): Promise<void> => {
       const shardLocks = locks.filter((lock) => lock.shard === shard);
@@ -474,7 +475,7 @@ export class TwoPhaseCommit {
    * Writes one shard's part of a transaction.
    *
    * @param extraRanges the ranges to read besides the locks if the write is rejected
-   * @throws Refused if a key has changed or is locked
+   * @throws ShardConflict if a key has changed or is locked
    */
   async #write(part: ShardPart, extraRanges: readonly KeyRange[] = []): Promise<TxnResult> {
     const { shard, ranges, writes: success } = part;

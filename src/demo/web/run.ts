@@ -129,7 +129,8 @@ export class Run {
     for (const { atMs, text } of playthrough.moves) {
       const action = parseMove(text);
       await advanceTo(atMs);
-      // A link also contains the moves that were rejected, and a move may be impossible once a rule is on again.
+      // A link also contains the moves that were rejected, and a move may be impossible once the broken Raft rule
+    // is restored.
       await this.move(action).catch((error: unknown) => {
         if (!(error instanceof OxideError)) throw error;
       });

@@ -20,7 +20,7 @@ export class Supervisor {
   #epoch = 0;
   #areRestartsPaused = false;
 
-  /** @param options.electionMs the unit by which restart delays are scaled */
+  /** @param electionMs the unit by which restart delays are scaled */
   constructor(
     scheduler: Scheduler,
     { seed, electionMs }: { readonly seed: string; readonly electionMs: number },

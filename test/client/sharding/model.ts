@@ -107,7 +107,7 @@ export class Model {
    * Runs a program for each client.
    *
    * @param before a program that runs to its end before the clients start
-   * @throws Problem if the history is not strictly serializable
+   * @throws ProtocolViolation if the history is not strictly serializable
    */
   async run(programs: readonly (readonly Action[])[], before: readonly Action[] = []): Promise<void> {
     await this.#runWithoutFaults('before', before);
