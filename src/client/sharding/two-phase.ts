@@ -242,8 +242,7 @@ export class TwoPhaseCommit {
 
   /**
    * The third phase applies the locked writes and releases the locks, in the background. If it fails, the clients that find the
-   * locks do so, and a sweep
-   * deletes the record.
+   * locks do so, and a sweep deletes the record.
    */
   #finish(locks: readonly Lock[], next?: Coordinator): void {
     const finish = async (): Promise<void> => {

@@ -130,7 +130,7 @@ export class Run {
       const action = parseMove(text);
       await advanceTo(atMs);
       // A link also contains the moves that were rejected, and a move may be impossible once the broken Raft rule
-    // is restored.
+      // is restored.
       await this.move(action).catch((error: unknown) => {
         if (!(error instanceof OxideError)) throw error;
       });
