@@ -61,7 +61,7 @@ describe('a level', () => {
   });
 
   test('with its rule on has no violation, and free play never inherits the rule', LONG, async () => {
-    const player = await openPlayer(BROKEN.name);
+    const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
     await revealSolution(player);
     expect(player.view.violation?.property).toBe('Leader Completeness');
     await player.replayWithRuleOn();

@@ -48,8 +48,8 @@ test('a simulation that runs out of time fails, and says how much time it needs'
 test('without the seeds option, every fault injection point is tried', async () => {
   const { runs } = await simulate({ timeoutMs: 60_000 }, jobs(0, false));
   const error = await captureFailure({ timeoutMs: 2000 }, jobs(150, false));
-  const [, places] = /of (\d+) places/.exec(error.message) ?? [];
-  expect(runs).toBeGreaterThan(Number(places));
+  const [, points] = /of (\d+) fault points/.exec(error.message) ?? [];
+  expect(runs).toBeGreaterThan(Number(points));
 });
 
 test('slow but correct code passes if it has no fault injection points', async () => {
