@@ -1,4 +1,7 @@
-/** Starts an executable. It checks the version of Node.js before any newer syntax is parsed, so it imports the rest on demand. */
+/**
+ * Starts an executable. The rest of the program is imported dynamically, so that the Node.js version is checked before any newer
+ * syntax is parsed.
+ */
 import type { Program } from '../src/cli/context.ts';
 
 /** Loads a program and runs it until the process exits. */
@@ -13,7 +16,7 @@ export async function start(load: () => Promise<{ readonly run: Program }>): Pro
   }
   // Any non-empty NO_COLOR disables colour (https://no-color.org), but the dashboard's colour library knows only FORCE_COLOR.
   if ((process.env['NO_COLOR'] ?? '') !== '') process.env['FORCE_COLOR'] = '0';
-  // Stack traces then name the source files, if source maps exist. The published package has none.
+  // With source maps, stack traces name the TypeScript files. The published package has no source maps.
   if (process.env['OXIDE_KV_DEBUG'] === '1') process.setSourceMapsEnabled(true);
   const [{ runAndExit }, { run }] = await Promise.all([import('../src/cli/context.ts'), load()]);
   await runAndExit(run);
