@@ -8,7 +8,7 @@ import { UsageError } from './failure.ts';
 import { LIMITS } from '../net/protocol.ts';
 import type { CliOutput } from './output.ts';
 
-const RESOLVE_EVERY_MS = 500;
+const RESOLVE_INTERVAL_MS = 500;
 
 /** Sets the client ports of a cluster that runs in one process. */
 export const CLIENT_PORT_OPTION: Options = {
@@ -48,10 +48,10 @@ export function parseProbeAddress(args: Args): { readonly probes?: string } {
   );
 }
 
-/** Parses a node id such as `4` or `n4`. `what` names the command in the error message. */
-export function parseNodeId(text: string, what: string): number {
+/** Parses a node id such as `4` or `n4`. `label` names the command in the error message. */
+export function parseNodeId(text: string, label: string): number {
   if (text === '')
-    throw new UsageError(`"${what}" needs ID`, 'The id of a node, as "oxide-kv member list" shows it');
+    throw new UsageError(`"${label}" needs ID`, 'The id of a node, as "oxide-kv member list" shows it');
   const digits = /^n?([1-9]\d{0,9})$/.exec(text)?.[1];
   const id = Number(digits);
   if (digits !== undefined && id <= LIMITS.nodeIdMax) return id;
@@ -64,26 +64,26 @@ export interface Member {
   readonly addr: string;
 }
 
-/** Parses `host:port` or `[ipv6]:port`. `what` names it in the {@link UsageError}. */
-export function parseAddress(text: string, what: string): Address {
+/** Parses `host:port` or `[ipv6]:port`. `label` names the option or argument in the {@link UsageError}. */
+export function parseAddress(text: string, label: string): Address {
   const address = tryParseAddress(text);
   if (address !== undefined) return address;
-  throw new UsageError(`${what} is "${text}", expected HOST:PORT with a port from 1 to 65535`);
+  throw new UsageError(`${label} is "${text}", expected HOST:PORT with a port from 1 to 65535`);
 }
 
-/** Parses `HOST` or `HOST:PORT`, with defaults from `defaults`. An IPv6 host without a port needs no brackets. */
-export function parseListenAddress(text: string | undefined, defaults: Address, what: string): Address {
+/** Parses `HOST` or `HOST:PORT`. Missing parts are taken from `defaults`. An IPv6 host without a port needs no brackets. */
+export function parseListenAddress(text: string | undefined, defaults: Address, label: string): Address {
   if (text === undefined) return defaults;
   const address = tryParseAddress(text) ?? createAddress(text, defaults.port);
   if (address !== undefined) return address;
-  throw new UsageError(`${what} is "${text}", expected HOST or HOST:PORT with a port from 1 to 65535`);
+  throw new UsageError(`${label} is "${text}", expected HOST or HOST:PORT with a port from 1 to 65535`);
 }
 
 /** Parses a `HOST` without a port. */
-export function parseHost(text: string, what: string): string {
+export function parseHost(text: string, label: string): string {
   const address = createAddress(text, 1);
   if (address !== undefined) return address.host;
-  throw new UsageError(`${what} is "${text}", expected a name or an address without a port`);
+  throw new UsageError(`${label} is "${text}", expected a name or an address without a port`);
 }
 
 function createAddress(text: string, port: number): Address | undefined {
@@ -95,17 +95,21 @@ export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^127(?:\.[0-9]{1,3}){3}$/.test(host);
 }
 
-/** Refuses to open an unprotected port to other machines, unless that is allowed explicitly. @param remedy the hint of the error */
-export function checkListen(
+/**
+ * Throws a {@link UsageError} if one of `hosts` is reachable from other machines, unless `isAllowed` is set.
+ *
+ * @param hint tells the user how to resolve the error
+ */
+export function checkListenHosts(
   hosts: readonly string[],
   isAllowed: boolean,
-  remedy = 'Add --insecure-listen if the network is private',
+  hint = 'Add --insecure-listen if the network is private',
 ): void {
   const publicHost = hosts.find((host) => !isLoopback(host));
   if (publicHost === undefined || isAllowed) return;
   throw new UsageError(
     `Refused to listen on ${publicHost}: everyone who can reach it could read and change all data`,
-    remedy,
+    hint,
   );
 }
 
@@ -121,18 +125,18 @@ export async function waitUntilResolvable(
     if (code !== 'ENOTFOUND' && code !== 'EAI_AGAIN') return true;
     if (attempt === 0)
       err.line(`Waiting until the name "${host}" can be resolved; to avoid the wait, listen on 0.0.0.0`);
-    const pause = new Promise<boolean>((done) => void setTimeout(done, RESOLVE_EVERY_MS, true));
+    const pause = new Promise<boolean>((resolve) => void setTimeout(resolve, RESOLVE_INTERVAL_MS, true));
     if (!(await Promise.race([pause, stopped.then(() => false)]))) return false;
   }
 }
 
 /**
  * Assigns ids to all nodes. There are three ways, and all nodes of the cluster must use the same one:
- * - without ids: 1, 2, 3… in the order of all addresses, including this one, by host and then by port as a number;
- * - with `ownId`: the peers get the other ids from 1 up, in the same order;
- * - with every peer as `ID=HOST:PORT`: as given. The own id is `ownId`, or in the list.
+ * - Without ids, all addresses, including that of this node, are sorted by host and port, and numbered from 1.
+ * - With only `ownId`, the peers are sorted in the same way, and numbered from 1, skipping `ownId`.
+ * - With every peer written as `ID=HOST:PORT`, those ids are used. This node's id is `ownId`, or its id in the list.
  *
- * @param ownAddr the address of this node, which may be among the peers, so that all nodes can have the same list
+ * @param ownAddr the address of this node. It may also be in `peers`, so that all nodes can be given the same list.
  */
 export function assignIds(
   ownAddr: string,
@@ -140,23 +144,23 @@ export function assignIds(
   ownId: number | undefined,
 ): { readonly self: Member; readonly peers: readonly Member[] } {
   const ownAddress = parseAddress(ownAddr, 'Option --addr');
-  const ownText = formatAddress(ownAddress);
+  const normalizedOwnAddr = formatAddress(ownAddress);
   const listedPeers = checkDistinct(peers.map(parsePeer));
-  const otherPeers = listedPeers.filter((peer) => formatAddress(peer.address) !== ownText);
+  const otherPeers = listedPeers.filter((peer) => formatAddress(peer.address) !== normalizedOwnAddr);
   if (otherPeers.length > 0 && isWildcardHost(ownAddress.host)) {
     // The set of all addresses identifies the cluster, so the peers would reject a node that uses a different set.
     throw new UsageError(
-      `Address ${ownText} does not distinguish this node from its peers`,
+      `Address ${normalizedOwnAddr} does not distinguish this node from its peers`,
       'Set --addr to the address that the peers use, and --listen to the address to listen on',
     );
   }
   const explicitCount = otherPeers.filter((peer) => peer.id !== undefined).length;
   if (explicitCount > 0) {
-    const listedId = listedPeers.find((peer) => formatAddress(peer.address) === ownText)?.id;
+    const listedId = listedPeers.find((peer) => formatAddress(peer.address) === normalizedOwnAddr)?.id;
     if (listedId !== undefined && ownId !== undefined && ownId !== listedId) {
-      throw new UsageError(`Option --id is ${ownId}, but the peers give ${ownText} id ${listedId}`);
+      throw new UsageError(`Option --id is ${ownId}, but the peers give ${normalizedOwnAddr} id ${listedId}`);
     }
-    return useExplicitIds(ownText, otherPeers, ownId ?? listedId);
+    return useExplicitIds(normalizedOwnAddr, otherPeers, ownId ?? listedId);
   }
   const earlierPeers = otherPeers.filter((peer) => compareAddresses(peer.address, ownAddress) < 0);
   const id = ownId ?? earlierPeers.length + 1;
@@ -165,31 +169,34 @@ export function assignIds(
       `Option --id is ${id}, but there are ${otherPeers.length + 1} nodes`,
       'Write the peers as ID=HOST:PORT',
     );
-  return { self: { id, addr: ownText }, peers: numberPeers(otherPeers, id) };
+  return { self: { id, addr: normalizedOwnAddr }, peers: numberPeers(otherPeers, id) };
 }
 
 /**
- * Assigns the ids for `--join`. An initial member that rejoins has the options of its first start, and gets the ids of {@link
- * assignIds}. A node counts as an initial member if its address is among the peers. It also does if the peers have no ids, and
- * its `--id` is missing or at most the number of peers. Any other node has a new id, which the numbering of the peers skips.
+ * Assigns the ids for `--join`. An initial member that rejoins is started with its original options, so it gets its ids from
+ * {@link assignIds}. A node counts as an initial member in two cases:
+ * - Its address is in `peers`.
+ * - The peers have no ids, and its `--id` is missing or at most the number of peers.
+ *
+ * Any other node is a new member, and its id is skipped when the peers are numbered.
  */
 export function assignJoinIds(
   ownAddr: string,
   peers: readonly string[],
   ownId: number | undefined,
-): { readonly self: Member; readonly peers: readonly Member[]; readonly wasFounder?: boolean } {
-  const ownText = formatAddress(parseAddress(ownAddr, 'Option --addr'));
+): { readonly self: Member; readonly peers: readonly Member[]; readonly wasInitialMember?: boolean } {
+  const normalizedOwnAddr = formatAddress(parseAddress(ownAddr, 'Option --addr'));
   const listedPeers = peers.map(parsePeer);
   const hasIds = listedPeers.some((peer) => peer.id !== undefined);
-  const isListed = listedPeers.some((peer) => formatAddress(peer.address) === ownText);
+  const isListed = listedPeers.some((peer) => formatAddress(peer.address) === normalizedOwnAddr);
   // The initial member of a single-node cluster has no peers.
   const hasInitialId = !hasIds && (ownId ?? 1) <= Math.max(1, listedPeers.length);
-  if (isListed || hasInitialId) return { ...assignIds(ownAddr, peers, ownId), wasFounder: true };
+  if (isListed || hasInitialId) return { ...assignIds(ownAddr, peers, ownId), wasInitialMember: true };
   if (listedPeers.length === 0)
     throw new UsageError('Option --join needs --peers', 'List nodes of the cluster to join');
   const otherPeers = checkDistinct(listedPeers);
-  if (hasIds || ownId === undefined) return useExplicitIds(ownText, otherPeers, ownId);
-  return { self: { id: ownId, addr: ownText }, peers: numberPeers(otherPeers, ownId) };
+  if (hasIds || ownId === undefined) return useExplicitIds(normalizedOwnAddr, otherPeers, ownId);
+  return { self: { id: ownId, addr: normalizedOwnAddr }, peers: numberPeers(otherPeers, ownId) };
 }
 
 interface ParsedPeer {
@@ -207,11 +214,11 @@ function numberPeers(peers: readonly ParsedPeer[], skippedId: number): readonly 
 
 /** Returns the peers unchanged, or throws if an address occurs twice. */
 function checkDistinct(peers: readonly ParsedPeer[]): readonly ParsedPeer[] {
-  const seen = new Set<string>();
+  const seenAddresses = new Set<string>();
   for (const { address } of peers) {
     const text = formatAddress(address);
-    if (seen.has(text)) throw new UsageError(`Peer ${text} is given twice`);
-    seen.add(text);
+    if (seenAddresses.has(text)) throw new UsageError(`Peer ${text} is given twice`);
+    seenAddresses.add(text);
   }
   return peers;
 }
@@ -223,22 +230,22 @@ function parsePeer(text: string): ParsedPeer {
 }
 
 function useExplicitIds(
-  ownText: string,
+  normalizedOwnAddr: string,
   otherPeers: readonly ParsedPeer[],
   ownId: number | undefined,
 ): { readonly self: Member; readonly peers: readonly Member[] } {
   if (ownId === undefined) throw new UsageError('Peers with ids need --id for this node too');
-  const used = new Set([ownId]);
+  const usedIds = new Set([ownId]);
   const peers = otherPeers.map((peer) => {
     const addr = formatAddress(peer.address);
     if (peer.id === undefined)
       throw new UsageError(`Peer ${addr} has no id, but others have one`, 'Write ID=HOST:PORT');
     if (peer.id < 1) throw new UsageError(`Peer ${addr} has id ${peer.id}, expected 1 or more`);
-    if (used.has(peer.id)) throw new UsageError(`Id ${peer.id} is given twice`);
-    used.add(peer.id);
+    if (usedIds.has(peer.id)) throw new UsageError(`Id ${peer.id} is given twice`);
+    usedIds.add(peer.id);
     return { id: peer.id, addr };
   });
-  return { self: { id: ownId, addr: ownText }, peers: peers.toSorted((a, b) => a.id - b.id) };
+  return { self: { id: ownId, addr: normalizedOwnAddr }, peers: peers.toSorted((a, b) => a.id - b.id) };
 }
 
 function compareAddresses(a: Address, b: Address): number {

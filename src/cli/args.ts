@@ -6,25 +6,25 @@ import { omitUndefined } from '../lib/options.ts';
 import { UsageError } from './failure.ts';
 
 /**
- * Maps each option, as the help shows it, to its description, without a final period:
- * `{ '-e, --endpoint HOST:PORT': 'A node to connect to' }`. An option without a value is a switch. With `…` after the value, it
- * takes all words up to the next option, as in `--peers A B`.
+ * Maps the syntax of each option, as the help shows it, to its description, which has no final period: `{ '-e, --endpoint
+ * HOST:PORT': 'A node to connect to' }`. An option without a value is a switch. If `…` follows the value, the option takes all
+ * arguments up to the next option, as in `--peers A B`.
  */
 export type Options = Readonly<Record<string, string>>;
 
 interface OptionSpec {
   readonly name: string;
   readonly short: string | undefined;
-  /** The placeholder of the value; undefined for a switch. */
-  readonly value: string | undefined;
+  /** The name of the value in the help, such as `FILE`. It is undefined for a switch. */
+  readonly placeholder: string | undefined;
   readonly isVariadic: boolean;
 }
 
 function parseOptionSpecs(options: Options): readonly OptionSpec[] {
   return Object.keys(options).map((optionSyntax) => {
-    const [, short, name = '', value, ellipsis] =
+    const [, short, name = '', placeholder, ellipsis] =
       /^(?:-(\w), )?--([\w-]+)(?: (.+?)(…)?)?$/.exec(optionSyntax) ?? [];
-    return { name, short, value, isVariadic: ellipsis !== undefined };
+    return { name, short, placeholder, isVariadic: ellipsis !== undefined };
   });
 }
 
@@ -61,7 +61,7 @@ export class Args {
   }
 
   /** Parses the value of an option as a duration in milliseconds. Throws a {@link UsageError} if it is invalid. */
-  time(name: string): number | undefined {
+  durationMs(name: string): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
     const ms = parseDuration(text);
@@ -86,16 +86,20 @@ export class Args {
   }
 }
 
-/** Rejects arguments beyond `count`, and the options in `inapplicable`, which have no meaning for this action of a command. */
-export function checkAction(
+/**
+ * Checks the arguments of one action of a command, such as `member add`. Throws a {@link UsageError} if there are more than
+ * `positionalsMax` positional arguments, or if one of `inapplicableOptions` is given.
+ */
+export function checkActionArgs(
   args: Args,
   action: string,
-  count: number,
-  inapplicable: readonly string[],
+  positionalsMax: number,
+  inapplicableOptions: readonly string[],
 ): void {
-  const extra = args.positionals[count];
-  if (extra !== undefined) throw new UsageError(`Unexpected argument "${extra}" for "${action}"`);
-  const name = inapplicable.find((each) => args.has(each));
+  const extraArgument = args.positionals[positionalsMax];
+  if (extraArgument !== undefined)
+    throw new UsageError(`Unexpected argument "${extraArgument}" for "${action}"`);
+  const name = inapplicableOptions.find((each) => args.has(each));
   if (name !== undefined)
     throw new UsageError(`Option --${name} does nothing for "${action}"`, 'Leave it out');
 }
@@ -118,8 +122,8 @@ export function hasHelpFlag(argv: readonly string[]): boolean {
 export function readArgs(syntax: Syntax, argv: readonly string[]): Args {
   const specs = parseOptionSpecs(syntax.options);
   const config = Object.fromEntries(
-    specs.map(({ name, short, value }) => {
-      const type: 'boolean' | 'string' = value === undefined ? 'boolean' : 'string';
+    specs.map(({ name, short, placeholder }) => {
+      const type: 'boolean' | 'string' = placeholder === undefined ? 'boolean' : 'string';
       return [name, { type, multiple: true, ...omitUndefined({ short }) }];
     }),
   );
@@ -133,22 +137,22 @@ export function readArgs(syntax: Syntax, argv: readonly string[]): Args {
   });
   const positionals: string[] = [];
   const values = new Map<string, string[]>();
-  let variadic: string[] | undefined;
+  let variadicValues: string[] | undefined;
   for (const token of tokens) {
     if (token.kind === 'option-terminator') {
-      variadic = undefined;
+      variadicValues = undefined;
     } else if (token.kind === 'positional') {
-      (variadic ?? positionals).push(token.value);
+      (variadicValues ?? positionals).push(token.value);
     } else {
       const spec = specs.find(({ name }) => name === token.name);
       if (spec === undefined) throw createUnknownOptionError(syntax, token.rawName);
       const texts = values.get(spec.name) ?? [];
       texts.push(readOptionValue(spec, token));
       values.set(spec.name, texts);
-      variadic = spec.isVariadic ? texts : undefined;
+      variadicValues = spec.isVariadic ? texts : undefined;
     }
   }
-  checkCount(syntax, positionals);
+  checkPositionalCount(syntax, positionals);
   return new Args(positionals, values);
 }
 
@@ -159,20 +163,21 @@ interface OptionToken {
 }
 
 function readOptionValue(spec: OptionSpec, token: OptionToken): string {
-  if (spec.value === undefined) {
+  if (spec.placeholder === undefined) {
     if (token.value === undefined) return '';
     throw new UsageError(`Option ${token.rawName} takes no value, got "${token.value}"`);
   }
-  // An unset variable in a script gives an empty text. Only a prefix may be empty: it selects all keys.
-  if (token.value === '' && spec.value !== 'PREFIX')
-    throw new UsageError(`Option ${token.rawName} is empty, expected ${spec.value}`);
-  const isNextOption = token.inlineValue !== true && /^-./.test(token.value ?? '');
+  // An unset shell variable expands to an empty string. Only a prefix may be empty, in which case it selects all keys.
+  if (token.value === '' && spec.placeholder !== 'PREFIX')
+    throw new UsageError(`Option ${token.rawName} is empty, expected ${spec.placeholder}`);
+  const looksLikeOption = token.inlineValue !== true && /^-./.test(token.value ?? '');
   // Node.js parses -eVALUE, but some people write -e=VALUE.
-  const isShort = token.inlineValue === true && !token.rawName.startsWith('--');
-  if (token.value !== undefined && !isNextOption) return token.value.replace(isShort ? /^=/ : '', '');
+  const isShortOption = token.inlineValue === true && !token.rawName.startsWith('--');
+  if (token.value !== undefined && !looksLikeOption)
+    return token.value.replace(isShortOption ? /^=/ : '', '');
   throw new UsageError(
-    `Option ${token.rawName} needs a value: ${token.rawName} ${spec.value}`,
-    isNextOption ? `For a value that begins with a dash write ${token.rawName}=${token.value}` : '',
+    `Option ${token.rawName} needs a value: ${token.rawName} ${spec.placeholder}`,
+    looksLikeOption ? `For a value that begins with a dash write ${token.rawName}=${token.value}` : '',
   );
 }
 
@@ -192,15 +197,15 @@ function createUnknownOptionError(syntax: Syntax, rawName: string): UsageError {
   );
 }
 
-function checkCount(syntax: Syntax, positionals: readonly string[]): void {
-  const missing = syntax.positionals[positionals.length];
-  if (missing !== undefined && !missing.startsWith('[')) {
-    throw new UsageError(`Command "${syntax.name}" needs ${missing}`, `Usage: ${formatUsage(syntax)}`);
+function checkPositionalCount(syntax: Syntax, positionals: readonly string[]): void {
+  const missingName = syntax.positionals[positionals.length];
+  if (missingName !== undefined && !missingName.startsWith('[')) {
+    throw new UsageError(`Command "${syntax.name}" needs ${missingName}`, `Usage: ${formatUsage(syntax)}`);
   }
-  const extra = positionals[syntax.positionals.length];
-  if (extra === undefined) return;
+  const extraArgument = positionals[syntax.positionals.length];
+  if (extraArgument === undefined) return;
   throw new UsageError(
-    `Unexpected argument "${extra}" for "${syntax.name}"`,
+    `Unexpected argument "${extraArgument}" for "${syntax.name}"`,
     `Usage: ${formatUsage(syntax)}`,
   );
 }

@@ -37,18 +37,20 @@ export function readServerTls(args: Args): { readonly tls?: Certificates } {
   throw new UsageError('TLS needs --cert and --key', 'Give the certificate of the nodes and its private key');
 }
 
-/** Warns of a certificate that has expired, or will soon. */
-export function warnOfExpiry(tls: Certificates | undefined, err: CliOutput): void {
+/** Prints a warning if a certificate has expired or will expire soon. */
+export function warnAboutCertExpiry(tls: Certificates | undefined, err: CliOutput): void {
   const problem = describeCertExpiry(tls ?? {}, Date.now());
   if (problem !== undefined) err.line(`Warning: ${problem}`);
 }
 
 /**
- * Formats the TLS options for a suggested client command, or nothing without TLS. `ca` is that client's name for the CA option.
+ * Formats the TLS options for a suggested client command. Returns an empty string if TLS is not used.
+ *
+ * @param caFlag the name of the CA option in that client
  */
-export function formatTlsFlags(args: Args, ca: '--ca' | '--cacert'): string {
+export function formatTlsFlags(args: Args, caFlag: '--ca' | '--cacert'): string {
   if (!args.has('cert')) return '';
-  return args.has('client-ca') ? ` ${ca} CA --cert CERT --key KEY` : ` ${ca} CA`;
+  return args.has('client-ca') ? ` ${caFlag} CA --cert CERT --key KEY` : ` ${caFlag} CA`;
 }
 
 /** Reads and checks the PEM files. An empty name means no file. */

@@ -9,8 +9,8 @@ export interface Context {
   readonly out: CliOutput;
   readonly err: CliOutput;
   readonly env: Readonly<Record<string, string | undefined>>;
-  readonly stdinIsTty: boolean;
-  /** Reads all of standard input. Rejects with `too_large` beyond `bytesMax`. */
+  readonly isStdinTty: boolean;
+  /** Reads all of standard input. Rejects with `too_large` if the input is longer than `bytesMax`. */
   readStdin(bytesMax: number): Promise<Uint8Array>;
   /** Handles SIGINT, SIGTERM and SIGHUP from now on. */
   watchSignals(): StopSignal;
@@ -50,7 +50,7 @@ export const DATA_OPTIONS: Options = {
   ...KEY_OPTION,
 };
 
-/** Reports success in one sentence, or as JSON. @returns the exit code */
+/** Prints `sentence`, or `json` if `--json` is given, and returns the exit code for success. */
 export function reportSuccess(args: Args, { out }: Context, json: object, sentence: string): number {
   if (args.has('json')) out.json({ ok: true, ...json });
   else out.line(sentence);

@@ -7,15 +7,15 @@ import { OxideError } from '../lib/errors.ts';
 import { EXIT } from './failure.ts';
 import { CliOutput, FileSink, type Sink } from './output.ts';
 
-const ORPHAN_CHECK_MS = 200;
+const PARENT_POLL_INTERVAL_MS = 200;
 
 /** Runs one command line, reports every error, and returns the exit code. */
 export type Program = (argv: readonly string[], context: Context) => Promise<number>;
 
 /** Runs a program in the real process, and exits. */
 export async function runAndExit(run: Program): Promise<void> {
-  // Log rotation may send these signals. Without listeners, SIGUSR1 opens a debugger in which every user of the machine could run
-  // code, and SIGUSR2 ends the process.
+  // Log rotation tools may send these signals. Without listeners, SIGUSR1 would open a debugger in which any user of the machine
+  // could run code, and SIGUSR2 would end the process.
   for (const signal of ['SIGUSR1', 'SIGUSR2']) process.on(signal, () => undefined);
   const context = createProcessContext();
   const exitCode = await run(process.argv.slice(2), context);
@@ -26,20 +26,20 @@ export async function runAndExit(run: Program): Promise<void> {
 /** Must be called only once in a process, because it installs error handlers on the standard streams. */
 function createProcessContext(): Context {
   const signals: NodeJS.Signals[] = ['SIGINT', 'SIGTERM'];
-  const terminals = [0, 1, 2].filter((descriptor) => isatty(descriptor));
+  const ttyDescriptors = [0, 1, 2].filter((descriptor) => isatty(descriptor));
   // Without a listener, SIGHUP would end Node.js.
-  if (hasNohup(terminals)) process.on('SIGHUP', () => undefined);
+  if (isStartedByNohup(ttyDescriptors)) process.on('SIGHUP', () => undefined);
   else signals.push('SIGHUP');
   // On exit, Node.js resets every open terminal, and aborts if one has disappeared. Such terminals are therefore closed first.
   process.once('exit', () => {
-    for (const terminal of terminals) if (!isatty(terminal)) closeSync(terminal);
+    for (const terminal of ttyDescriptors) if (!isatty(terminal)) closeSync(terminal);
   });
   const isStartedByNpm = process.env['npm_command'] !== undefined;
   return {
     out: new CliOutput(createSink(process.stdout, 1), isStartedByNpm),
     err: new CliOutput(createSink(process.stderr, 2), isStartedByNpm),
     env: process.env,
-    stdinIsTty: isatty(0),
+    isStdinTty: isatty(0),
     readStdin: (bytesMax) => readAll(process.stdin, bytesMax),
     watchSignals: () => watchSignals(signals),
   };
@@ -55,37 +55,38 @@ function createSink(stream: Sink, descriptor: number): Sink {
 /** Reads a stream to its end. Rejects with `too_large` as soon as it exceeds `bytesMax`. */
 export async function readAll(stream: AsyncIterable<unknown>, bytesMax: number): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
-  let total = 0;
+  let totalBytes = 0;
   for await (const chunk of stream) {
     const part = chunk instanceof Uint8Array ? chunk : Buffer.from(String(chunk));
-    total += part.length;
-    if (total > bytesMax) throw new OxideError('too_large', `The input is longer than ${bytesMax} bytes`);
+    totalBytes += part.length;
+    if (totalBytes > bytesMax)
+      throw new OxideError('too_large', `The input is longer than ${bytesMax} bytes`);
     parts.push(part);
   }
   return concatBytes(parts);
 }
 
 /**
- * Whether `nohup` has started the process. `nohup` ignores SIGHUP, but Node.js resets that before any program runs. The only
- * remaining sign is that no stream is a terminal. On macOS, standard input may still be a terminal, but there `$_` names the
- * command.
+ * Guesses whether the process was started by `nohup`. `nohup` sets SIGHUP to be ignored, but Node.js resets that setting at
+ * startup. The only remaining evidence is that no standard stream is a terminal. On macOS, standard input may still be a
+ * terminal, but there the environment variable `_` names the command.
  */
-function hasNohup(terminals: readonly number[]): boolean {
-  return terminals.length === 0 || /(?:^|\/)nohup$/.test(process.env['_'] ?? '');
+function isStartedByNohup(ttyDescriptors: readonly number[]): boolean {
+  return ttyDescriptors.length === 0 || /(?:^|\/)nohup$/.test(process.env['_'] ?? '');
 }
 
 /**
- * Calls back when the parent npx process has ended, because npx does not forward signals. Other parents are not watched, since
- * they may end on purpose. Returns a function that stops watching.
+ * Calls `onExit` when the parent npx process has ended. This is needed because npx does not forward signals. Other parents are
+ * not watched, since they may end on purpose. Returns a function that stops watching.
  */
 function watchParentExit(onExit: () => void): () => void {
   if (process.env['npm_command'] !== 'exec') return () => undefined;
-  const parent = process.ppid;
+  const parentPid = process.ppid;
   const timer = setInterval(() => {
-    if (process.ppid === parent) return;
+    if (process.ppid === parentPid) return;
     clearInterval(timer);
     onExit();
-  }, ORPHAN_CHECK_MS);
+  }, PARENT_POLL_INTERVAL_MS);
   timer.unref();
   return () => clearInterval(timer);
 }
@@ -94,12 +95,12 @@ function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
   const listenerController = new AbortController();
   let isStopped = false;
   const stopped = new Promise<void>((resolve) => {
-    let count = 0;
+    let signalCount = 0;
     const onSignal = (signal: NodeJS.Signals): void => {
-      // SIGHUP is not counted, because a closed terminal and its shell each send one.
-      if (signal !== 'SIGHUP') count += 1;
-      // A second Ctrl-C skips the clean stop.
-      if (count > 1) process.exit(EXIT.interrupted);
+      // SIGHUP is not counted, because it arrives twice when a terminal is closed: from the terminal and from its shell.
+      if (signal !== 'SIGHUP') signalCount += 1;
+      // A second Ctrl-C skips the graceful shutdown.
+      if (signalCount > 1) process.exit(EXIT.interrupted);
       isStopped = true;
       resolve();
     };

@@ -13,7 +13,7 @@ export function readKey(text: string, args: Args): Uint8Array {
 }
 
 export function parseTtl(args: Args): SetOptions {
-  const ttlMs = args.time('ttl');
+  const ttlMs = args.durationMs('ttl');
   if (ttlMs === undefined) return {};
   const daysMax = Math.floor(LEASE_TTL_SECONDS_MAX / 86_400);
   if (ttlMs >= 1 && ttlMs <= 86_400_000 * daysMax) return { ttlMs };
@@ -23,12 +23,12 @@ export function parseTtl(args: Args): SetOptions {
 /** Reads the value in an argument. `-` stands for all bytes of standard input. */
 export async function readValue(
   text: string,
-  what: string,
+  label: string,
   args: Args,
   context: Context,
 ): Promise<Uint8Array> {
   if (text !== '-')
-    return args.has('base64') ? fromBase64(text, what) : encodeUtf8(checkWellFormed(text, what));
+    return args.has('base64') ? fromBase64(text, label) : encodeUtf8(checkWellFormed(text, label));
   if (!args.has('base64')) return context.readStdin(LIMITS.requestBytesMax);
   // Base64 takes four characters for three bytes, and may contain line breaks.
   const encoded = await context.readStdin(LIMITS.requestBytesMax * 2);
@@ -36,36 +36,36 @@ export async function readValue(
 }
 
 /** Prepares bytes for output. They are encoded as base64 if requested, sanitized for a terminal, and otherwise left unchanged. */
-export function formatForOutput(bytes: Uint8Array, options: ShowOptions): Uint8Array | string {
-  if (options.base64) return toBase64(bytes);
-  return options.exact ? bytes : sanitize(decodeUtf8Lossy(bytes));
+export function formatForOutput(bytes: Uint8Array, options: ByteFormatOptions): Uint8Array | string {
+  if (options.isBase64) return toBase64(bytes);
+  return options.isRaw ? bytes : sanitize(decodeUtf8Lossy(bytes));
 }
 
-export interface ShowOptions {
-  readonly base64: boolean;
+export interface ByteFormatOptions {
+  readonly isBase64: boolean;
   /** Whether to write the bytes unchanged, as for a pipe, a file or `--raw`. */
-  readonly exact: boolean;
+  readonly isRaw: boolean;
 }
 
 /** Returns `{ key: 'text' }`, or `{ keyBase64: '…' }` if base64 is requested or the bytes are not text. */
 export function createJsonField(
   name: 'key' | 'value',
   bytes: Uint8Array,
-  base64: boolean,
+  isBase64: boolean,
 ): Record<string, string> {
-  const text = base64 ? undefined : decodeUtf8(bytes);
+  const text = isBase64 ? undefined : decodeUtf8(bytes);
   if (text === undefined) return { [`${name}Base64`]: toBase64(bytes) };
   return { [name]: text };
 }
 
-function checkWellFormed(text: string, what: string): string {
-  // Node.js replaces invalid bytes by U+FFFD, so that two keys could become one.
+function checkWellFormed(text: string, label: string): string {
+  // Node.js replaces invalid bytes in arguments with U+FFFD, so two different keys could become the same key.
   if (!/[\p{Surrogate}\ufffd]/u.test(text)) return text;
-  throw new UsageError(`${what} is not well-formed text`, 'Use base64 for other bytes');
+  throw new UsageError(`${label} is not well-formed text`, 'Use base64 for other bytes');
 }
 
-function fromBase64(text: string, what: string): Uint8Array {
+function fromBase64(text: string, label: string): Uint8Array {
   const isBase64 = text.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(text);
-  if (!isBase64) throw new UsageError(`${what} is not base64`);
+  if (!isBase64) throw new UsageError(`${label} is not base64`);
   return new Uint8Array(Buffer.from(text, 'base64'));
 }

@@ -16,7 +16,8 @@ import { MessageSplitter } from '../net/grpc-frames.ts';
 import { LIMITS } from '../net/protocol.ts';
 
 /**
- * A node without a leader would send its own state, which may be stale. This linearizable read brings the node up to date first.
+ * A node without a leader would send its own state, which may be stale. This linearizable read is sent first, to make sure that
+ * the node is up to date.
  */
 const CATCH_UP_READ: Call<undefined> = {
   path: '/etcdserverpb.KV/Range',
@@ -28,30 +29,30 @@ const PART_CODEC = createProtobufCodec(SnapshotResponse);
 
 export interface DownloadedPart {
   readonly bytes: Uint8Array;
-  /** The number of bytes that follow, without the checksum. */
+  /** The number of bytes still to be downloaded, not counting the checksum. */
   readonly remainingBytes: number;
 }
 
-type Options = ConnectOptions & { readonly timeoutMs: number; readonly signal: AbortSignal };
+type DownloadOptions = ConnectOptions & { readonly timeoutMs: number; readonly signal: AbortSignal };
 
 /**
- * Downloads a backup from the first of `endpoints` that sends one. It contains every write that was acknowledged before. The parts
+ * Downloads a backup from the first of `endpoints` that sends one. It contains every write that was acknowledged before the call. The parts
  * are a valid file only if the iteration ends without an error.
  *
  * @throws OxideError `unavailable` when no endpoint sends a backup, or when the backup is cut off or damaged
  */
 export async function* downloadBackup(
   endpoints: readonly string[],
-  options: Options,
+  options: DownloadOptions,
 ): AsyncGenerator<DownloadedPart> {
   const reasons: string[] = [];
-  let hasBegun = false;
+  let hasReceivedData = false;
   for (const endpoint of endpoints) {
-    if (hasBegun || options.signal.aborted) break;
+    if (hasReceivedData || options.signal.aborted) break;
     const connection = new BackupConnection(endpoint, options);
     try {
       for await (const part of connection.download()) {
-        hasBegun = true;
+        hasReceivedData = true;
         yield part;
       }
       return;
@@ -70,12 +71,12 @@ class BackupConnection {
   readonly #socket: GrpcSocket;
   readonly #signal: AbortSignal;
   readonly #keepAliveTimer: NodeJS.Timeout;
-  readonly #interrupt = (): void => this.close();
+  readonly #onAbort = (): void => this.close();
   #calls: EtcdCalls | undefined;
   #failure: Error | undefined;
-  #wake: () => void = () => undefined;
+  #resolveWait: () => void = () => undefined;
 
-  constructor(endpoint: string, { ca, cert, key, user, password = '', timeoutMs, signal }: Options) {
+  constructor(endpoint: string, { ca, cert, key, user, password = '', timeoutMs, signal }: DownloadOptions) {
     const address = defined(tryParseAddress(splitEndpoint(endpoint).place), 'address of an endpoint');
     const certificates = (ca ?? cert ?? key) === undefined ? undefined : omitUndefined({ ca, cert, key });
     this.#socket = new GrpcSocket(
@@ -87,47 +88,50 @@ class BackupConnection {
             user === undefined ? undefined : { user, password },
             this.#socket,
           );
-          this.#wake();
+          this.#resolveWait();
         },
         onOtherProtocol: () => undefined,
         closed: (reason) => {
           this.#failure = reason;
           this.#calls?.close();
-          this.#wake();
+          this.#resolveWait();
         },
       },
     );
-    // A node may sort its data for minutes before it sends the first part. It is alive as long as it answers other calls.
+    // A node may sort its data for minutes before it sends the first part. It is alive as long as it responds to other calls.
     this.#keepAliveTimer = setInterval(() => void this.#calls?.invoke(STATUS), timeoutMs);
     this.#signal = signal;
-    signal.addEventListener('abort', this.#interrupt);
+    signal.addEventListener('abort', this.#onAbort);
   }
 
   async *download(): AsyncGenerator<DownloadedPart> {
-    while (this.#calls === undefined) await this.#wait();
+    while (this.#calls === undefined) await this.#waitForEvent();
     for (const outcome of [await this.#calls.renew(), await this.#calls.invoke(CATCH_UP_READ)]) {
       if (outcome.kind === 'failed') throw new Error(outcome.text);
       if (outcome.kind !== 'answered') throw this.#failure ?? new Error('the call was cut off');
     }
     // The last message is the SHA-256 of all earlier messages.
     const hash = createHash('sha256');
-    let last: Uint8Array = new Uint8Array();
+    let lastBlob: Uint8Array = new Uint8Array();
     for await (const message of this.#receive(this.#calls)) {
-      const { blob, remaining_bytes: remaining } = PART_CODEC.decode(message);
-      hash.update(last);
-      last = blob;
-      yield { bytes: blob, remainingBytes: Number(remaining) };
+      const { blob, remaining_bytes: remainingBytes } = PART_CODEC.decode(message);
+      hash.update(lastBlob);
+      lastBlob = blob;
+      yield { bytes: blob, remainingBytes: Number(remainingBytes) };
     }
-    if (!equalBytes(hash.digest(), last)) throw new Error('the backup does not end with its SHA-256');
+    if (!equalBytes(hash.digest(), lastBlob)) throw new Error('the backup does not end with its SHA-256');
   }
 
   close(): void {
     clearInterval(this.#keepAliveTimer);
-    this.#signal.removeEventListener('abort', this.#interrupt);
+    this.#signal.removeEventListener('abort', this.#onAbort);
     this.#socket.close(new Error('the connection was closed'));
   }
 
-  /** Yields the messages of the response. While the reader is busy, the node can send only one flow-control window more. */
+  /**
+   * Yields the messages of the response. While the consumer is busy, the stream is paused, so the node can send at most one more
+   * flow-control window.
+   */
   async *#receive(calls: EtcdCalls): AsyncGenerator<Uint8Array> {
     const chunks: Uint8Array[] = [];
     const messages: Uint8Array[] = [];
@@ -137,15 +141,15 @@ class BackupConnection {
       head: (fields) => (rejection ??= parseFailure(fields)),
       data: (chunk) => {
         chunks.push(chunk);
-        this.#wake();
+        this.#resolveWait();
       },
       end: () => undefined,
-      close: () => this.#wake(),
+      close: () => this.#resolveWait(),
     });
     stream.write(encodeWithPrefix((reservedBytes) => new Uint8Array(reservedBytes)));
     stream.end();
     while (chunks.length > 0 || !stream.isClosed) {
-      if (chunks.length === 0) await this.#wait();
+      if (chunks.length === 0) await this.#waitForEvent();
       stream.pause();
       for (const chunk of chunks.splice(0)) splitter.push(chunk);
       yield* messages.splice(0);
@@ -154,9 +158,9 @@ class BackupConnection {
     if (rejection !== undefined) throw new Error(rejection.text);
   }
 
-  /** Waits for the next event. Throws if the connection is closed. */
-  async #wait(): Promise<void> {
-    if (this.#failure === undefined) await new Promise<void>((resolve) => (this.#wake = resolve));
+  /** Waits until the connection becomes ready, data arrives or the stream closes. Throws if the connection is closed. */
+  async #waitForEvent(): Promise<void> {
+    if (this.#failure === undefined) await new Promise<void>((resolve) => (this.#resolveWait = resolve));
     if (this.#failure !== undefined) throw this.#failure;
   }
 }

@@ -3,9 +3,9 @@ import { omitUndefined } from '../lib/options.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 
-const HISTORY_MAX = 1_000_000_000;
-/** A name must not contain spaces, commas or equal signs, because they have a meaning in the identity of a cluster. */
-const CLUSTER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+const HISTORY_REVISIONS_MAX = 1_000_000_000;
+/** A name must not contain spaces, commas or equal signs, because they are separators in the string that identifies a cluster. */
+const CLUSTER_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 export const ENGINE_OPTION: Options = {
   '--engine ENGINE':
@@ -27,12 +27,12 @@ export function parseEngine(args: Args): { readonly engine?: 'memory' | 'lsm' } 
 
 export function parseClusterName(args: Args): string | undefined {
   const name = args.text('cluster');
-  if (name === undefined || CLUSTER_NAME.test(name)) return name;
+  if (name === undefined || CLUSTER_NAME_PATTERN.test(name)) return name;
   throw new UsageError(`Option --cluster is "${name}", expected 1 to 64 letters, digits, ".", "_" or "-"`);
 }
 
 export function parseHistoryRevisions(args: Args): { readonly historyRevisions?: number } {
   return omitUndefined({
-    historyRevisions: args.integer('history-revisions', { min: 1, max: HISTORY_MAX }, undefined),
+    historyRevisions: args.integer('history-revisions', { min: 1, max: HISTORY_REVISIONS_MAX }, undefined),
   });
 }

@@ -6,13 +6,13 @@ import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import type { CliOutput } from './output.ts';
 
-type Source = Pick<ClusterHandle, 'onEvent'>;
+type ClusterEventSource = Pick<ClusterHandle, 'onEvent'>;
 
 /** The kinds of events that are printed on standard error. */
 const WARNING_KINDS: ReadonlySet<string> = new Set(['disk', 'ports']);
 
 /** Prints warnings about ports and disks. `startedMs` has the same meaning as in {@link printEvents}. */
-export function printWarnings(source: Source, startedMs: number, err: CliOutput): void {
+export function printWarnings(source: ClusterEventSource, startedMs: number, err: CliOutput): void {
   source.onEvent((event) => {
     if (!WARNING_KINDS.has(event.kind)) return;
     err.line(event.node === 0 ? `Warning: ${event.text}` : formatEventLine(event, startedMs));
@@ -32,7 +32,7 @@ export const JSON_OPTIONS: Options = {
 };
 
 /** Prints one JSON line for each event, for `--events`. */
-export function printJsonEvents(source: Source, out: CliOutput): void {
+export function printJsonEvents(source: ClusterEventSource, out: CliOutput): void {
   source.onEvent((event) => (shouldPrintEvent(event) ? out.json({ event: 'cluster', ...event }) : undefined));
 }
 
@@ -42,7 +42,12 @@ export function printJsonEvents(source: Source, out: CliOutput): void {
  * @param startedMs the wall-clock time at which the cluster's clock was 0
  * @returns a function that stops the logging
  */
-export function printEvents(source: Source, startedMs: number, args: Args, context: Context): () => void {
+export function printEvents(
+  source: ClusterEventSource,
+  startedMs: number,
+  args: Args,
+  context: Context,
+): () => void {
   const out = args.has('json') ? context.err : context.out;
   return source.onEvent((event) => {
     if (event.level <= 1 && !WARNING_KINDS.has(event.kind) && shouldPrintEvent(event))

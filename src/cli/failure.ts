@@ -7,7 +7,7 @@ export const EXIT = {
   /** A key was not found, a request was rejected, a check found a violation, or a server could not start. */
   failed: 1,
   usage: 64,
-  /** No node answered, or none could serve the request. Nothing is known about the keys, and nothing has changed. */
+  /** No node responded, or none could serve the request. The request had no effect. */
   unavailable: 69,
   internal: 70,
   /** The outcome of a write is unknown: it may or may not have happened. */
@@ -44,15 +44,15 @@ export class CommandError extends Error {
   }
 }
 
-/** The report of an error. `code` is for `--json`, and `message` is one sentence without its period. */
-export interface Explanation {
+/** Describes an error to the user. `code` is for `--json`, and `message` is one sentence without a final period. */
+export interface ErrorReport {
   readonly exitCode: number;
   readonly code: string;
   readonly message: string;
 }
 
 /** Maps any error to its report. An unexpected error is reported as a bug in Oxide-KV. */
-export function explainError(error: unknown): Explanation {
+export function explainError(error: unknown): ErrorReport {
   if (error instanceof UsageError) return { exitCode: EXIT.usage, code: 'usage', message: error.message };
   if (error instanceof CommandError) {
     const { exitCode, code, message } = error;
@@ -83,8 +83,8 @@ const BUG_ERROR_NAMES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Converts the error of a cluster or node that did not start. Errors from another thread have lost their class, so bugs are
- * recognized by name.
+ * Converts an error from the start of a cluster or node into a {@link CommandError}, unless the error indicates a bug. An error
+ * from another thread has lost its class, so bugs are recognized by the error's name.
  */
 export function convertStartError(error: unknown): unknown {
   if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError)
@@ -94,9 +94,9 @@ export function convertStartError(error: unknown): unknown {
 }
 
 /** Waits until a cluster or node has started. Converts an error with {@link convertStartError}. */
-export async function awaitStart<T>(starting: Promise<T>): Promise<T> {
+export async function awaitStart<T>(startPromise: Promise<T>): Promise<T> {
   try {
-    return await starting;
+    return await startPromise;
   } catch (error) {
     throw convertStartError(error);
   }

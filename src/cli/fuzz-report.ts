@@ -7,12 +7,12 @@ import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
 const LISTED_SEEDS_MAX = 12;
 
 export function formatProgress(totals: Totals, seedCount: number, elapsedMs: number): string {
-  const share = totals.seeds / seedCount;
-  const filled = Math.round(share * 24);
-  const leftSeconds = Math.round((elapsedMs / 1000) * (1 / Math.max(share, 1e-9) - 1));
-  const bar = '█'.repeat(filled).padEnd(24, '░');
+  const fraction = totals.seeds / seedCount;
+  const filledCells = Math.round(fraction * 24);
+  const remainingSeconds = Math.round((elapsedMs / 1000) * (1 / Math.max(fraction, 1e-9) - 1));
+  const bar = '█'.repeat(filledCells).padEnd(24, '░');
   const failuresText = totals.failures.length === 0 ? '' : `, ${totals.failures.length} found`;
-  return `${bar} ${totals.seeds} of ${seedCount} seeds, ${leftSeconds} s left${failuresText}`;
+  return `${bar} ${totals.seeds} of ${seedCount} seeds, ${remainingSeconds} s left${failuresText}`;
 }
 
 export function describeTotals(
@@ -21,12 +21,12 @@ export function describeTotals(
   seconds: number,
   jobs: number,
 ): readonly string[] {
-  const perMinute = Math.round((totals.seeds / seconds) * 60);
+  const seedsPerMinute = Math.round((totals.seeds / seconds) * 60);
   const hours = totals.simulatedMs / 3_600_000;
-  const speed = Math.round(totals.simulatedMs / 1000 / seconds / jobs);
+  const speedup = Math.round(totals.simulatedMs / 1000 / seconds / jobs);
   const vacuousPercent = ((100 * totals.vacuous) / Math.max(1, totals.seeds)).toFixed(1);
   const lines = [
-    `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${perMinute} a minute), ${hours.toFixed(2)} cluster-hours, ${speed} × real time on each of ${jobs} threads`,
+    `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute), ${hours.toFixed(2)} cluster-hours, ${speedup} × real time on each of ${jobs} threads`,
     `  events      ${totals.events}`,
     `  operations  ${totals.ok} ok, ${totals.failed} failed, ${totals.unknown} unknown`,
     // The faults are sorted by name, so that two reports can be compared line by line.
@@ -49,7 +49,7 @@ export function describeTotals(
 /** Describes the violation, the shortest script that reproduces it, and the command that repeats the run. */
 export function describeFailure(
   seedFailure: SeedFailure,
-  shrunk: ShrinkResult | undefined,
+  shrinkResult: ShrinkResult | undefined,
   fuzzRun: {
     readonly profile: ProfileName;
     readonly broken: string | undefined;
@@ -57,8 +57,8 @@ export function describeFailure(
   },
 ): readonly string[] {
   const { seed, failure } = seedFailure;
-  const { invariant, message, atMs, event, script } = shrunk?.failure ?? failure;
-  const omit = shrunk?.omit ?? [...fuzzRun.omit];
+  const { invariant, message, atMs, event, script } = shrinkResult?.failure ?? failure;
+  const omittedFaults = shrinkResult?.omit ?? [...fuzzRun.omit];
   const lines = [
     '',
     `Seed ${seed} violates ${invariant}`,
@@ -66,13 +66,13 @@ export function describeFailure(
     `  at ${(atMs / 1000).toFixed(3)} s, event ${event}`,
   ];
   const shrinkText =
-    shrunk === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrunk.runs} runs`;
+    shrinkResult === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrinkResult.runs} runs`;
   lines.push(`Script (${script.length} faults${shrinkText}):`);
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
   const options = [
     `--profile ${fuzzRun.profile}`,
     ...(fuzzRun.broken === undefined ? [] : [`--broken ${fuzzRun.broken}`]),
-    ...(omit.length === 0 ? [] : [`--omit ${omit.join(',')}`]),
+    ...(omittedFaults.length === 0 ? [] : [`--omit ${omittedFaults.join(',')}`]),
   ];
   lines.push(`To reproduce: oxide-kv sim --seed ${seed} ${options.join(' ')} --trace`);
   return lines;

@@ -17,7 +17,8 @@ export function formatCommandHelp(
     '',
   );
   lines.push('Examples:');
-  for (const [line, why] of Object.entries(command.examples)) lines.push(`  # ${why}`, `  ${line}`);
+  for (const [line, explanation] of Object.entries(command.examples))
+    lines.push(`  # ${explanation}`, `  ${line}`);
   return `${lines.join('\n')}\n`;
 }
 
@@ -58,10 +59,10 @@ export function formatProgramHelp(
 }
 
 function formatColumns(rows: readonly (readonly [string, string, ...unknown[]])[]): readonly string[] {
-  const left = Math.max(...rows.map(([name]) => name.length)) + 4;
+  const indentWidth = Math.max(...rows.map(([name]) => name.length)) + 4;
   return rows.flatMap(([name, text]) => {
-    const [first = '', ...rest] = wrap(text, WIDTH - left);
-    return [`  ${name}`.padEnd(left) + first, ...rest.map((line) => ' '.repeat(left) + line)];
+    const [first = '', ...rest] = wrap(text, WIDTH - indentWidth);
+    return [`  ${name}`.padEnd(indentWidth) + first, ...rest.map((line) => ' '.repeat(indentWidth) + line)];
   });
 }
 

@@ -7,14 +7,17 @@ import { formatBytes, formatCount } from '../lib/units.ts';
 
 const KEY_CHARACTERS_MAX = 24;
 
-/** Formats a report as lines. `holder` is the process that currently uses the directory, if there is one. */
-export function formatInspection(report: NodeReport, holder: Holder | undefined): readonly string[] {
+/** Formats a report as lines. `lockHolder` is the process that currently uses the directory, if there is one. */
+export function formatInspection(report: NodeReport, lockHolder: Holder | undefined): readonly string[] {
   const rows: (readonly [string, string])[] = [
     ['owner', formatOwner(report)],
     ['format', `${report.format ?? 'unknown'}, engine ${report.engine ?? 'unknown'}`],
   ];
-  if (holder !== undefined)
-    rows.push(['in use', `by ${formatHolder(holder)}; this shows the data that were durable a moment ago`]);
+  if (lockHolder !== undefined)
+    rows.push([
+      'in use',
+      `by ${formatHolder(lockHolder)}; this shows the data that were durable a moment ago`,
+    ]);
   if (report.initialMembers !== undefined)
     rows.push(['initially', report.initialMembers.map((id) => `n${id}`).join(' ')]);
   if (report.members !== undefined)
@@ -27,19 +30,19 @@ export function formatInspection(report: NodeReport, holder: Holder | undefined)
   return [
     `Data directory ${report.path}`,
     ...rows.map(([name, text]) => `  ${name.padEnd(12)}${text}`),
-    ...formatLog(log, holder !== undefined),
+    ...formatLog(log, lockHolder !== undefined),
     ...report.snapshots.map((snapshot) => `  ${'snapshot'.padEnd(12)}${formatSnapshot(snapshot)}`),
     ...formatTree(report.tree),
     ...report.leftovers.map((name) => `  ${'left over'.padEnd(12)}${name}`),
     ...report.findings
       .map(({ file, message }) => (message.includes(file) ? message : `${file}: ${message}`))
       .map((text) => `  ${'DAMAGE'.padEnd(12)}${text}`),
-    `  ${formatVerdict(report)}`,
+    `  ${formatConclusion(report)}`,
   ];
 }
 
 /** Formats a report as JSON. Keys that are not text are encoded as base64. */
-export function convertInspectionToJson(report: NodeReport, holder: Holder | undefined): object {
+export function convertInspectionToJson(report: NodeReport, lockHolder: Holder | undefined): object {
   const { tree, ...rest } = report;
   const levels = tree?.levels.map(({ firstKey, lastKey, ...level }) => ({
     ...level,
@@ -49,7 +52,7 @@ export function convertInspectionToJson(report: NodeReport, holder: Holder | und
   return {
     ...rest,
     ...(tree === undefined ? {} : { tree: { ...tree, levels } }),
-    usedBy: holder?.pid ?? null,
+    usedBy: lockHolder?.pid ?? null,
     valid: report.findings.length === 0,
   };
 }
@@ -114,11 +117,11 @@ function formatTree(tree: TreeReport | undefined): readonly string[] {
 
 function formatKey(key: string): string {
   const text = decodeUtf8Lossy(fromLatin1(key));
-  const short = text.slice(0, KEY_CHARACTERS_MAX);
-  return `"${short}${short === text ? '' : '…'}"`;
+  const truncatedText = text.slice(0, KEY_CHARACTERS_MAX);
+  return `"${truncatedText}${truncatedText === text ? '' : '…'}"`;
 }
 
-function formatVerdict({ findings, verified, files, bytes }: NodeReport): string {
+function formatConclusion({ findings, verified, files, bytes }: NodeReport): string {
   const size = `${formatCount(files, 'file')}, ${formatBytes(bytes)}`;
   if (findings.length > 0) return `Not valid: ${formatCount(findings.length, 'problem')} in ${size}`;
   return verified

@@ -6,7 +6,8 @@ import { createRejectionError } from '../net/rejection.ts';
 const LEASES_PER_BATCH = 1000;
 
 /**
- * Fetches the leases of `keyValues`, by id. A lease that has expired meanwhile gets 1 ms, so that the copies of its keys expire, too.
+ * Fetches the remaining time of each lease that `keyValues` use, as a map by lease id. A lease that has expired in the meantime
+ * gets 1 ms, so that the copies of its keys expire, too.
  */
 export async function fetchLeases(
   keyValues: readonly { readonly lease: bigint }[],

@@ -2,8 +2,11 @@
 import { spawn } from 'node:child_process';
 import type { Context } from './command.ts';
 
-/** Returns the program and arguments that open a URL, or undefined on a machine without a desktop. No shell reads them. */
-export function chooseOpener(
+/**
+ * Returns the program and arguments that open a URL, or undefined on a machine without a desktop. The program is run without a
+ * shell, so the URL needs no quoting.
+ */
+export function getOpenCommand(
   url: string,
   platform: NodeJS.Platform,
   env: Context['env'],
@@ -16,7 +19,7 @@ export function chooseOpener(
 
 /** Tries to open a URL. A failure is ignored, because the caller has printed the URL. */
 export function openBrowser(url: string, env: Context['env']): void {
-  const [program, ...args] = chooseOpener(url, process.platform, env) ?? [];
+  const [program, ...args] = getOpenCommand(url, process.platform, env) ?? [];
   if (program === undefined) return;
   try {
     // The browser is detached, so that Ctrl-C stops only the server.
@@ -24,6 +27,6 @@ export function openBrowser(url: string, env: Context['env']): void {
       .on('error', () => undefined)
       .unref();
   } catch {
-    // Node.js throws some errors at once, such as that of an argument that is too long.
+    // `spawn` throws some errors synchronously, for example if an argument is too long.
   }
 }

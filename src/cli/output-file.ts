@@ -23,33 +23,34 @@ import type { Context, StopSignal } from './command.ts';
 import { CommandError, UsageError } from './failure.ts';
 import { type CliOutput, writeAll } from './output.ts';
 
-const LINKS_MAX = 40;
+const SYMLINKS_MAX = 40;
 const RETRY_MS_MAX = 32;
-const STANDARD_OUTPUT: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1', '/proc/self/fd/1']);
+const STDOUT_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1', '/proc/self/fd/1']);
 
 /** The caller must end the output with {@link commit} or {@link abort}. */
 export interface OutputFile {
   /** The stream for messages, which must not mix with the data. */
-  readonly report: CliOutput;
+  readonly messageOutput: CliOutput;
   /** Resolves when the output can accept more data. */
   write(chunk: string | Uint8Array): Promise<void>;
-  /** Makes the file durable, and gives it its name. Replaces an older file. */
+  /** Makes the file durable and renames it to its final name, replacing any existing file. */
   commit(): Promise<void>;
-  /** Ends the output. Removes an uncommitted file. */
+  /** Closes the output, and removes the file if it has not been committed. */
   abort(): void;
 }
 
 /**
- * Opens `path`, where `-` is standard output. Symbolic links are followed, and only regular files are replaced. `signal` ends the
- * wait for the reader of a pipe. Throws a {@link CommandError} if a system call fails.
+ * Opens `path` for writing, where `-` is standard output. Symbolic links are followed, and only regular files are replaced. When
+ * `signal` fires, writes stop waiting for the reader of a pipe. Throws a {@link CommandError} if a system call fails.
  */
 export function openOutput(path: string, context: Context, signal: StopSignal): OutputFile {
   if (path === '') throw new UsageError('FILE is empty');
-  if (STANDARD_OUTPUT.has(path)) return openStandardOutput(context);
+  if (STDOUT_PATHS.has(path)) return openStandardOutput(context);
   const stats = wrapSystemCall('open', path, () => statSync(path, { throwIfNoEntry: false }));
-  // A file below /dev is not replaced because it is already in use. For example, a shell may have redirected /dev/stderr to it.
-  const isReplaced = stats === undefined || (stats.isFile() && !/^\/(?:dev|proc)\//.test(path));
-  if (!isReplaced) return new StreamFile(path, context, signal);
+  // A regular file below /dev or /proc is not replaced, because it is already open. For example, /dev/stderr may lead to a file
+  // that the shell has redirected the stream to.
+  const shouldReplace = stats === undefined || (stats.isFile() && !/^\/(?:dev|proc)\//.test(path));
+  if (!shouldReplace) return new StreamFile(path, context, signal);
   if (stats !== undefined) wrapSystemCall('write', path, () => accessSync(path, constants.W_OK));
   return new AtomicFile(resolveLinks(path), stats, context);
 }
@@ -57,7 +58,7 @@ export function openOutput(path: string, context: Context, signal: StopSignal): 
 /** Follows all symbolic links to a file or directory, which need not exist. */
 export function resolveLinks(path: string): string {
   let target = path;
-  for (let links = 0; links < LINKS_MAX; links++) {
+  for (let linkCount = 0; linkCount < SYMLINKS_MAX; linkCount++) {
     try {
       const next = readlinkSync(target);
       target = isAbsolute(next) ? next : join(dirname(target), next);
@@ -82,24 +83,26 @@ export function removeOnExit(path: string): () => void {
 }
 
 function openStandardOutput({ out, err }: Context): OutputFile {
-  const check = (): void => {
-    const why = out.isClosed ? 'the reader has closed the pipe' : out.failure && getErrorMessage(out.failure);
-    if (why !== undefined)
-      throw new CommandError('storage_failed', `Cannot write to standard output: ${why}`, {
+  const throwIfFailed = (): void => {
+    const reason = out.isClosed
+      ? 'the reader has closed the pipe'
+      : out.failure && getErrorMessage(out.failure);
+    if (reason !== undefined)
+      throw new CommandError('storage_failed', `Cannot write to standard output: ${reason}`, {
         cause: out.failure,
       });
   };
   return {
-    report: err,
+    messageOutput: err,
     async write(chunk) {
       const hasBufferSpace = out.write(chunk);
       if (!hasBufferSpace && !out.isClosed)
         await Promise.race([out.closed, new Promise<void>((resolve) => out.once('drain', () => resolve()))]);
-      check();
+      throwIfFailed();
     },
     async commit() {
       await out.flush();
-      check();
+      throwIfFailed();
     },
     abort: () => undefined,
   };
@@ -107,7 +110,7 @@ function openStandardOutput({ out, err }: Context): OutputFile {
 
 /** Writes to a pipe or a device. It makes no blocking calls, because Node.js would not handle signals during them. */
 class StreamFile implements OutputFile {
-  readonly report: CliOutput;
+  readonly messageOutput: CliOutput;
   readonly #path: string;
   readonly #signal: StopSignal;
   #descriptor: number | undefined;
@@ -115,19 +118,19 @@ class StreamFile implements OutputFile {
   constructor(path: string, { out }: Context, signal: StopSignal) {
     this.#path = path;
     this.#signal = signal;
-    this.report = out;
+    this.messageOutput = out;
   }
 
   async write(chunk: string | Uint8Array): Promise<void> {
     const bytes = typeof chunk === 'string' ? Buffer.from(chunk) : chunk;
-    let rest: Uint8Array = bytes;
+    let remainingBytes: Uint8Array = bytes;
     let waitMs = 1;
     // The loop runs even without data, because the reader of a named pipe waits until the pipe is opened.
-    while ((rest.length > 0 || this.#descriptor === undefined) && !this.#signal.isStopped) {
-      const written = wrapSystemCall('write to', this.#path, () => this.#writeSome(rest));
-      rest = rest.subarray(written);
-      waitMs = written > 0 ? 1 : Math.min(2 * waitMs, RETRY_MS_MAX);
-      if (written === 0) await new Promise<void>((resolve) => void setTimeout(resolve, waitMs));
+    while ((remainingBytes.length > 0 || this.#descriptor === undefined) && !this.#signal.isStopped) {
+      const writtenBytes = wrapSystemCall('write to', this.#path, () => this.#writeSome(remainingBytes));
+      remainingBytes = remainingBytes.subarray(writtenBytes);
+      waitMs = writtenBytes > 0 ? 1 : Math.min(2 * waitMs, RETRY_MS_MAX);
+      if (writtenBytes === 0) await new Promise<void>((resolve) => void setTimeout(resolve, waitMs));
     }
   }
 
@@ -156,23 +159,23 @@ class StreamFile implements OutputFile {
 }
 
 class AtomicFile implements OutputFile {
-  readonly report: CliOutput;
+  readonly messageOutput: CliOutput;
   readonly #path: string;
   readonly #temporaryPath: string;
   readonly #oldStats: Stats | undefined;
-  readonly #remove: () => void;
+  readonly #removeTemporaryFile: () => void;
   readonly #descriptor: number;
   #isOpen = true;
 
-  /** @param old the file that is replaced */
-  constructor(path: string, old: Stats | undefined, { out }: Context) {
-    this.report = out;
+  /** @param oldStats describes the file that will be replaced, if there is one */
+  constructor(path: string, oldStats: Stats | undefined, { out }: Context) {
+    this.messageOutput = out;
     this.#path = path;
-    this.#oldStats = old;
+    this.#oldStats = oldStats;
     // The name is unique because two commands may write the same file at the same time.
     this.#temporaryPath = `${path}.part-${crypto.randomUUID().slice(0, 8)}`;
     this.#descriptor = wrapSystemCall('create', path, () => openSync(this.#temporaryPath, 'wx', 0o600));
-    this.#remove = removeOnExit(this.#temporaryPath);
+    this.#removeTemporaryFile = removeOnExit(this.#temporaryPath);
   }
 
   async write(chunk: string | Uint8Array): Promise<void> {
@@ -200,7 +203,7 @@ class AtomicFile implements OutputFile {
   abort(): void {
     if (this.#isOpen) closeSync(this.#descriptor);
     this.#isOpen = false;
-    this.#remove();
+    this.#removeTemporaryFile();
   }
 }
 

@@ -5,7 +5,7 @@ import { replaceUnsafe, sanitize } from '../lib/text.ts';
 
 const CLOSED_PIPE_CODES: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
 
-/** The methods that this file needs of a stream such as `process.stdout`. */
+/** The part of a stream such as `process.stdout` that this module uses. */
 export interface Sink {
   readonly isTTY?: boolean;
   readonly columns?: number;
@@ -14,7 +14,10 @@ export interface Sink {
   once(event: 'drain', listener: () => void): unknown;
 }
 
-/** Writes to a file or a non-terminal device. Node's own stream drops the rest of a chunk after a partial write (disk full). */
+/**
+ * Writes to a file or a non-terminal device. It replaces Node's own stream, which drops the rest of a chunk after a partial
+ * write, for example on a full disk.
+ */
 export class FileSink implements Sink {
   readonly #descriptor: number;
   #onError: (error: Error) => void = () => {};
@@ -41,10 +44,10 @@ export class FileSink implements Sink {
   once(): void {}
 }
 
-/** Writes the whole chunk, also after partial writes. */
+/** Writes the whole chunk, continuing after partial writes. */
 export function writeAll(descriptor: number, chunk: string | Uint8Array): void {
   const bytes = typeof chunk === 'string' ? Buffer.from(chunk) : chunk;
-  for (let done = 0; done < bytes.length;) done += writeSync(descriptor, bytes, done);
+  for (let offset = 0; offset < bytes.length;) offset += writeSync(descriptor, bytes, offset);
 }
 
 /** Matches a command in a message that the user may copy. */
@@ -59,7 +62,7 @@ export class CliOutput {
   readonly #isStartedByNpm: boolean;
   #isClosed = false;
   #failure: Error | undefined;
-  #close: () => void = () => {};
+  #resolveClosed: () => void = () => {};
 
   /** @param isStartedByNpm whether npm has started the program, in which case the commands in messages need `npx` */
   constructor(sink: Sink, isStartedByNpm = false) {
@@ -67,12 +70,12 @@ export class CliOutput {
     this.#isStartedByNpm = isStartedByNpm;
     this.isTty = sink.isTTY === true;
     this.closed = new Promise((resolve) => {
-      this.#close = resolve;
+      this.#resolveClosed = resolve;
     });
     sink.on('error', (error) => {
       if (this.isTty || CLOSED_PIPE_CODES.has(getErrorCode(error))) {
         this.#isClosed = true;
-        this.#close();
+        this.#resolveClosed();
       } else {
         // Writing continues, because the disk may have space again later.
         this.#failure ??= error;
@@ -80,12 +83,12 @@ export class CliOutput {
     });
   }
 
-  /** The first error that lost output, such as a full disk. A closed pipe does not count. */
+  /** The first error that caused output to be lost, such as a full disk. A closed pipe does not count. */
   get failure(): Error | undefined {
     return this.#failure;
   }
 
-  /** The present width of the terminal, if the stream is one. */
+  /** The current width of the terminal, if the stream is one. */
   get columns(): number | undefined {
     return this.#sink.columns;
   }
@@ -105,7 +108,7 @@ export class CliOutput {
     this.#sink.once(event, listener);
   }
 
-  /** Writes one line of text, sanitized. */
+  /** Writes one line of text, with the characters that are unsafe for a terminal replaced. */
   line(text: string): void {
     const adjustedText = this.#isStartedByNpm ? text.replaceAll(COMMAND_PATTERN, 'npx $&') : text;
     this.write(`${sanitize(adjustedText)}\n`);

@@ -3,44 +3,44 @@ import type { Args } from './args.ts';
 import type { Context } from './command.ts';
 import { formatBytes } from '../lib/units.ts';
 
-const PROGRESS_MS = 200;
+const UPDATE_INTERVAL_MS = 200;
 const BAR_CELLS = 20;
 const NAME_CHARACTERS_MAX = 30;
 
-/** Shows nothing without a terminal, and with `--json`. */
+/** A progress line. It is disabled if standard error is not a terminal, or if `--json` is given. */
 export class ProgressLine {
   readonly #context: Context;
-  readonly #isShown: boolean;
-  #nextMs: number;
-  #isDirty = false;
+  readonly #isEnabled: boolean;
+  #nextUpdateMs: number;
+  #isVisible = false;
 
   constructor(context: Context, args: Args) {
     this.#context = context;
-    this.#isShown = context.err.isTty && !args.has('json');
-    this.#nextMs = performance.now() + PROGRESS_MS;
+    this.#isEnabled = context.err.isTty && !args.has('json');
+    this.#nextUpdateMs = performance.now() + UPDATE_INTERVAL_MS;
   }
 
   /** Shows `text`, unless another line was shown a moment ago. */
   show(text: string): void {
     const nowMs = performance.now();
-    if (!this.#isShown || nowMs < this.#nextMs) return;
-    this.#nextMs = nowMs + PROGRESS_MS;
-    this.#isDirty = true;
+    if (!this.#isEnabled || nowMs < this.#nextUpdateMs) return;
+    this.#nextUpdateMs = nowMs + UPDATE_INTERVAL_MS;
+    this.#isVisible = true;
     this.#context.err.write(`\r${text}\u001b[K`);
   }
 
   /** Removes the line. Call it before any other output, and at the end. */
   clear(): void {
-    if (this.#isDirty) this.#context.err.write('\r\u001b[K');
-    this.#isDirty = false;
+    if (this.#isVisible) this.#context.err.write('\r\u001b[K');
+    this.#isVisible = false;
   }
 }
 
-/** Formats a line such as `▓▓▓▓▓░░░░░░░░░░░░░░░  25%  3.0 of 12.0 MiB  wal/000001.wal`. `done` may exceed `total`. */
-export function formatProgressBar(done: number, total: number, name: string): string {
-  const share = total <= 0 ? 1 : Math.min(1, done / total);
-  const cells = Math.floor(share * BAR_CELLS);
-  const bar = '▓'.repeat(cells) + '░'.repeat(BAR_CELLS - cells);
-  const percent = `${Math.floor(share * 100)}%`.padStart(4);
-  return `${bar} ${percent}  ${formatBytes(done)} of ${formatBytes(Math.max(done, total))}  ${name.slice(-NAME_CHARACTERS_MAX)}`;
+/** Formats a line such as `▓▓▓▓▓░░░░░░░░░░░░░░░  25%  3.0 of 12.0 MiB  wal/000001.wal`. `doneBytes` may exceed `totalBytes`. */
+export function formatProgressBar(doneBytes: number, totalBytes: number, name: string): string {
+  const fraction = totalBytes <= 0 ? 1 : Math.min(1, doneBytes / totalBytes);
+  const filledCells = Math.floor(fraction * BAR_CELLS);
+  const bar = '▓'.repeat(filledCells) + '░'.repeat(BAR_CELLS - filledCells);
+  const percent = `${Math.floor(fraction * 100)}%`.padStart(4);
+  return `${bar} ${percent}  ${formatBytes(doneBytes)} of ${formatBytes(Math.max(doneBytes, totalBytes))}  ${name.slice(-NAME_CHARACTERS_MAX)}`;
 }

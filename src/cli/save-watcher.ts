@@ -14,7 +14,7 @@ export class SaveWatcher {
   /**
    * Watches more files.
    *
-   * @param readAtMs the time of day before the caller read them. A file that has changed since then counts as saved.
+   * @param readAtMs the wall-clock time just before the caller read the files. A file that has changed since then counts as saved.
    */
   async add(paths: readonly string[], readAtMs: number = Infinity): Promise<void> {
     for (const path of paths.filter((each) => !this.#versions.has(each))) {

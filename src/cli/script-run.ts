@@ -1,4 +1,4 @@
-/** `oxide-kv demo --script FILE`: runs a script without a screen, and prints its lines and events. */
+/** Implements `oxide-kv demo --script FILE`, which runs a script without the dashboard and prints its lines and events. */
 import { createReadStream } from 'node:fs';
 import type { ShownCluster } from '../sim/time-travel/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
@@ -11,34 +11,35 @@ import { readAll } from './context.ts';
 import { CommandError, UsageError } from './failure.ts';
 
 const SCRIPT_BYTES_MAX = 1024 * 1024;
-/** This level includes elections, commits and log truncations. Only the JSON output also has rejections and pre-votes. */
+/** This level includes elections, commits and log truncations. Rejections and pre-votes appear only in the JSON output. */
 const PRINTED_LEVEL_MAX: EventLevel = 2;
 
 /** Reads and parses a script. @throws UsageError if the script cannot be read or has an invalid line */
-export async function openScript(path: string, context: Context): Promise<readonly ScriptLine[]> {
+export async function readScript(path: string, context: Context): Promise<readonly ScriptLine[]> {
   return await readSource('script', path, parseScript, context);
 }
 
 /**
- * Reads and parses a text of commands: a file, or standard input for `-`.
+ * Reads and parses a file of commands, or standard input if `path` is `-`.
  *
- * @param read throws a ScriptFailure for an invalid line
- * @throws UsageError with the file and the line
+ * @param label names the kind of file in error messages
+ * @param parse throws a ScriptFailure for an invalid line
+ * @throws UsageError with the name of the file and the number of the line
  */
 export async function readSource<T>(
-  what: string,
+  label: string,
   path: string,
-  read: (source: string) => T,
+  parse: (source: string) => T,
   context: Context,
 ): Promise<T> {
   try {
     const bytes = await (path === '-'
       ? context.readStdin(SCRIPT_BYTES_MAX)
       : readAll(createReadStream(path), SCRIPT_BYTES_MAX));
-    return read(new TextDecoder().decode(bytes));
+    return parse(new TextDecoder().decode(bytes));
   } catch (error) {
-    const why = error instanceof ScriptFailure ? `${path}, ${error.message}` : getErrorMessage(error);
-    throw new UsageError(`Cannot read the ${what}: ${why}`);
+    const reason = error instanceof ScriptFailure ? `${path}, ${error.message}` : getErrorMessage(error);
+    throw new UsageError(`Cannot read the ${label}: ${reason}`);
   }
 }
 
@@ -47,12 +48,12 @@ export async function playScript(options: {
   readonly script: readonly ScriptLine[];
   readonly cluster: Promise<ShownCluster>;
   readonly stopped: Promise<void>;
-  readonly json: boolean;
+  readonly isJson: boolean;
   readonly context: Context;
 }): Promise<void> {
-  const { script, json, context } = options;
+  const { script, isJson, context } = options;
   const cluster = await options.cluster;
-  const scriptRun = runScript(script, cluster, (what) => print(what, json, context));
+  const scriptRun = runScript(script, cluster, (item) => print(item, isJson, context));
   try {
     await Promise.race([
       scriptRun,
@@ -62,18 +63,18 @@ export async function playScript(options: {
     if (!(error instanceof ScriptFailure)) throw error;
     throw new CommandError('script_failed', `The script failed in ${error.message}`);
   }
-  const count = script.filter(({ action }) => action?.kind === 'expect').length;
+  const expectationCount = script.filter(({ action }) => action?.kind === 'expect').length;
   const atMs = cluster.time?.nowMs() ?? 0;
-  if (json) context.out.json({ ok: true, expectations: count, atMs });
+  if (isJson) context.out.json({ ok: true, expectations: expectationCount, atMs });
   else context.err.line(`The script completed in ${(atMs / 1000).toFixed(3)} s, and all expectations held`);
 }
 
-function print(item: ScriptLine | ClusterEvent, json: boolean, { out }: Context): void {
+function print(item: ScriptLine | ClusterEvent, isJson: boolean, { out }: Context): void {
   if ('number' in item) {
-    if (!json) out.line(item.text);
+    if (!isJson) out.line(item.text);
     else if (item.action !== undefined) out.json({ line: item.number, command: item.text });
   } else if (shouldPrintEvent(item)) {
-    if (json) out.write(`${formatJsonLine(item)}\n`);
+    if (isJson) out.write(`${formatJsonLine(item)}\n`);
     else if (item.level <= PRINTED_LEVEL_MAX) out.line(`  ${formatPlainLine(item)}`);
   }
 }

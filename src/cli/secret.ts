@@ -17,13 +17,13 @@ export const SECRET_OPTION: Options = {
 export async function readSecret(args: Args): Promise<Uint8Array | undefined> {
   const path = args.text('secret');
   if (path === undefined) return undefined;
-  const remedy = `Make one with: (umask 077; head -c ${SECRET_BYTES_MIN} /dev/urandom > ${path}), and copy it to all nodes`;
+  const hint = `Make one with: (umask 077; head -c ${SECRET_BYTES_MIN} /dev/urandom > ${path}), and copy it to all nodes`;
   const secret = await readAll(createReadStream(path), SECRET_BYTES_MAX).catch((error: unknown) => {
-    throw new UsageError(`Cannot read the secret: ${getErrorMessage(error)}`, remedy);
+    throw new UsageError(`Cannot read the secret: ${getErrorMessage(error)}`, hint);
   });
   if (secret.length >= SECRET_BYTES_MIN) return secret;
   throw new UsageError(
     `The secret in "${path}" has ${secret.length} bytes, expected at least ${SECRET_BYTES_MIN}`,
-    remedy,
+    hint,
   );
 }

@@ -17,15 +17,15 @@ export const SERVER_OPTIONS: Options = {
 /**
  * Serves the page until the user stops the program.
  *
- * @param fragment opens a teacher's level instead of the first page
+ * @param fragment a URL fragment that makes the link open a teacher's own level instead of the start page
  * @returns the exit code
  */
 export async function servePage(args: Args, context: Context, fragment?: string): Promise<number> {
   const { out } = context;
   const host = parseHost(args.text('host') ?? '127.0.0.1', 'Option --host');
   const port = args.integer('port', { min: 0, max: 65_535 }, undefined);
-  const givenName = args.text('name');
-  const name = givenName && parseHost(givenName, 'Option --name');
+  const nameOption = args.text('name');
+  const name = nameOption && parseHost(nameOption, 'Option --name');
   const server = await awaitStart(PageServer.start({ host, port, name }));
   const { stopped, release } = watchForStop(context);
   try {

@@ -5,7 +5,7 @@ import { ClusterIdentity } from '../cluster/identity.ts';
 import { getExhaustedResource } from '../lib/errors.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import type { ReadProgress } from './offline/report.ts';
-import { SnapshotToRestore } from './offline/restore.ts';
+import { BackupRestorer } from './offline/restore.ts';
 import type { Args } from './args.ts';
 import type { Context, StopSignal } from './command.ts';
 import { parseClusterName, parseEngine } from './engine-option.ts';
@@ -16,50 +16,50 @@ import { ProgressLine, formatProgressBar } from './progress.ts';
 import { parseSingleCluster, readConnectOptions, parseTimeoutMs, withCluster } from './store.ts';
 import { formatBytes, formatCount } from '../lib/units.ts';
 
-const NODES_DEFAULT = 3;
+const DEFAULT_NODE_COUNT = 3;
 const HAD_USERS_WARNING =
   'Warning: the backup is from an etcd with authentication, but this store has no users or roles. To require client certificates, use --client-ca';
 const NO_CHECKSUM_WARNING =
   'Warning: the file has no checksum, so damage to its values cannot be detected. The database of an etcd that was killed may also lack its last writes';
 const DISK_FULL_HINT =
   '`oxide-kv export` needs less space, since it writes no history, and its output can be compressed';
-/** Signals are handled between slices of work of this length. */
+/** The restore yields to the event loop at this interval, so that signals are handled. */
 const SLICE_MS = 50;
 /** The tolerated difference between the clocks of two machines. */
-const CLOCK_ERROR_MS = 3_600_000;
+const CLOCK_SKEW_MS_MAX = 3_600_000;
 
 /** Runs `snapshot save FILE`. An interrupted command leaves no file. */
-export async function save(args: Args, context: Context): Promise<number> {
+export async function saveBackup(args: Args, context: Context): Promise<number> {
   const path = args.positional(1);
   const endpoints = parseSingleCluster(args, context.env);
   const { downloadBackup } = await import('./download-backup.ts');
-  const abort = new AbortController();
+  const abortController = new AbortController();
   const options = {
     ...readConnectOptions(args, context),
     timeoutMs: parseTimeoutMs(args),
-    signal: abort.signal,
+    signal: abortController.signal,
   };
   const signal = context.watchSignals();
-  void signal.stopped.then(() => abort.abort());
+  void signal.stopped.then(() => abortController.abort());
   const file = openOutput(path, context, signal);
   const progress = new ProgressLine(context, args);
   let bytes = 0;
   try {
-    // The client checks that the endpoints belong to one cluster, and explains why a connection fails or waits.
+    // The download does not use this client. The client checks that the endpoints belong to one cluster, and reports why a
+    // connection fails or takes long.
     await withCluster(args, context, async () => {
-      for await (const temporaryDirectory of downloadBackup(endpoints, options)) {
-        await file.write(temporaryDirectory.bytes);
-        bytes += temporaryDirectory.bytes.length;
-        progress.show(
-          formatProgressBar(bytes, bytes + temporaryDirectory.remainingBytes, formatBytes(bytes)),
-        );
+      for await (const part of downloadBackup(endpoints, options)) {
+        await file.write(part.bytes);
+        bytes += part.bytes.length;
+        progress.show(formatProgressBar(bytes, bytes + part.remainingBytes, formatBytes(bytes)));
       }
     });
     if (signal.isStopped) return EXIT.interrupted;
     await file.commit();
     progress.clear();
-    if (args.has('json')) file.report.json({ ok: true, file: path, bytes });
-    else file.report.line(`Saved a backup (${formatBytes(bytes)})${path === '-' ? '' : ` to ${path}`}`);
+    if (args.has('json')) file.messageOutput.json({ ok: true, file: path, bytes });
+    else
+      file.messageOutput.line(`Saved a backup (${formatBytes(bytes)})${path === '-' ? '' : ` to ${path}`}`);
     return EXIT.ok;
   } catch (error) {
     if (signal.isStopped) return EXIT.interrupted;
@@ -72,35 +72,39 @@ export async function save(args: Args, context: Context): Promise<number> {
   }
 }
 
-/** `snapshot restore FILE --data DIR`. */
-export async function restore(args: Args, context: Context): Promise<number> {
-  const data = args.text('data');
-  if (data === undefined)
+/** Runs `snapshot restore FILE --data DIR`. */
+export async function restoreBackup(args: Args, context: Context): Promise<number> {
+  const dataOption = args.text('data');
+  if (dataOption === undefined)
     throw new UsageError('"snapshot restore" needs --data DIR', 'DIR is the directory to create');
-  const directory = resolveLinks(resolve(data));
-  const nodes = args.integer('nodes', { min: 1, max: 9 }, NODES_DEFAULT);
+  const directory = resolveLinks(resolve(dataOption));
+  const nodes = args.integer('nodes', { min: 1, max: 9 }, DEFAULT_NODE_COUNT);
   const { engine = 'memory' } = parseEngine(args);
   const name = parseClusterName(args);
-  const isTaken = (): boolean =>
+  const isOccupied = (): boolean =>
     existsSync(directory) && (!statSync(directory).isDirectory() || readdirSync(directory).length > 0);
-  const takenMessage = `Cannot restore to "${directory}": it exists, and is not an empty directory`;
-  if (isTaken()) throw new CommandError('bad_request', takenMessage);
+  const occupiedMessage = `Cannot restore to "${directory}": it exists, and is not an empty directory`;
+  if (isOccupied()) throw new CommandError('bad_request', occupiedMessage);
   const path = args.positional(1);
-  const bytes = await readIfStream(path, 'restore', context);
-  if (bytes === undefined) checkClock(path);
-  const source = new SnapshotToRestore(bytes === undefined ? realpathSync(path) : path, undefined, bytes);
+  const pipedBytes = await readIfStream(path, 'restore', context);
+  if (pipedBytes === undefined) checkClock(path);
+  const source = new BackupRestorer(
+    pipedBytes === undefined ? realpathSync(path) : path,
+    undefined,
+    pipedBytes,
+  );
   const signal = context.watchSignals();
   // The directory gets its final name once it is complete. The suffix is random, since process ids repeat in containers.
   const temporaryDirectory = `${directory}.part-${crypto.randomUUID().slice(0, 8)}`;
-  const remove = removeOnExit(temporaryDirectory);
+  const removeTemporaryDirectory = removeOnExit(temporaryDirectory);
   const progress = new ProgressLine(context, args);
-  let done = 0;
-  const show = ({ bytes: more, file }: ReadProgress): void => {
-    done += more;
-    progress.show(formatProgressBar(done, source.totalBytes * (nodes + 1), file));
+  let doneBytes = 0;
+  const showProgress = ({ bytes: stepBytes, file }: ReadProgress): void => {
+    doneBytes += stepBytes;
+    progress.show(formatProgressBar(doneBytes, source.totalBytes * (nodes + 1), file));
   };
   try {
-    const summary = await runInSlices(source.verify(), signal, show);
+    const summary = await runInSlices(source.verify(), signal, showProgress);
     const identity = ClusterIdentity.open(new NodeFileSystem(), temporaryDirectory, nodes, engine, name);
     const epochMs = Date.now();
     for (const nodeId of identity.initialMembers) {
@@ -113,10 +117,10 @@ export async function restore(args: Args, context: Context): Promise<number> {
         epochMs,
         newIncarnation: () => crypto.randomUUID(),
       });
-      await runInSlices(work, signal, show);
+      await runInSlices(work, signal, showProgress);
     }
     // The check is repeated because a store may have been started there in the meantime.
-    if (isTaken()) throw new CommandError('bad_request', takenMessage);
+    if (isOccupied()) throw new CommandError('bad_request', occupiedMessage);
     if (existsSync(directory)) rmdirSync(directory);
     renameSync(temporaryDirectory, directory);
     progress.clear();
@@ -132,23 +136,24 @@ export async function restore(args: Args, context: Context): Promise<number> {
   } finally {
     progress.clear();
     source.close();
-    remove();
+    removeTemporaryDirectory();
     signal.release();
   }
 }
 
 /**
- * Rejects a clock that is behind the backup. New revisions are derived from the current time, and must exceed the old store's.
+ * Throws if this machine's clock is behind the modification time of the backup. New revisions are derived from the current time,
+ * and must be higher than those of the old store.
  */
 function checkClock(path: string): void {
-  if (statSync(path).mtimeMs <= Date.now() + CLOCK_ERROR_MS) return;
-  const why = `the clock of this machine says ${new Date().toISOString()}, but the file is newer; set the clock first`;
-  throw new CommandError('bad_request', `Cannot restore "${path}": ${why}`);
+  if (statSync(path).mtimeMs <= Date.now() + CLOCK_SKEW_MS_MAX) return;
+  const reason = `the clock of this machine says ${new Date().toISOString()}, but the file is newer; set the clock first`;
+  throw new CommandError('bad_request', `Cannot restore "${path}": ${reason}`);
 }
 
 function printRestoreSummary(
   { out }: Context,
-  restored: {
+  summary: {
     readonly directory: string;
     readonly cluster: string;
     readonly nodes: number;
@@ -158,9 +163,9 @@ function printRestoreSummary(
     readonly revision: number;
   },
 ): void {
-  const { directory, cluster, nodes, engine, keys, leases, revision } = restored;
-  const what = `${formatCount(keys, 'key')} and ${formatCount(leases, 'lease')} as of revision ${revision}`;
-  out.line(`Restored ${what} to ${directory}: cluster ${cluster} of ${formatCount(nodes, 'node')}`);
+  const { directory, cluster, nodes, engine, keys, leases, revision } = summary;
+  const contentText = `${formatCount(keys, 'key')} and ${formatCount(leases, 'lease')} as of revision ${revision}`;
+  out.line(`Restored ${contentText} to ${directory}: cluster ${cluster} of ${formatCount(nodes, 'node')}`);
   out.line(`Start it: oxide-kv serve --data ${quoteForShell(directory)}`);
   if (nodes === 1) return;
   const peers = Array.from({ length: nodes - 1 }, (_, i) => `${i + 2}=HOST:PORT`).join(' ');
@@ -188,7 +193,7 @@ async function runInSlices<T>(
     if (step.done === true) return step.value;
     onStep(step.value);
     if (performance.now() - sliceStartMs > SLICE_MS) {
-      await new Promise<void>((done) => void setImmediate(done));
+      await new Promise<void>((resume) => void setImmediate(resume));
       sliceStartMs = performance.now();
     }
     // Throwing into the generator lets it close its files.

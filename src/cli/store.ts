@@ -9,15 +9,18 @@ import { type Args, splitList } from './args.ts';
 import { readClientTls } from './certificates.ts';
 import type { Context } from './command.ts';
 import { CommandError, EXIT, UsageError, explainError } from './failure.ts';
-import { reportWait } from './waiting.ts';
+import { startWaitReporter } from './waiting.ts';
 
 /** The default endpoint is the first node of `oxide-kv serve`. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
 
 /** The timeout of the readiness check that finds out why a command waits. */
-const READINESS_MS_MAX = 900;
+const READINESS_TIMEOUT_MS = 900;
 
-/** The exit codes of errors where the store gave no answer. Scripts must be able to distinguish them from "not found". */
+/**
+ * The exit codes for errors that mean that the store did not serve the request. Scripts must be able to distinguish these errors
+ * from "not found".
+ */
 const NO_RESPONSE_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unavailable', EXIT.unavailable],
   ['overloaded', EXIT.unavailable],
@@ -28,27 +31,30 @@ const NO_RESPONSE_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
 
 /** Parses the endpoints from `--endpoint` or OXIDE_KV_ENDPOINT, or returns the default. `+` separates clusters. */
 export function parseClusters(args: Args, env: Context['env']): readonly (readonly string[])[] {
-  const fromEnv = splitList([env['OXIDE_KV_ENDPOINT'] ?? '']);
-  if (!args.has('endpoint') && fromEnv.length === 0) return [[DEFAULT_ENDPOINT]];
-  const what = args.has('endpoint') ? 'Option --endpoint' : 'OXIDE_KV_ENDPOINT';
-  const endpointTexts = args.has('endpoint') ? args.list('endpoint') : fromEnv;
+  const envEndpoints = splitList([env['OXIDE_KV_ENDPOINT'] ?? '']);
+  if (!args.has('endpoint') && envEndpoints.length === 0) return [[DEFAULT_ENDPOINT]];
+  const label = args.has('endpoint') ? 'Option --endpoint' : 'OXIDE_KV_ENDPOINT';
+  const endpointTexts = args.has('endpoint') ? args.list('endpoint') : envEndpoints;
   return endpointTexts
     .join(',')
     .split('+')
     .map((cluster) => {
       const endpoints = splitList([cluster]).map(splitEndpoint);
-      if (endpoints.length === 0) throw new UsageError(`${what} is empty, expected HOST:PORT`);
+      if (endpoints.length === 0) throw new UsageError(`${label} is empty, expected HOST:PORT`);
       const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD_PREFIX : '';
-      return [...new Set(endpoints.map(({ place }) => scheme + formatAddress(parseAddress(place, what))))];
+      return [...new Set(endpoints.map(({ place }) => scheme + formatAddress(parseAddress(place, label))))];
     });
 }
 
 /** Parses the endpoints of a command that needs a single cluster. */
 export function parseSingleCluster(args: Args, env: Context['env']): readonly string[] {
-  const [cluster = [], ...others] = parseClusters(args, env);
-  if (others.length === 0) return cluster;
+  const [cluster = [], ...otherClusters] = parseClusters(args, env);
+  if (otherClusters.length === 0) return cluster;
   const hint = `Choose one, for example with -e ${cluster.join(',')}`;
-  throw new UsageError(`This command needs a single cluster, but there are ${others.length + 1}`, hint);
+  throw new UsageError(
+    `This command needs a single cluster, but there are ${otherClusters.length + 1}`,
+    hint,
+  );
 }
 
 export function parseTimeoutMs(args: Args): number {
@@ -81,13 +87,15 @@ export async function withStore<T>(
 ): Promise<T> {
   const clusters = parseClusters(args, context.env);
   let client: RemoteCluster | RemoteShards | undefined;
-  const findReason = async (): Promise<string | undefined> => {
-    const change = client !== undefined && 'pendingChange' in client ? client.pendingChange : undefined;
+  const findWaitReason = async (): Promise<string | undefined> => {
+    const pendingChange =
+      client !== undefined && 'pendingChange' in client ? client.pendingChange : undefined;
     return (
-      change ?? (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_MS_MAX)))
+      pendingChange ??
+      (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS)))
     );
   };
-  const stopWaiting = reportWait(context, findReason);
+  const stopWaiting = startWaitReporter(context, findWaitReason);
   try {
     client = await openClient(clusters, readConnectOptions(args, context)).catch((error: unknown) => {
       throw convertConnectError(error) ?? error;
@@ -96,7 +104,7 @@ export async function withStore<T>(
   } catch (error) {
     const exitCode = error instanceof OxideError ? NO_RESPONSE_EXIT_CODES.get(error.code) : undefined;
     if (!(error instanceof OxideError) || exitCode === undefined) throw error;
-    // A cluster without a majority only times out, so the message points to `status`, which shows more.
+    // With a cluster that has no majority, the only symptom is a timeout, so the message points to `status`, which shows more.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
     const endpointOption = args.has('endpoint') ? ` -e ${endpoints}` : '';
     const message = `${explainError(error).message}. For the state of the nodes, run \`oxide-kv status${endpointOption}\``;
@@ -112,8 +120,10 @@ async function findUnavailableReason(
   clusters: readonly (readonly string[])[],
   options: ConnectOptions,
 ): Promise<string | undefined> {
-  const unready = await Promise.all(clusters.map((endpoints) => listUnreadyEndpoints(endpoints, options)));
-  return unready.find((reasons, i) => reasons.length === clusters[i]?.length)?.[0];
+  const reasonsByCluster = await Promise.all(
+    clusters.map((endpoints) => listUnreadyEndpoints(endpoints, options)),
+  );
+  return reasonsByCluster.find((reasons, i) => reasons.length === clusters[i]?.length)?.[0];
 }
 
 /** Returns a line with the reason for each endpoint that is not ready. */
@@ -134,12 +144,12 @@ export async function listUnreadyEndpoints(
   return (await Promise.all(checks)).flat();
 }
 
-/** Adds a remedy to the error of a failed connection. Returns undefined for all other errors. */
+/** Adds a hint to the error of a failed connection. Returns undefined for all other errors. */
 export function convertConnectError(error: unknown): CommandError | undefined {
   if (!(error instanceof OxideError) || error.code !== 'unavailable') return undefined;
   // If another server listens there, or TLS is required, starting a store would not help.
-  const remedy = describeConnectFailure(error) === undefined ? '' : '. Start one with `oxide-kv serve`';
-  return new CommandError('unavailable', `${error.message}${remedy}`, {
+  const hint = describeConnectFailure(error) === undefined ? '' : '. Start one with `oxide-kv serve`';
+  return new CommandError('unavailable', `${error.message}${hint}`, {
     cause: error,
     exitCode: EXIT.unavailable,
   });
@@ -155,7 +165,7 @@ export async function withCluster<T>(
   return await withStore(args, context, (client) => use(assertSingleCluster(client)));
 }
 
-/** Runs `use` with a client of one node. Rejects if the node does not answer. */
+/** Runs `use` with a client of one node. Rejects if the node does not respond. */
 export async function withNode<T>(
   endpoint: string,
   options: ConnectOptions,

@@ -6,7 +6,7 @@ import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, UsageError, awaitStart } from './failure.ts';
 
-/** The setting is also available as an environment variable, because a test fixture often controls the flags. */
+/** The setting is also available as an environment variable, because test frameworks often do not let the user add flags. */
 export const TIME_OPTION: Options = {
   '--time running|stopped':
     'Whether the time of the test server runs from the start, or waits for a command (default $OXIDE_TIME or running)',
@@ -21,7 +21,7 @@ export function isTimeStopped(args: Args, env: Context['env']): boolean {
 
 /**
  * Returns the addresses to bind, so that clients can connect over IPv4 and IPv6. `localhost` means both loopback addresses, and a
- * wildcard includes IPv6, as in Go. With port 0, `localhost` means only IPv4, because two sockets would get different ports.
+ * wildcard host includes IPv6, as in Go. With port 0, `localhost` means only IPv4, because two sockets would get different ports.
  */
 export function expandAddress<T extends Address>(address: T): readonly T[] {
   const hasIpv6 = Object.values(networkInterfaces()).some((list) =>
@@ -35,11 +35,11 @@ export function expandAddress<T extends Address>(address: T): readonly T[] {
   }));
 }
 
-/** Calls `announce` once clients are served. @returns the exit code */
+/** Runs the test server until a signal arrives, and returns the exit code. Calls `onReady` once the server accepts clients. */
 export async function runTestServer(
   options: TestStoreOptions,
   context: Context,
-  announce: (store: TestStore) => void,
+  onReady: (store: TestStore) => void,
 ): Promise<number> {
   const signal = context.watchSignals();
   let store: TestStore | undefined;
@@ -47,7 +47,7 @@ export async function runTestServer(
     // The server is imported on demand, so that the help and usage errors appear quickly.
     const serverModule = await import('../sim/script/test-server.ts');
     store = await awaitStart(serverModule.TestStore.start(options));
-    announce(store);
+    onReady(store);
     await signal.stopped;
     return EXIT.ok;
   } finally {

@@ -1,6 +1,6 @@
 /** Tests the parsing of addresses, and that all nodes of a cluster assign the same ids. */
 import { describe, expect, test } from 'vitest';
-import { assignIds, checkListen, isLoopback, parseAddress } from '../../src/cli/addresses.ts';
+import { assignIds, checkListenHosts, isLoopback, parseAddress } from '../../src/cli/addresses.ts';
 import { UsageError } from '../../src/cli/failure.ts';
 import { resolveReportedAddress, formatAddress } from '../../src/net/address.ts';
 
@@ -41,9 +41,9 @@ test('isLoopback() recognizes the hosts that are local to this machine', () => {
 });
 
 test('checkListen() rejects a public address unless it is allowed', () => {
-  expect(() => checkListen(['127.0.0.1', '0.0.0.0'], false)).toThrow(/Refused to listen on 0.0.0.0/);
-  expect(() => checkListen(['127.0.0.1', '0.0.0.0'], true)).not.toThrow();
-  expect(() => checkListen(['127.0.0.1', '::1'], false)).not.toThrow();
+  expect(() => checkListenHosts(['127.0.0.1', '0.0.0.0'], false)).toThrow(/Refused to listen on 0.0.0.0/);
+  expect(() => checkListenHosts(['127.0.0.1', '0.0.0.0'], true)).not.toThrow();
+  expect(() => checkListenHosts(['127.0.0.1', '::1'], false)).not.toThrow();
 });
 
 /** Returns the ids that each node assigns when all are given the same list of addresses. */

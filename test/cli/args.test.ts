@@ -112,12 +112,12 @@ describe('Args.integer()', () => {
 });
 
 function parseTime(text: string): number | undefined {
-  return new Args([], new Map([['wait', [text]]])).time('wait');
+  return new Args([], new Map([['wait', [text]]])).durationMs('wait');
 }
 
 test('Args.time() needs a unit', () => {
   expect(['500ms', '1h30m'].map(parseTime)).toEqual([500, 5_400_000]);
-  expect(new Args([], new Map()).time('wait')).toBeUndefined();
+  expect(new Args([], new Map()).durationMs('wait')).toBeUndefined();
   for (const text of ['', '30', '-1s', '30 s'])
     expect(() => parseTime(text)).toThrow(`Option --wait is "${text}", expected a time such as 500ms`);
 });

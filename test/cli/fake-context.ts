@@ -81,7 +81,7 @@ export function createFakeContext(options: FakeOptions): FakeContext {
     out: new CliOutput(outSink),
     err: new CliOutput(errSink),
     env: options.env ?? {},
-    stdinIsTty: options.isTty === true,
+    isStdinTty: options.isTty === true,
     readStdin: (bytesMax) => readAll(splitIntoChunks(Buffer.from(options.stdin ?? '')), bytesMax),
     watchSignals: () => ({ stopped: new Promise(() => {}), isStopped: false, release: () => {} }),
   };

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
-import { chooseOpener } from '../../src/cli/open-browser.ts';
+import { getOpenCommand } from '../../src/cli/open-browser.ts';
 import { type FakeOptions, type MemorySink, createFakeContext, runInProcess } from './fake-context.ts';
 import { Cli } from './processes.ts';
 
@@ -54,5 +54,5 @@ test.each([
   ['linux', { WAYLAND_DISPLAY: 'wayland-0' }, 'xdg-open'],
   ['linux', { DISPLAY: '' }, undefined],
 ] as const)('on %s with %j, the program that opens a link is %s', (platform, env, program) => {
-  expect(chooseOpener('http://localhost/', platform, env)?.[0]).toBe(program);
+  expect(getOpenCommand('http://localhost/', platform, env)?.[0]).toBe(program);
 });

@@ -250,9 +250,9 @@ describe('data', () => {
 
   test('a terminal gets sanitized text, and a pipe gets the exact bytes', () => {
     const bytes = Buffer.from('\u001b[31mred');
-    expect(formatForOutput(bytes, { base64: false, exact: false })).toBe('␛[31mred');
-    expect(formatForOutput(bytes, { base64: false, exact: true })).toBe(bytes);
-    expect(formatForOutput(new Uint8Array([0]), { base64: true, exact: true })).toBe('AA==');
+    expect(formatForOutput(bytes, { isBase64: false, isRaw: false })).toBe('␛[31mred');
+    expect(formatForOutput(bytes, { isBase64: false, isRaw: true })).toBe(bytes);
+    expect(formatForOutput(new Uint8Array([0]), { isBase64: true, isRaw: true })).toBe('AA==');
   });
 
   test('JSON says when it had to use base64', () => {

@@ -24,33 +24,35 @@ export const command: CliCommand = {
     'oxide-kv cas lock me --absent --ttl 1m': 'A lock: only the first client gets it, for a minute',
   },
   async run(args, context) {
-    const isAbsent = args.has('absent');
-    const count = isAbsent ? 2 : 3;
-    if (args.positionals.length !== count) {
+    const mustBeAbsent = args.has('absent');
+    const positionalCount = mustBeAbsent ? 2 : 3;
+    if (args.positionals.length !== positionalCount) {
       throw new UsageError(
-        `Command "cas" got ${args.positionals.length} arguments, expected ${count}`,
-        `Usage: oxide-kv cas ${isAbsent ? 'KEY VALUE --absent' : 'KEY EXPECTED VALUE'}`,
+        `Command "cas" got ${args.positionals.length} arguments, expected ${positionalCount}`,
+        `Usage: oxide-kv cas ${mustBeAbsent ? 'KEY VALUE --absent' : 'KEY EXPECTED VALUE'}`,
       );
     }
     if (args.positional(1) === '-' && args.positional(2) === '-') {
       throw new UsageError('Only one of EXPECTED and VALUE can come from standard input');
     }
     const key = readKey(args.positional(0), args);
-    const expected = isAbsent ? undefined : await readValue(args.positional(1), 'EXPECTED', args, context);
-    const value = await readValue(args.positional(count - 1), 'VALUE', args, context);
+    const expected = mustBeAbsent
+      ? undefined
+      : await readValue(args.positional(1), 'EXPECTED', args, context);
+    const value = await readValue(args.positional(positionalCount - 1), 'VALUE', args, context);
     const options = parseTtl(args);
-    const swapped = await withStore(args, context, (client) => client.cas(key, expected, value, options));
+    const isSwapped = await withStore(args, context, (client) => client.cas(key, expected, value, options));
     if (args.has('json')) {
       context.out.json(
-        swapped ? { ok: true } : { ok: false, code: 'compare_failed', message: 'Not set: compare failed' },
+        isSwapped ? { ok: true } : { ok: false, code: 'compare_failed', message: 'Not set: compare failed' },
       );
-    } else if (swapped) {
+    } else if (isSwapped) {
       context.out.line('OK');
     } else {
       context.err.line(
-        `Not set: key "${decodeUtf8Lossy(key)}" ${isAbsent ? 'is there already' : 'does not hold the expected value'}`,
+        `Not set: key "${decodeUtf8Lossy(key)}" ${mustBeAbsent ? 'is there already' : 'does not hold the expected value'}`,
       );
     }
-    return swapped ? EXIT.ok : EXIT.failed;
+    return isSwapped ? EXIT.ok : EXIT.failed;
   },
 };

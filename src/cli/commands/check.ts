@@ -47,15 +47,15 @@ export const command: CliCommand = {
       throw convertReadError(error);
     });
     const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
-    const verdict = checkHistory(history, {
+    const result = checkHistory(history, {
       stepsMax: budgetMs === undefined ? STEPS_MAX : Number.MAX_SAFE_INTEGER,
       isOver: () => performance.now() > deadlineMs,
-      onProgress: (checked) => progress.show(`Checked ${checked} of ${history.length} operations`),
+      onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
     });
     progress.clear();
-    if (args.has('json')) context.out.json(convertVerdictToJson(verdict, history));
-    else for (const line of formatVerdict(verdict, history)) context.out.line(line);
-    return EXIT_CODES[verdict.kind];
+    if (args.has('json')) context.out.json(convertResultToJson(result, history));
+    else for (const line of formatResult(result, history)) context.out.line(line);
+    return EXIT_CODES[result.kind];
   },
 };
 
@@ -79,21 +79,21 @@ async function readHistory(
 
 /** Converts a read error or a parse error to a {@link CommandError}. Returns any other error unchanged. */
 function convertReadError(error: unknown): unknown {
-  const isFromSystem = error instanceof Error && 'syscall' in error;
-  if (!(error instanceof HistoryError) && !isFromSystem) return error;
-  const message = isFromSystem ? `Cannot read history: ${getErrorMessage(error)}` : getErrorMessage(error);
+  const isSystemError = error instanceof Error && 'syscall' in error;
+  if (!(error instanceof HistoryError) && !isSystemError) return error;
+  const message = isSystemError ? `Cannot read history: ${getErrorMessage(error)}` : getErrorMessage(error);
   return new CommandError('bad_request', message, { cause: error, exitCode: EXIT_MALFORMED });
 }
 
-function convertVerdictToJson(verdict: CheckResult, history: readonly Operation[]): object {
+function convertResultToJson(result: CheckResult, history: readonly Operation[]): object {
   const operations = history.length;
-  switch (verdict.kind) {
+  switch (result.kind) {
     case 'linearizable':
       return { result: 'linearizable', operations };
     case 'undecided':
-      return { result: 'undecided', operations, keys: verdict.keys, steps: verdict.after };
+      return { result: 'undecided', operations, keys: result.keys, steps: result.after };
     case 'violation': {
-      const { keys, explanation } = verdict;
+      const { keys, explanation } = result;
       const explanationSteps = explanation.lines.map(({ operation, text }) => {
         const fields: unknown = JSON.parse(formatOperation(operation));
         return { text, operation: fields };
@@ -107,58 +107,60 @@ function convertVerdictToJson(verdict: CheckResult, history: readonly Operation[
       };
     }
     default:
-      return unreachable(verdict);
+      return unreachable(result);
   }
 }
 
-function formatVerdict(verdict: CheckResult, history: readonly Operation[]): readonly string[] {
+function formatResult(result: CheckResult, history: readonly Operation[]): readonly string[] {
   const noun = history.length === 1 ? 'operation' : 'operations';
-  const count = `${history.length.toLocaleString('en')} ${noun}`;
-  switch (verdict.kind) {
+  const countText = `${history.length.toLocaleString('en')} ${noun}`;
+  switch (result.kind) {
     case 'linearizable':
-      return [`Linearizable: ${count}${formatOutcomes(history)}`];
+      return [`Linearizable: ${countText}${formatOutcomes(history)}`];
     case 'undecided': {
-      const steps = verdict.after.toLocaleString('en');
+      const steps = result.after.toLocaleString('en');
       return [
-        `Undecided after ${steps} steps: ${formatKeys(verdict.keys)}`,
+        `Undecided after ${steps} steps: ${formatKeys(result.keys)}`,
         'The other keys have no violation. For a verdict, use fewer concurrent clients on each key, or a larger --budget-ms',
       ];
     }
     case 'violation': {
-      const { explanation, keys } = verdict;
-      const shown = formatExplanation(explanation.lines.slice(0, EXPLANATION_LINES_MAX), history);
-      const more = explanation.lines.length - EXPLANATION_LINES_MAX;
+      const { explanation, keys } = result;
+      const shownLines = formatExplanation(explanation.lines.slice(0, EXPLANATION_LINES_MAX), history);
+      const omittedCount = explanation.lines.length - EXPLANATION_LINES_MAX;
       return [
-        `Not linearizable: ${formatKeys(keys)}. Of ${count}, these show the violation:`,
-        ...shown,
-        ...(more > 0 ? [`… and ${more} more`] : []),
+        `Not linearizable: ${formatKeys(keys)}. Of ${countText}, these show the violation:`,
+        ...shownLines,
+        ...(omittedCount > 0 ? [`… and ${omittedCount} more`] : []),
         explanation.reason,
       ];
     }
     default:
-      return unreachable(verdict);
+      return unreachable(result);
   }
 }
 
 function formatOutcomes(history: readonly Operation[]): string {
-  const unknown = history.filter(({ outcome }) => outcome === 'unknown').length;
-  const failed = history.filter(({ outcome }) => outcome === 'fail').length;
-  return unknown + failed === 0 ? '' : `, of which ${failed} failed and ${unknown} are unknown`;
+  const unknownCount = history.filter(({ outcome }) => outcome === 'unknown').length;
+  const failedCount = history.filter(({ outcome }) => outcome === 'fail').length;
+  return unknownCount + failedCount === 0
+    ? ''
+    : `, of which ${failedCount} failed and ${unknownCount} are unknown`;
 }
 
 function formatKeys(keys: readonly string[]): string {
-  const shown = keys.slice(0, KEYS_SHOWN_MAX).map((key) => JSON.stringify(key.slice(0, 80)));
-  const more = keys.length > shown.length ? ` and ${keys.length - shown.length} more` : '';
-  return `${keys.length === 1 ? 'key' : 'keys'} ${shown.join(', ')}${more}`;
+  const shownKeys = keys.slice(0, KEYS_SHOWN_MAX).map((key) => JSON.stringify(key.slice(0, 80)));
+  const omittedText = keys.length > shownKeys.length ? ` and ${keys.length - shownKeys.length} more` : '';
+  return `${keys.length === 1 ? 'key' : 'keys'} ${shownKeys.join(', ')}${omittedText}`;
 }
 
 type ExplanationLines = readonly { readonly operation: Operation; readonly text: string }[];
 
 /** Formats rows such as `#1    0.000 ms to 1.500 ms  process 3  set "k" to "a"`. Times count from the start of the history. */
 function formatExplanation(lines: ExplanationLines, history: readonly Operation[]): readonly string[] {
-  let origin = history[0]?.start ?? 0n;
-  for (const { start } of history) if (start < origin) origin = start;
-  const formatTime = (time: bigint): string => `${(Number(time - origin) / 1e6).toFixed(3)} ms`;
+  let historyStart = history[0]?.start ?? 0n;
+  for (const { start } of history) if (start < historyStart) historyStart = start;
+  const formatTime = (time: bigint): string => `${(Number(time - historyStart) / 1e6).toFixed(3)} ms`;
   const rows = lines.map(({ operation: { start, end, process }, text }, index) => [
     `#${index + 1}`,
     `${formatTime(start)} ${end === undefined ? 'without an end' : `to ${formatTime(end)}`}`,

@@ -27,17 +27,20 @@ export const command: CliCommand = {
     if ((prefix === undefined) === (args.positionals.length === 0))
       throw new UsageError('Command "del" needs KEY or --prefix PREFIX, and not both');
     const key = readKey(prefix ?? args.positional(0), args);
-    const count = await withStore(args, context, async (client) =>
+    const deletedCount = await withStore(args, context, async (client) =>
       prefix === undefined ? Number(await client.delete(key)) : await client.clear(key),
     );
     if (args.has('json')) {
-      context.out.json({ ok: true, ...(prefix === undefined ? { existed: count > 0 } : { deleted: count }) });
-    } else if (count === 0) {
+      context.out.json({
+        ok: true,
+        ...(prefix === undefined ? { existed: deletedCount > 0 } : { deleted: deletedCount }),
+      });
+    } else if (deletedCount === 0) {
       const text = decodeUtf8Lossy(key);
       context.err.line(prefix === undefined ? `Key "${text}" not found` : `No key begins with "${text}"`);
     } else {
-      context.out.line(prefix === undefined ? 'Deleted' : `Deleted ${formatCount(count, 'key')}`);
+      context.out.line(prefix === undefined ? 'Deleted' : `Deleted ${formatCount(deletedCount, 'key')}`);
     }
-    return count > 0 ? EXIT.ok : EXIT.failed;
+    return deletedCount > 0 ? EXIT.ok : EXIT.failed;
   },
 };

@@ -8,24 +8,24 @@ import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { ENGINE_OPTION, parseEngine } from '../engine-option.ts';
 import {
-  chooseOutput,
+  chooseOutputMode,
   OUTPUT_OPTIONS,
-  rejectTogether,
+  rejectConflictingOptions,
   runUntilStopped,
   showCluster,
 } from '../show-cluster.ts';
 import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
 
-const NODES = 5;
+const DEFAULT_NODE_COUNT = 5;
 /**
- * The demo doubles the default timeouts. Heartbeats are most of the work of an idle cluster, and an election that takes half a
- * second is visible at four frames a second.
+ * The demo doubles the default timeouts, for two reasons. Heartbeats are most of the work of an idle cluster, so fewer of them
+ * save CPU time. And an election must take about half a second to be visible on a dashboard that draws four frames a second.
  */
 const TIMING = { heartbeatMs: 100, electionMs: 500 } as const;
 /** The default seed of a simulated cluster, so that a script gives the same run every time. */
-const SEED = 27;
+const DEFAULT_SEED = 27;
 
-/** These options apply to real threads and real time only. */
+/** These options apply only to a real cluster, not to a simulated one. */
 const REAL_CLUSTER_OPTIONS = ['transport', 'slow'];
 
 /** Runs until `q`, Ctrl-C or a signal. It then stops the cluster, and removes the data unless `--data` was given. */
@@ -41,12 +41,12 @@ export const command: CliCommand = {
     'Without a terminal, or with --plain, the demo prints one line for each event until you press Ctrl-C.',
   ],
   options: {
-    '-n, --nodes N': `Number of nodes of a new cluster, 1 to 9 (default ${NODES})`,
+    '-n, --nodes N': `Number of nodes of a new cluster, 1 to 9 (default ${DEFAULT_NODE_COUNT})`,
     '-d, --data DIR': 'Keep the data in DIR (default: a temporary directory)',
     ...ENGINE_OPTION,
     ...TRANSPORT_OPTION,
     ...CLIENT_PORT_OPTION,
-    '--seed N': `Seed of the election timeouts, and of everything in a simulated run (default: random; ${SEED} if simulated)`,
+    '--seed N': `Seed of the election timeouts, and of everything in a simulated run (default: random; ${DEFAULT_SEED} if simulated)`,
     '--slow': 'Stretch the timeouts and delay all messages, so that an audience can follow an election',
     '--simulated': 'Show a simulated cluster, which can be paused, stepped and rewound',
     '--script FILE': 'Run the commands in FILE, or in standard input for "-", and check their expectations',
@@ -62,22 +62,22 @@ export const command: CliCommand = {
     'oxide-kv demo --screen-reader': 'Hear events as sentences, and type commands',
   },
   async run(args, context) {
-    checkCombinations(args);
-    const output = chooseOutput(args, context);
+    checkOptionConflicts(args);
+    const output = chooseOutputMode(args, context);
     const existingCount = await countExistingNodes(args.text('data'));
-    const nodes = args.integer('nodes', { min: 1, max: 9 }, existingCount ?? NODES);
+    const nodes = args.integer('nodes', { min: 1, max: 9 }, existingCount ?? DEFAULT_NODE_COUNT);
     const options = readOptions(args, nodes === existingCount ? undefined : nodes);
     const scriptPath = args.text('script');
     if (scriptPath !== undefined) return await runScriptFile(scriptPath, options, args.has('json'), context);
     const start = (): Promise<ShownCluster> =>
-      args.has('simulated') ? startSimulatedRunning(options) : startReal(options, args.has('slow'));
+      args.has('simulated') ? startRunningSimulation(options) : startRealCluster(options, args.has('slow'));
     return await showCluster({ output, start }, context);
   },
 };
 
-function checkCombinations(args: Args): void {
-  rejectTogether(args, 'simulated', REAL_CLUSTER_OPTIONS, 'that option is for a real cluster');
-  rejectTogether(
+function checkOptionConflicts(args: Args): void {
+  rejectConflictingOptions(args, 'simulated', REAL_CLUSTER_OPTIONS, 'that option is for a real cluster');
+  rejectConflictingOptions(
     args,
     'script',
     [...REAL_CLUSTER_OPTIONS, 'client-port', 'screen-reader'],
@@ -86,11 +86,11 @@ function checkCombinations(args: Args): void {
 }
 
 /** Returns the number of nodes in a data directory, or undefined for a new one. */
-async function countExistingNodes(data: string | undefined): Promise<number | undefined> {
-  if (data === undefined) return undefined;
+async function countExistingNodes(dataDir: string | undefined): Promise<number | undefined> {
+  if (dataDir === undefined) return undefined;
   const { ClusterIdentity } = await import('../../cluster/identity.ts');
   const { NodeFileSystem } = await import('../../storage/fs.ts');
-  return ClusterIdentity.readHighestId(new NodeFileSystem(), resolve(data));
+  return ClusterIdentity.readHighestId(new NodeFileSystem(), resolve(dataDir));
 }
 
 function readOptions(args: Args, nodes: number | undefined): ClusterOptions {
@@ -107,18 +107,18 @@ function readOptions(args: Args, nodes: number | undefined): ClusterOptions {
 async function runScriptFile(
   path: string,
   options: ClusterOptions,
-  json: boolean,
+  isJson: boolean,
   context: Context,
 ): Promise<number> {
-  const { openScript, playScript } = await import('../script-run.ts');
-  const script = await openScript(path, context);
-  const start = (): Promise<ShownCluster> => startSimulated({ ...options, clientPorts: false });
+  const { readScript, playScript } = await import('../script-run.ts');
+  const script = await readScript(path, context);
+  const start = (): Promise<ShownCluster> => startPausedSimulation({ ...options, clientPorts: false });
   return await runUntilStopped(start, context, (cluster, stopped) =>
-    playScript({ script, cluster, stopped, json, context }),
+    playScript({ script, cluster, stopped, isJson, context }),
   );
 }
 
-async function startReal(options: ClusterOptions, isSlow: boolean): Promise<ShownCluster> {
+async function startRealCluster(options: ClusterOptions, isSlow: boolean): Promise<ShownCluster> {
   if (isSlow) {
     const { startSlowCluster } = await import('../../demo/tui/slow-cluster.ts');
     return await startSlowCluster(options);
@@ -128,15 +128,19 @@ async function startReal(options: ClusterOptions, isSlow: boolean): Promise<Show
 }
 
 /** Starts a simulated cluster whose time is paused. */
-async function startSimulated(options: ClusterOptions): Promise<ShownCluster> {
+async function startPausedSimulation(options: ClusterOptions): Promise<ShownCluster> {
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
-  return await VirtualCluster.start({ ...options, seed: options.seed ?? SEED, breaker: mutantRegistry });
+  return await VirtualCluster.start({
+    ...options,
+    seed: options.seed ?? DEFAULT_SEED,
+    breaker: mutantRegistry,
+  });
 }
 
 /** Starts a simulated cluster whose time runs at the speed of real time. */
-async function startSimulatedRunning(options: ClusterOptions): Promise<ShownCluster> {
-  const cluster = await startSimulated(options);
+async function startRunningSimulation(options: ClusterOptions): Promise<ShownCluster> {
+  const cluster = await startPausedSimulation(options);
   cluster.time?.steer('run');
   return cluster;
 }

@@ -25,10 +25,10 @@ export const command: CliCommand = {
   },
   async run(args, { out, err, ...rest }) {
     const key = readKey(args.positional(0), args);
-    const base64 = args.has('base64');
+    const isBase64 = args.has('base64');
     const value = await withStore(args, { out, err, ...rest }, (client) => client.get(key));
     if (args.has('json')) {
-      const valueField = value === undefined ? {} : createJsonField('value', value, base64);
+      const valueField = value === undefined ? {} : createJsonField('value', value, isBase64);
       out.json({
         found: value !== undefined,
         ...createJsonField('key', key, args.has('base64-key')),
@@ -37,9 +37,9 @@ export const command: CliCommand = {
     } else if (value === undefined) {
       err.line(`Key "${decodeUtf8Lossy(key)}" not found`);
     } else {
-      const exact = args.has('raw') || !out.isTty;
-      out.write(formatForOutput(value, { base64, exact }));
-      if (base64 || !exact) out.write('\n');
+      const isRaw = args.has('raw') || !out.isTty;
+      out.write(formatForOutput(value, { isBase64, isRaw }));
+      if (isBase64 || !isRaw) out.write('\n');
     }
     return value === undefined ? EXIT.failed : EXIT.ok;
   },

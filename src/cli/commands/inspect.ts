@@ -43,20 +43,20 @@ export const command: CliCommand = {
     const stats = statSync(path, { throwIfNoEntry: false });
     const paths = stats?.isDirectory() === true ? listNodeDirectories(path) : [];
     if (paths.length === 0) {
-      const why =
+      const reason =
         stats === undefined
           ? 'it does not exist'
           : 'it has neither a node.json nor a cluster.json, so it is not a data directory';
-      throw new CommandError('bad_request', `Cannot inspect "${path}": ${why}`, {
+      throw new CommandError('bad_request', `Cannot inspect "${path}": ${reason}`, {
         exitCode: EXIT_NOT_DATA_DIRECTORY,
       });
     }
     if (args.has('keys')) return printKeys(paths, args, context);
-    const inspected: Inspection[] = [];
-    for (const each of paths) inspected.push(await inspectOne(each, args, context));
-    const isValid = inspected.every(({ report }) => report.findings.length === 0);
+    const inspections: Inspection[] = [];
+    for (const each of paths) inspections.push(await inspectAndPrint(each, args, context));
+    const isValid = inspections.every(({ report }) => report.findings.length === 0);
     if (args.has('json')) {
-      const nodes = inspected.map(({ report, holder }) => convertInspectionToJson(report, holder));
+      const nodes = inspections.map(({ report, lockHolder }) => convertInspectionToJson(report, lockHolder));
       context.out.json({ valid: isValid, nodes });
     }
     return isValid ? EXIT.ok : EXIT.failed;
@@ -71,58 +71,58 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
   if (identity === undefined)
     throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
   const prefix = toLatin1(readKey(args.text('keys') ?? '', args));
-  const stored = openKeyValues({ path, engine: identity.engine, prefix });
+  const store = openKeyValues({ path, engine: identity.engine, prefix });
   try {
-    for (const keyValue of stored.rows) {
+    for (const keyValue of store.keyValues) {
       if (out.isClosed) break;
       out.json({
         ...createJsonField('key', fromLatin1(keyValue.key), false),
         ...createJsonField('value', fromLatin1(keyValue.value), false),
-        ttlMs: stored.getTtlMs(keyValue),
+        ttlMs: store.getTtlMs(keyValue),
       });
     }
-    const { index, committed, revision } = stored;
-    const uncommittedText = committed < index ? `; entries after ${committed} may not be committed` : '';
+    const { index, commitIndex, revision } = store;
+    const uncommittedText = commitIndex < index ? `; entries after ${commitIndex} may not be committed` : '';
     if (!args.has('json')) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);
-    if (stored.damage === undefined) return EXIT.ok;
-    err.line(`Later writes are missing, the log is damaged: ${stored.damage}`);
+    if (store.damage === undefined) return EXIT.ok;
+    err.line(`Later writes are missing, the log is damaged: ${store.damage}`);
     return EXIT.failed;
   } finally {
-    stored.close();
+    store.close();
   }
 }
 
 interface Inspection {
   readonly report: NodeReport;
-  readonly holder: Holder | undefined;
+  readonly lockHolder: Holder | undefined;
 }
 
 /** Inspects one directory, and prints the report unless `--json` is given. */
-async function inspectOne(path: string, args: Args, context: Context): Promise<Inspection> {
+async function inspectAndPrint(path: string, args: Args, context: Context): Promise<Inspection> {
   const progress = new ProgressLine(context, args);
   let report = readReport(path, args, progress);
-  let holder = await findLockHolder(path);
-  for (let attempt = 1; attempt < ATTEMPTS_MAX && holder !== undefined; attempt++) {
+  let lockHolder = await findLockHolder(path);
+  for (let attempt = 1; attempt < ATTEMPTS_MAX && lockHolder !== undefined; attempt++) {
     if (report.findings.length === 0) break;
     report = readReport(path, args, progress);
-    holder = await findLockHolder(path);
+    lockHolder = await findLockHolder(path);
   }
   progress.clear();
   if (!args.has('json')) {
-    for (const line of formatInspection(report, holder)) context.out.line(line);
+    for (const line of formatInspection(report, lockHolder)) context.out.line(line);
   }
-  return { report, holder };
+  return { report, lockHolder };
 }
 
 function readReport(path: string, args: Args, progress: ProgressLine | undefined): NodeReport {
   const options = { path, verify: args.has('verify') };
-  const total = estimateBytesToRead(options);
+  const totalBytes = estimateBytesToRead(options);
   const work = inspect(options);
-  let done = 0;
+  let doneBytes = 0;
   for (;;) {
     const step = work.next();
     if (step.done === true) return step.value;
-    done += step.value.bytes;
-    progress?.show(formatProgressBar(done, total, step.value.file));
+    doneBytes += step.value.bytes;
+    progress?.show(formatProgressBar(doneBytes, totalBytes, step.value.file));
   }
 }

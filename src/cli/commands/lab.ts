@@ -1,4 +1,4 @@
-/** `oxide-kv lab`: writes the skeleton of a Raft node, and checks the learner's node once or at every save. */
+/** `oxide-kv lab`: writes the skeleton of a Raft node, and checks the student's node once or at every save. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { writeFailurePage } from '../../demo/lab/failure-page.ts';
@@ -7,7 +7,7 @@ import { formatReport, STAGE_NAMES } from '../../demo/lab/report.ts';
 import { runLab } from '../../demo/lab/run-lab.ts';
 import { SKELETON } from '../../demo/lab/skeleton.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
-import { type Args, checkAction } from '../args.ts';
+import { type Args, checkActionArgs } from '../args.ts';
 import { type CliCommand, type Context, reportSuccess } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
@@ -15,10 +15,10 @@ import { SaveWatcher } from '../save-watcher.ts';
 import { watchForStop } from '../show-cluster.ts';
 
 const DEFAULT_FILE = 'raft.ts';
-const SEEDS = { min: 0, max: 999_999_999 };
-const COLUMNS = { min: 80, max: 100 };
-const SPINNER = '◐◓◑◒';
-const SPINNER_MS = 250;
+const SEED_RANGE = { min: 0, max: 999_999_999 };
+const COLUMN_RANGE = { min: 80, max: 100 };
+const SPINNER_FRAMES = '◐◓◑◒';
+const SPINNER_INTERVAL_MS = 250;
 const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 
 /** A single check exits with 0 if all stages passed, with 1 if one failed, and with 130 if it was interrupted. */
@@ -46,34 +46,34 @@ export const command: CliCommand = {
     if (args.positionals.length > 1)
       throw new UsageError(`There is no action "${args.positional(0)}"`, 'Use init, or give one FILE');
     const path = args.positionals[0] ?? DEFAULT_FILE;
-    const seed = args.integer('seed', SEEDS, 1);
+    const seed = args.integer('seed', SEED_RANGE, 1);
     if (!existsSync(path))
       throw new UsageError(
         `There is no file "${path}"`,
         'Give the file of your node, or begin with: oxide-kv lab init',
       );
-    const stop = new AbortController();
+    const stopController = new AbortController();
     const { stopped, release } = watchForStop(context);
-    void stopped.then(() => stop.abort());
+    void stopped.then(() => stopController.abort());
     try {
-      const check = { path, seed, args, context };
+      const checkOptions = { path, seed, args, context };
       if (context.out.isTty && !args.has('once') && !args.has('json')) {
-        await checkAtEverySave(check, stop.signal);
+        await checkAtEverySave(checkOptions, stopController.signal);
         return EXIT.ok;
       }
-      const result = await checkAndPrint(check, stop.signal);
+      const result = await checkAndPrint(checkOptions, stopController.signal);
       if (result === undefined)
         throw new CommandError('stopped', 'The check was stopped', { exitCode: EXIT.interrupted });
       return result.outcome.kind === 'passed' ? EXIT.ok : EXIT.failed;
     } finally {
-      stop.abort();
+      stopController.abort();
       release();
     }
   },
 };
 
 function writeSkeleton(args: Args, context: Context): number {
-  checkAction(args, 'lab init', 2, ['once', 'seed']);
+  checkActionArgs(args, 'lab init', 2, ['once', 'seed']);
   const file = args.positionals[1] ?? DEFAULT_FILE;
   const checkCommand = file === DEFAULT_FILE ? 'oxide-kv lab' : `oxide-kv lab ${file}`;
   try {
@@ -93,59 +93,59 @@ function writeSkeleton(args: Args, context: Context): number {
   );
 }
 
-interface Check {
+interface CheckOptions {
   readonly path: string;
   readonly seed: number;
   readonly args: Args;
   readonly context: Context;
 }
 
-async function checkAtEverySave(check: Check, stop: AbortSignal): Promise<void> {
-  const { out, env } = check.context;
+async function checkAtEverySave(checkOptions: CheckOptions, stopSignal: AbortSignal): Promise<void> {
+  const { out, env } = checkOptions.context;
   const watcher = new SaveWatcher();
-  await watcher.add([resolve(check.path)]);
-  while (!stop.aborted) {
+  await watcher.add([resolve(checkOptions.path)]);
+  while (!stopSignal.aborted) {
     const checkController = new AbortController();
-    const saved = watcher.waitForSave(stop).then(() => checkController.abort());
+    const nextSave = watcher.waitForSave(stopSignal).then(() => checkController.abort());
     out.write(env['TERM'] === 'dumb' ? '\n' : CLEAR_SCREEN);
     const startedAtMs = Date.now();
-    const result = await checkAndPrint(check, checkController.signal);
+    const result = await checkAndPrint(checkOptions, checkController.signal);
     if (result !== undefined) {
       await watcher.add(result.files, startedAtMs);
       out.line('');
       // The summary is repeated because a long report scrolls its first line off the screen.
       out.line(
-        `${result.passed.length} of 4 stages held. Save ${check.path} to check it again. Press Ctrl-C to stop.`,
+        `${result.passed.length} of 4 stages held. Save ${checkOptions.path} to check it again. Press Ctrl-C to stop.`,
       );
     }
-    await saved;
+    await nextSave;
   }
 }
 
 /** Returns undefined, and prints nothing, if the check is aborted or interrupted. */
 async function checkAndPrint(
-  { path, seed, args, context }: Check,
+  { path, seed, args, context }: CheckOptions,
   signal: AbortSignal,
 ): Promise<Awaited<ReturnType<typeof runLab>> | undefined> {
   const { out, env } = context;
   const progress = new ProgressLine(context, args);
   let activity = 'Loading';
   let spinnerFrame = 0;
-  const spinner = setInterval(
-    () => progress.show(`${SPINNER.charAt(spinnerFrame++ % SPINNER.length)} ${activity}`),
-    SPINNER_MS,
+  const spinnerTimer = setInterval(
+    () => progress.show(`${SPINNER_FRAMES.charAt(spinnerFrame++ % SPINNER_FRAMES.length)} ${activity}`),
+    SPINNER_INTERVAL_MS,
   );
   const onProgress = ({ stage }: { readonly stage: Stage }): void => {
     activity = `Checking stage ${stage} of 4, ${STAGE_NAMES[stage]}`;
   };
   try {
     const { files, ...result } = await runLab(path, { seed, signal, onProgress });
-    const { link, problem } = await createLink(result, path);
+    const { link, problem } = await tryWriteFailurePage(result, path);
     progress.clear();
     if (args.has('json')) {
       out.json({ ok: result.outcome.kind === 'passed', ...result, link });
     } else {
-      const width = Math.min(Math.max(out.columns ?? COLUMNS.max, COLUMNS.min), COLUMNS.max);
+      const width = Math.min(Math.max(out.columns ?? COLUMN_RANGE.max, COLUMN_RANGE.min), COLUMN_RANGE.max);
       out.write(
         formatReport(result, { width, isColored: out.isTty && !env['NO_COLOR'] && env['TERM'] !== 'dumb' }),
       );
@@ -158,14 +158,15 @@ async function checkAndPrint(
     if (error instanceof Error && error.name === 'AbortError') return undefined;
     throw error;
   } finally {
-    clearInterval(spinner);
+    clearInterval(spinnerTimer);
   }
 }
 
 /**
- * Writes the failure page. An error, such as a read-only directory, is returned, because the report is useful without the page.
+ * Writes the failure page, and returns its link. An error, such as a read-only directory, is returned as `problem` instead of
+ * thrown, because the report is useful without the page.
  */
-async function createLink(
+async function tryWriteFailurePage(
   { outcome }: LabResult,
   path: string,
 ): Promise<{ link?: string; problem?: string }> {

@@ -1,15 +1,15 @@
 /** `oxide-kv lesson`: serves a level from a file to the browser, or checks it. */
 import type { Level } from '../../demo/lessons/level.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
-import { checkAction } from '../args.ts';
+import { checkActionArgs } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { readSource } from '../script-run.ts';
 import { SERVER_OPTIONS, servePage } from '../serve-page.ts';
 import { runUntilStopped } from '../show-cluster.ts';
 
-const CHECK = 'check';
-const LINK = 'link';
+const CHECK_ACTION = 'check';
+const LINK_ACTION = 'link';
 
 export const command: CliCommand = {
   name: 'lesson',
@@ -26,16 +26,16 @@ export const command: CliCommand = {
     'oxide-kv lesson link my-level.txt': 'Send it to a class',
   },
   async run(args, context) {
-    const action = [CHECK, LINK].find((each) => args.positional(0) === each);
+    const action = [CHECK_ACTION, LINK_ACTION].find((each) => args.positional(0) === each);
     if (action === undefined && args.positionals.length > 1)
       throw new UsageError(
         `There is no action "${args.positional(0)}"`,
-        `Use ${CHECK} or ${LINK}, or give FILE alone`,
+        `Use ${CHECK_ACTION} or ${LINK_ACTION}, or give FILE alone`,
       );
     const path = args.positional(action === undefined ? 0 : 1);
     if (path === '')
       throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
-    if (action !== undefined) checkAction(args, action, 2, ['host', 'port', 'name']);
+    if (action !== undefined) checkActionArgs(args, action, 2, ['host', 'port', 'name']);
     const { parseLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(
       'level',
@@ -43,7 +43,7 @@ export const command: CliCommand = {
       (text) => ({ level: parseLevel(text), source: text }),
       context,
     );
-    if (action === CHECK) return await check(level, args.has('json'), context);
+    if (action === CHECK_ACTION) return await runLevelCheck(level, args.has('json'), context);
     const { createLevelAddress } = await import('../../demo/lessons/level-link.ts');
     const fragment = await createLevelAddress(source);
     if (action === undefined) return await servePage(args, context, fragment);
@@ -54,8 +54,11 @@ export const command: CliCommand = {
   },
 };
 
-/** Prints each result as soon as it is known. As in the browser, the cluster runs without threads, directories or ports. */
-async function check(level: Level, json: boolean, context: Context): Promise<number> {
+/**
+ * Checks a level, and prints each result as soon as it is known. As in the browser, the cluster runs without threads, directories
+ * or ports.
+ */
+async function runLevelCheck(level: Level, isJson: boolean, context: Context): Promise<number> {
   const { out, err } = context;
   const { checkLevel } = await import('../../demo/lessons/level-check.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
@@ -67,7 +70,7 @@ async function check(level: Level, json: boolean, context: Context): Promise<num
     try {
       for await (const { isGood, text } of checkLevel(level, executor)) {
         counts[isGood ? 'good' : 'bad'] += 1;
-        if (json) out.json({ ok: isGood, text });
+        if (isJson) out.json({ ok: isGood, text });
         else out.line(`${isGood ? 'ok    ' : 'FAILED'} ${text}`);
       }
     } finally {
@@ -80,6 +83,6 @@ async function check(level: Level, json: boolean, context: Context): Promise<num
     const isDone = await Promise.race([cluster.then(printFindings).then(() => true), stopped]);
     if (isDone !== true) throw new CommandError('stopped', 'The check was stopped');
   });
-  if (!json) err.line(`"${level.title}": ${counts.good} checks passed, ${counts.bad} failed`);
+  if (!isJson) err.line(`"${level.title}": ${counts.good} checks passed, ${counts.bad} failed`);
   return counts.bad === 0 ? EXIT.ok : EXIT.failed;
 }

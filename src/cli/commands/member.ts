@@ -5,13 +5,13 @@ import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { formatAddress } from '../../net/address.ts';
 import { parseNodeId, parseAddress } from '../addresses.ts';
-import { type Args, checkAction } from '../args.ts';
+import { type Args, checkActionArgs } from '../args.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS, reportSuccess } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { withCluster } from '../store.ts';
 import { formatTable } from '../../lib/units.ts';
 
-const ACTIONS = 'list, add, promote or remove';
+const ACTIONS_TEXT = 'list, add, promote or remove';
 /** The number of arguments that each action takes, counting the action's name. */
 const ARGUMENT_COUNTS: ReadonlyMap<string, number> = new Map([
   ['list', 1],
@@ -40,9 +40,10 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const action = args.positional(0);
-    const count = ARGUMENT_COUNTS.get(action);
-    if (count === undefined) throw new UsageError(`There is no action "${action}"`, `Use ${ACTIONS}`);
-    checkAction(args, `member ${action}`, count, action === 'add' ? [] : ['learner']);
+    const argumentCount = ARGUMENT_COUNTS.get(action);
+    if (argumentCount === undefined)
+      throw new UsageError(`There is no action "${action}"`, `Use ${ACTIONS_TEXT}`);
+    checkActionArgs(args, `member ${action}`, argumentCount, action === 'add' ? [] : ['learner']);
     switch (action) {
       case 'list':
         return await listMembers(args, context);
@@ -90,8 +91,8 @@ export const command: CliCommand = {
 function createAlreadyMemberError(status: StatusDocument, id: number, addr: string): CommandError {
   const { address = '' } = parseStatusMembers(status).find((member) => member.id === id) ?? {};
   const addressText = address === '' || address === addr ? '' : `, at ${address}`;
-  const remedy = `If it has moved or lost its data: \`oxide-kv member remove ${id}\`, and add it again`;
-  return new CommandError('already_member', `Node ${id} is a member already${addressText}. ${remedy}`);
+  const hint = `If it has moved or lost its data: \`oxide-kv member remove ${id}\`, and add it again`;
+  return new CommandError('already_member', `Node ${id} is a member already${addressText}. ${hint}`);
 }
 
 async function listMembers(args: Args, context: Context): Promise<number> {

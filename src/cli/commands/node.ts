@@ -8,7 +8,7 @@ import {
   PROBES_OPTION,
   assignIds,
   assignJoinIds,
-  checkListen,
+  checkListenHosts,
   parseConnectionLimit,
   waitUntilResolvable,
   isLoopback,
@@ -17,7 +17,7 @@ import {
   parseProbeAddress,
 } from '../addresses.ts';
 import type { Args } from '../args.ts';
-import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnOfExpiry } from '../certificates.ts';
+import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnAboutCertExpiry } from '../certificates.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
 import {
@@ -32,9 +32,9 @@ import { SECRET_OPTION, readSecret } from '../secret.ts';
 
 /** The default client port is the peer port plus this offset. */
 const CLIENT_PORT_OFFSET = 1000;
-const PUBLIC_PEER_PORT_REMEDY =
+const PUBLIC_PEER_PORT_HINT =
   'Give all nodes the same --secret FILE, or add --insecure-listen if the network is private';
-const SNAPSHOT_ENTRIES = 100_000;
+const DEFAULT_SNAPSHOT_ENTRIES = 100_000;
 const SNAPSHOT_ENTRIES_MAX = 1_000_000_000;
 
 /** Runs until SIGINT, SIGTERM or SIGHUP (exit code 0), or until the node crashes or its disk fails (exit code 1). */
@@ -75,7 +75,7 @@ export const command: CliCommand = {
     '--heartbeat-ms MS': 'Heartbeat interval (default 50, or a fifth of --election-ms if that is less)',
     '--lease-reads':
       'Serve reads with a lease, without a round trip to a majority; requires a clock drift below 10 %; set it on all nodes or on none',
-    '--snapshot-entries N': `Take a snapshot and compact the log after this many entries (default ${SNAPSHOT_ENTRIES})`,
+    '--snapshot-entries N': `Take a snapshot and compact the log after this many entries (default ${DEFAULT_SNAPSHOT_ENTRIES})`,
     '--insecure-listen':
       'Let other machines reach the client port without --client-ca, and the peer port without --secret',
     ...JSON_OPTIONS,
@@ -123,22 +123,26 @@ export function parseNodeOptions(args: Args): SingleNodeOptions {
     );
   }
   const join = args.has('join');
-  const { self, ...others } = (join ? assignJoinIds : assignIds)(formatAddress(addr), args.list('peers'), id);
+  const { self, ...membership } = (join ? assignJoinIds : assignIds)(
+    formatAddress(addr),
+    args.list('peers'),
+    id,
+  );
   const clientAddr = formatAddress(client);
-  if (others.peers.some((peer) => peer.addr === clientAddr))
+  if (membership.peers.some((peer) => peer.addr === clientAddr))
     throw new UsageError(
       `Peer ${clientAddr} is the client address of this node`,
       'Give the --addr of each peer',
     );
   return {
     ...self,
-    ...others,
+    ...membership,
     clusterName: readClusterName(args),
     join,
     snapshotEntries: args.integer(
       'snapshot-entries',
       { min: 1, max: SNAPSHOT_ENTRIES_MAX },
-      SNAPSHOT_ENTRIES,
+      DEFAULT_SNAPSHOT_ENTRIES,
     ),
     clientAddr,
     listen: formatAddress(listen),
@@ -178,37 +182,38 @@ function readAddresses(args: Args): Addresses {
     );
   }
   // The secret protects only the peer port. Unless the client port has its own protection, it accepts local connections only.
-  const isLocal = args.has('secret') && !args.has('insecure-listen') && !args.has('client-ca');
+  const isClientPortLocal = args.has('secret') && !args.has('insecure-listen') && !args.has('client-ca');
   const client =
     clientText === undefined
       ? {
-          host: isLocal && !isLoopback(addr.host) ? '127.0.0.1' : addr.host,
+          host: isClientPortLocal && !isLoopback(addr.host) ? '127.0.0.1' : addr.host,
           port: addr.port + CLIENT_PORT_OFFSET,
         }
       : parseAddress(clientText, 'Option --client-addr');
   const listen = parseListenAddress(args.text('listen'), addr, 'Option --listen');
-  const host = args.has('listen') && !isLocal ? listen.host : client.host;
+  const clientListenHost = args.has('listen') && !isClientPortLocal ? listen.host : client.host;
   const clientListen = parseListenAddress(
     args.text('client-listen'),
-    { host, port: client.port },
+    { host: clientListenHost, port: client.port },
     'Option --client-listen',
   );
-  for (const [one, other] of [
+  for (const [peerAddress, clientAddress] of [
     [addr, client],
     [listen, clientListen],
   ] as const) {
-    const text = formatAddress(one);
-    if (text === formatAddress(other))
+    const text = formatAddress(peerAddress);
+    if (text === formatAddress(clientAddress))
       throw new UsageError(`Clients and nodes cannot both use ${text}`, 'Give another --client-addr');
   }
-  const isAllowed = args.has('insecure-listen');
-  if (!args.has('secret')) checkListen([listen.host], isAllowed, PUBLIC_PEER_PORT_REMEDY);
-  checkListen([clientListen.host], isAllowed || args.has('client-ca'));
+  const isInsecureAllowed = args.has('insecure-listen');
+  if (!args.has('secret')) checkListenHosts([listen.host], isInsecureAllowed, PUBLIC_PEER_PORT_HINT);
+  checkListenHosts([clientListen.host], isInsecureAllowed || args.has('client-ca'));
   return { addr, client, listen, clientListen };
 }
 
 /**
- * In a named cluster, nodes may use different addresses for the same peer, so ids cannot be derived from the order of addresses.
+ * Reads `--cluster`, and requires explicit peer ids with it. In a named cluster, nodes may use different addresses for the same
+ * peer, so ids cannot be derived from the order of addresses.
  */
 function readClusterName(args: Args): string | undefined {
   const name = parseClusterName(args);
@@ -220,10 +225,10 @@ function readClusterName(args: Args): string | undefined {
 
 /** Returns the commands that add a node which was started with `--join`. */
 function formatAddCommands({ id, addr, wasFounder }: SingleNodeOptions): string {
-  const add = `oxide-kv member add ${id} ${addr}`;
+  const addCommand = `oxide-kv member add ${id} ${addr}`;
   return wasFounder === true
-    ? `oxide-kv member remove ${id}, then ${add}, if it has lost its data`
-    : `${add}, unless it is a member already`;
+    ? `oxide-kv member remove ${id}, then ${addCommand}, if it has lost its data`
+    : `${addCommand}, unless it is a member already`;
 }
 
 async function runNode(
@@ -234,11 +239,11 @@ async function runNode(
 ): Promise<number> {
   const { out, err } = context;
   const { id, addr, peers, clientAddr, dataDir, listen = addr, clientListen = clientAddr } = nodeOptions;
-  const unprotected = [
+  const unprotectedAddresses = [
     ...(nodeOptions.secret === undefined ? [listen] : []),
     ...(args.has('client-ca') ? [] : [clientListen]),
   ];
-  const publicAddresses = [...new Set(unprotected)].filter(
+  const publicAddresses = [...new Set(unprotectedAddresses)].filter(
     (address) => !isLoopback(parseAddress(address, 'Address').host),
   );
   if (publicAddresses.length > 0) {
@@ -246,7 +251,7 @@ async function runNode(
       `Warning: every machine that reaches ${publicAddresses.join(' or ')} can read and change all data`,
     );
   }
-  warnOfExpiry(nodeOptions.tls, err);
+  warnAboutCertExpiry(nodeOptions.tls, err);
   for (const address of [listen, clientListen])
     if (!(await waitUntilResolvable(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;
   const { startSingleNode } = await import('../../cluster/standalone-node.ts');
@@ -257,18 +262,18 @@ async function runNode(
     if (args.has('json')) {
       out.json({ event: 'ready', id, addr, client: clientAddr });
     } else {
-      const others = peers.map((peer) => `${peer.id} at ${peer.addr}`).join(', ');
-      const size = nodeOptions.join ? '' : ` of ${peers.length + 1}`;
-      out.line(`Oxide-KV node ${id}${size}, data in ${dataDir}. Ctrl-C stops`);
+      const peersText = peers.map((peer) => `${peer.id} at ${peer.addr}`).join(', ');
+      const sizeText = nodeOptions.join ? '' : ` of ${peers.length + 1}`;
+      out.line(`Oxide-KV node ${id}${sizeText}, data in ${dataDir}. Ctrl-C stops`);
       const etcdctl = `etcdctl --endpoints ${clientAddr}${formatTlsFlags(args, '--cacert')}`;
       out.line(`  for clients  ${clientAddr}; etcd clients too: ${etcdctl} endpoint status`);
       out.line(
-        `  for nodes    ${addr}${others === '' ? ' (no peers: a cluster of one)' : `; peers ${others}`}`,
+        `  for nodes    ${addr}${peersText === '' ? ' (no peers: a cluster of one)' : `; peers ${peersText}`}`,
       );
       if (nodeOptions.join) out.line(`  to add it    ${formatAddCommands(nodeOptions)}`);
     }
     if (args.has('events')) printJsonEvents(node, out);
-    // The events of a requested stop are not logged.
+    // `printEvents` returns a function that stops the logging, so the events of a requested shutdown are not logged.
     else void stopped.then(printEvents(node, startedMs, args, context));
     if (!args.has('json')) void stopped.then(() => out.line('Stopping'));
     const reason = await Promise.race([node.exited, stopped.then(() => undefined)]);

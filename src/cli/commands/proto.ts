@@ -4,7 +4,7 @@ import { batch } from '../../net/peer-messages.ts';
 import type { CliCommand } from '../command.ts';
 import { EXIT } from '../failure.ts';
 
-const SERVICE = `
+const SERVICE_DEFINITION = `
 // The protocol between nodes on several machines. Each connection carries one call. Both ends identify themselves in the
 // header field "oxide-kv-peer": protocol number, node id, a random id of the process, and version. The first field of a batch
 // is the CRC-32 of the rest. A ping and its answer are both empty batches.
@@ -22,7 +22,7 @@ export const command: CliCommand = {
   options: {},
   examples: { 'oxide-kv proto > raft.proto': 'For protoc, or grpcurl -proto raft.proto' },
   run(_args, { out }) {
-    out.write(generateProtoFile('oxide_kv', 'Batch', batch) + SERVICE);
+    out.write(generateProtoFile('oxide_kv', 'Batch', batch) + SERVICE_DEFINITION);
     return Promise.resolve(EXIT.ok);
   },
 };

@@ -48,15 +48,15 @@ export const command: CliCommand = {
     const { out, err } = context;
     const prefix = readKey(args.positional(0), args);
     const isWatch = args.has('watch');
-    const max = Number.MAX_SAFE_INTEGER - 1;
-    const limit = args.integer('limit', { min: 1, max }, isWatch ? max : 1000);
-    const exact = args.has('raw') || !out.isTty;
-    const after = args.text('after');
-    if (isWatch && after !== undefined)
+    const limitMax = Number.MAX_SAFE_INTEGER - 1;
+    const limit = args.integer('limit', { min: 1, max: limitMax }, isWatch ? limitMax : 1000);
+    const isRaw = args.has('raw') || !out.isTty;
+    const afterKey = args.text('after');
+    if (isWatch && afterKey !== undefined)
       throw new UsageError('Options --after and --watch cannot be combined');
     const range = createPrefixRange(
       toLatin1(prefix),
-      after === undefined ? after : toLatin1(readKey(after, args)),
+      afterKey === undefined ? afterKey : toLatin1(readKey(afterKey, args)),
     );
     const print = ({ key, value, ttlMs, revision, created, version, lease }: ScanItem): void => {
       const isKeysOnly = args.has('keys-only');
@@ -73,10 +73,10 @@ export const command: CliCommand = {
           ttlMs,
         });
       }
-      out.write(formatForOutput(key, { base64: args.has('base64-key'), exact }));
+      out.write(formatForOutput(key, { isBase64: args.has('base64-key'), isRaw }));
       if (!isKeysOnly && value !== undefined) out.write('\t');
       if (!isKeysOnly && value !== undefined)
-        out.write(formatForOutput(value, { base64: args.has('base64'), exact }));
+        out.write(formatForOutput(value, { isBase64: args.has('base64'), isRaw }));
       out.write('\n');
     };
     await withStore(args, context, async (client) => {
@@ -84,12 +84,12 @@ export const command: CliCommand = {
       // Asking for one more key shows whether the limit has truncated the result.
       const startScan = async (): Promise<AsyncIterable<ScanItem>> =>
         mergeSorted((await client.scans(range, limit + 1)).map(readKeyValues), ({ key }) => toLatin1(key));
-      const rows = isWatch ? client.watch(prefix, { after: 0 }) : await startScan();
-      for await (const keyValue of rows) {
+      const items = isWatch ? client.watch(prefix, { after: 0 }) : await startScan();
+      for await (const item of items) {
         if (out.isClosed) return;
         if (count === limit)
           return err.line(`Stopped after ${formatCount(limit, 'key')}; there are more (--limit, --after)`);
-        print(keyValue);
+        print(item);
         count += 1;
       }
     });

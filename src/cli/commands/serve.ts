@@ -5,7 +5,7 @@ import {
   CLIENT_PORT_OPTION,
   CONNECTIONS_OPTION,
   PROBES_OPTION,
-  checkListen,
+  checkListenHosts,
   parseClientPort,
   parseConnectionLimit,
   waitUntilResolvable,
@@ -22,12 +22,12 @@ import type { CliCommand, Context, StopSignal } from '../command.ts';
 import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
 import { ENGINE_OPTION, HISTORY_OPTION, parseEngine, parseHistoryRevisions } from '../engine-option.ts';
 import { CommandError, EXIT, awaitStart, UsageError } from '../failure.ts';
-import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnOfExpiry } from '../certificates.ts';
+import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnAboutCertExpiry } from '../certificates.ts';
 import { TIME_OPTION, expandAddress, isTimeStopped, runTestServer } from '../test-server.ts';
 import { TRANSPORT_OPTION, parseTransport } from '../transport-option.ts';
 import { formatCount } from '../../lib/units.ts';
 
-const DATA_DIR = 'oxide-kv-data';
+const DEFAULT_DATA_DIR = 'oxide-kv-data';
 
 /** Runs until SIGINT, SIGTERM or SIGHUP (exit code 0), or until disk failures leave no majority (exit code 1). */
 export const command: CliCommand = {
@@ -35,12 +35,12 @@ export const command: CliCommand = {
   positionals: [],
   description: [
     'Runs a cluster of real nodes, each a thread with its own data directory and its own port, until Ctrl-C or SIGTERM. A node that crashes is restarted. Any node accepts any request, and forwards it to the leader. Each port serves the etcd API (gRPC, and JSON over HTTP) and a protocol of JSON lines.',
-    `Data stays in ./${DATA_DIR} (or --data DIR): serve the same directory again to restart the cluster. If a port is in use, the nodes take the next free block of ports, with a warning on standard error.`,
+    `Data stays in ./${DEFAULT_DATA_DIR} (or --data DIR): serve the same directory again to restart the cluster. If a port is in use, the nodes take the next free block of ports, with a warning on standard error.`,
     'With --json, standard output has one line, once there is a leader: {"event":"ready","leader":1,"nodes":[{"id":1,"client":"127.0.0.1:9001"},…]}. With --events too, one more line for each event: {"event":"cluster","atMs":…,"node":…,"level":…,"kind":…,"text":…}. If a node without a majority repeats an event, only the 1st, 10th, 100th… occurrence is printed, with the count in "times".',
   ],
   options: {
     '-n, --nodes N': 'Number of nodes of a new cluster, 1 to 9 (default 3)',
-    '-d, --data DIR': `The data directory of the nodes (default ./${DATA_DIR})`,
+    '-d, --data DIR': `The data directory of the nodes (default ./${DEFAULT_DATA_DIR})`,
     ...ENGINE_OPTION,
     ...TRANSPORT_OPTION,
     ...HISTORY_OPTION,
@@ -74,15 +74,15 @@ export const command: CliCommand = {
   async run(args, context) {
     if (args.has('events') && !args.has('json')) throw new UsageError('Option --events needs --json');
     const host = parseHost(args.text('host') ?? '127.0.0.1', 'Option --host');
-    checkListen([host], args.has('insecure-listen') || args.has('client-ca'));
-    if (args.has('test')) return await serveTests(args, host, context);
+    checkListenHosts([host], args.has('insecure-listen') || args.has('client-ca'));
+    if (args.has('test')) return await serveTestCluster(args, host, context);
     if (args.has('time')) throw new UsageError('Option --time needs --test');
     const options = readOptions(args, host);
     const signal = context.watchSignals();
     try {
       if (!isLoopback(host) && !args.has('client-ca'))
         context.err.line(`Warning: every machine that reaches ${host} can read and change all data`);
-      warnOfExpiry(readServerTls(args).tls, context.err);
+      warnAboutCertExpiry(readServerTls(args).tls, context.err);
       if (!(await waitUntilResolvable(host, context.err, signal.stopped))) return EXIT.ok;
       return await serve(options, args, context, signal);
     } finally {
@@ -100,7 +100,7 @@ function readOptions(args: Args, host: string): ClusterOptions {
     ...parseEngine(args),
     ...parseTransport(args),
     ...parseHistoryRevisions(args),
-    dataDir: resolve(args.text('data') ?? DATA_DIR),
+    dataDir: resolve(args.text('data') ?? DEFAULT_DATA_DIR),
     autoRestart: true,
     clientPorts: {
       basePort: parseClientPort(args),
@@ -128,7 +128,7 @@ async function serve(
   const startedMs = Date.now() - cluster.view().atMs;
   try {
     printWarnings(cluster, startedMs, err);
-    if (!isJson) announce(cluster, out);
+    if (!isJson) printBanner(cluster, out);
     // Logging starts before the wait for a leader, so that the first election is logged.
     const stopLogging = args.has('events') ? () => {} : printEvents(cluster, startedMs, args, context);
     const isReady = await Promise.race([
@@ -173,11 +173,11 @@ function createReadyEvent(leader: number, { nodes }: Pick<ClusterHandle, 'nodes'
 const NON_TEST_OPTIONS = ['data', 'engine', 'transport', 'history-revisions', 'no-forward', 'events'];
 
 /** Runs the test server, until a signal ends it. */
-async function serveTests(args: Args, host: string, context: Context): Promise<number> {
-  const inapplicable = NON_TEST_OPTIONS.find((name) => args.has(name));
-  if (inapplicable !== undefined)
+async function serveTestCluster(args: Args, host: string, context: Context): Promise<number> {
+  const inapplicableOption = NON_TEST_OPTIONS.find((name) => args.has(name));
+  if (inapplicableOption !== undefined)
     throw new UsageError(
-      `Option --${inapplicable} does nothing with --test: that cluster is simulated in memory`,
+      `Option --${inapplicableOption} does nothing with --test: that cluster is simulated in memory`,
     );
   const port = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
   const probes = tryParseAddress(parseProbeAddress(args).probes ?? '');
@@ -206,7 +206,7 @@ async function serveTests(args: Args, host: string, context: Context): Promise<n
 
 /** Resolves with the reasons once disk failures leave no majority. */
 async function waitForDiskFailures(cluster: ClusterHandle): Promise<string> {
-  return await new Promise((settle) => {
+  return await new Promise((resolveReasons) => {
     cluster.onEvent(({ kind }) => {
       if (kind !== 'storage') return;
       // The view shows which nodes are restarting only after this event has been handled.
@@ -217,13 +217,13 @@ async function waitForDiskFailures(cluster: ClusterHandle): Promise<string> {
           .flatMap(({ id, status }) =>
             status?.local.failure === undefined ? [] : [`n${id}: ${status.local.failure}`],
           );
-        if (2 * reasons.length >= nodes.length) settle(reasons.join('; '));
+        if (2 * reasons.length >= nodes.length) resolveReasons(reasons.join('; '));
       });
     });
   });
 }
 
-function announce(cluster: ClusterHandle, out: Context['out']): void {
+function printBanner(cluster: ClusterHandle, out: Context['out']): void {
   const nodes = formatCount(cluster.nodes.length, 'node');
   out.line(`Oxide-KV ${VERSION}: ${nodes}, data in ${cluster.dataDir}. Ctrl-C stops`);
   for (const { id, client } of cluster.nodes) out.line(`  node ${id}  ${client}`);

@@ -17,8 +17,11 @@ import { appendFileSync } from 'node:fs';
 
 /** The maximum number of runs that are spent on shrinking a failure. */
 const SHRINK_RUNS_MAX = 300;
-/** The number of seeds in one job, for each profile. A job should take seconds, so that progress is visible and Ctrl-C works. */
-const SEEDS_PER_JOB = {
+/**
+ * The number of seeds in one batch, for each profile. A batch should take only seconds, so that progress is visible and Ctrl-C
+ * takes effect soon.
+ */
+const SEEDS_PER_BATCH = {
   core: 50,
   log: 20,
   full: 5,
@@ -33,8 +36,11 @@ const SEEDS_PER_JOB = {
 interface FuzzRun {
   readonly profile: ProfileName;
   readonly seeds: readonly SeedRange[];
+  /** The name of the mutant that `--broken` selects. */
   readonly broken: string | undefined;
+  /** The numbers of the faults to skip. */
   readonly omit: ReadonlySet<number>;
+  /** The number of threads. */
   readonly jobs: number;
   readonly doubledEvery: number;
 }
@@ -77,7 +83,9 @@ export const command: CliCommand = {
     const isSingleSeed = firstRange !== undefined && countSeeds(fuzzRun.seeds) === 1;
     if (args.has('trace') && !isSingleSeed) throw new UsageError('Option --trace needs --seed N');
     if (fuzzRun.omit.size > 0 && !isSingleSeed) throw new UsageError('Option --omit needs --seed N');
-    return isSingleSeed ? runOne(fuzzRun, firstRange.from, args, context) : runMany(fuzzRun, args, context);
+    return isSingleSeed
+      ? runSingleSeed(fuzzRun, firstRange.from, args, context)
+      : runManySeeds(fuzzRun, args, context);
   },
 };
 
@@ -114,7 +122,7 @@ function parseFuzzRun(args: Args): FuzzRun {
   };
 }
 
-function runOne(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): number {
+function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): number {
   const { profile, broken, omit } = fuzzRun;
   const { out } = context;
   const trace = (line: string): void => out.line(line);
@@ -129,9 +137,9 @@ function runOne(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): n
   if (args.has('json')) out.json({ report, failure: failure ?? null });
   else {
     const { ok, failed, unknown } = report.operations;
-    const speed = Math.round(report.simulatedMs / 1000 / seconds);
+    const speedup = Math.round(report.simulatedMs / 1000 / seconds);
     out.line(
-      `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speed} ×), ${report.events} events, ${ok} operations ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`,
+      `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×), ${report.events} events, ${ok} operations ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`,
     );
     if (failure !== undefined)
       for (const line of describeFailure({ seed, failure }, undefined, fuzzRun)) out.line(line);
@@ -139,7 +147,7 @@ function runOne(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): n
   return failure === undefined ? EXIT.ok : EXIT.failed;
 }
 
-async function runMany(fuzzRun: FuzzRun, args: Args, context: Context): Promise<number> {
+async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Promise<number> {
   const { out, err } = context;
   const startedMs = performance.now();
   const progress = new ProgressLine(context, args);
@@ -160,8 +168,9 @@ async function runMany(fuzzRun: FuzzRun, args: Args, context: Context): Promise<
   if (args.has('json')) out.json({ ...settings, seconds, ...convertTotalsToJson(totals) });
   else {
     for (const line of describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.jobs)) out.line(line);
-    const [first] = totals.failures;
-    if (first !== undefined) reportFailure(fuzzRun, first, isStopped ? 0 : SHRINK_RUNS_MAX, context);
+    const [firstFailure] = totals.failures;
+    if (firstFailure !== undefined)
+      reportFailure(fuzzRun, firstFailure, isStopped ? 0 : SHRINK_RUNS_MAX, context);
     if (isStopped) err.line('Stopped before all seeds were run');
   }
   if (isStopped) return EXIT.interrupted;
@@ -180,25 +189,25 @@ async function runBatches(
     maxThreads: fuzzRun.jobs,
   });
   const signal = context.watchSignals();
-  const batches = splitIntoBatches(fuzzRun.seeds, SEEDS_PER_JOB[profile]);
+  const batches = splitIntoBatches(fuzzRun.seeds, SEEDS_PER_BATCH[profile]);
   const state = { totals: NO_TOTALS, isStopped: false };
   void signal.stopped.then(() => {
     state.isStopped = true;
     return pool.destroy();
   });
   const isDone = (): boolean => state.isStopped || (broken !== undefined && state.totals.failures.length > 0);
-  const work = async (): Promise<void> => {
+  const runWorker = async (): Promise<void> => {
     for (const seeds of batches) {
       if (isDone()) return;
       const batch: Batch = { profile, seeds, broken, doubledEvery, stopsAtFailure: broken !== undefined };
       const batchTotals = await pool.run(batch);
-      // The totals must be read after the wait, because other threads add to them in the meantime.
+      // The totals must be read after the wait, because other workers add to them in the meantime.
       state.totals = addTotals(state.totals, batchTotals);
       onProgress(state.totals);
     }
   };
   try {
-    await Promise.all(Array.from({ length: fuzzRun.jobs }, work));
+    await Promise.all(Array.from({ length: fuzzRun.jobs }, runWorker));
   } catch (error) {
     if (!state.isStopped) throw new OxideError('unavailable', getErrorMessage(error), { cause: error });
   } finally {
@@ -208,12 +217,13 @@ async function runBatches(
   return state;
 }
 
-/** Shrinking the script can take minutes, so `runsMax` limits its runs. The limit is 0 after Ctrl-C. */
-function reportFailure(fuzzRun: FuzzRun, first: SeedFailure, runsMax: number, context: Context): void {
+/** Shrinks a failure and prints it. Shrinking can take minutes, so `runsMax` limits the number of runs. It is 0 after Ctrl-C. */
+function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: number, context: Context): void {
   const { profile, broken } = fuzzRun;
-  const options: RunOptions = { seed: first.seed, ...(broken === undefined ? {} : { broken }) };
-  const shrunk = runsMax === 0 ? undefined : shrinkFailure(profile, options, first.failure, runsMax);
-  for (const line of describeFailure(first, shrunk, fuzzRun)) context.out.line(line);
+  const options: RunOptions = { seed: seedFailure.seed, ...(broken === undefined ? {} : { broken }) };
+  const shrinkResult =
+    runsMax === 0 ? undefined : shrinkFailure(profile, options, seedFailure.failure, runsMax);
+  for (const line of describeFailure(seedFailure, shrinkResult, fuzzRun)) context.out.line(line);
 }
 
 function appendResult(file: string, result: Readonly<Record<string, unknown>>): void {

@@ -1,12 +1,12 @@
 /** `oxide-kv snapshot`: makes nodes save a snapshot, backs up the cluster to a file, and restores a new cluster from it. */
 import { OxideError } from '../../lib/errors.ts';
 import { describeConnectFailure } from '../../net/address.ts';
-import { type Args, checkAction } from '../args.ts';
+import { type Args, checkActionArgs } from '../args.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
-import { restore, save } from '../snapshot-files.ts';
+import { restoreBackup, saveBackup } from '../snapshot-files.ts';
 import { parseClusters, readConnectOptions, withNode } from '../store.ts';
-import { reportWait } from '../waiting.ts';
+import { startWaitReporter } from '../waiting.ts';
 
 /**
  * Exits with 1 if an endpoint rejected the request or the file is incomplete, and with 69 if no endpoint was reached or sent a
@@ -36,21 +36,21 @@ export const command: CliCommand = {
   async run(args, context) {
     const action = args.positional(0);
     const name = action === '' ? 'snapshot' : `snapshot ${action}`;
-    if (action !== 'restore') checkAction(args, name, 2, ['data', 'nodes', 'engine', 'cluster']);
-    if (action === '') return await saveInNodes(args, context);
+    if (action !== 'restore') checkActionArgs(args, name, 2, ['data', 'nodes', 'engine', 'cluster']);
+    if (action === '') return await triggerNodeSnapshots(args, context);
     if (action !== 'save' && action !== 'restore')
       throw new UsageError(`There is no action "${action}"`, 'Use save or restore, or no action');
     if (args.positional(1) === '')
       throw new UsageError(`"${name}" needs FILE`, `For example: oxide-kv ${name} backup.db`);
-    return action === 'save' ? await save(args, context) : await restore(args, context);
+    return action === 'save' ? await saveBackup(args, context) : await restoreBackup(args, context);
   },
 };
 
-async function saveInNodes(args: Args, context: Context): Promise<number> {
+async function triggerNodeSnapshots(args: Args, context: Context): Promise<number> {
   const isJson = args.has('json');
   const exitCodes = new Set<number>();
   for (const endpoint of parseClusters(args, context.env).flat()) {
-    const stopWaiting = reportWait(context, async () => `${endpoint} has not saved its snapshot yet`);
+    const stopWaiting = startWaitReporter(context, async () => `${endpoint} has not saved its snapshot yet`);
     try {
       const index = await withNode(endpoint, readConnectOptions(args, context), (client) => client.compact());
       if (isJson) context.out.json({ endpoint, index });
@@ -67,6 +67,7 @@ async function saveInNodes(args: Args, context: Context): Promise<number> {
       stopWaiting();
     }
   }
-  const [exitCode = EXIT.ok, other] = exitCodes;
-  return other === undefined ? exitCode : EXIT.failed;
+  // If the endpoints had different outcomes, the command as a whole has failed.
+  const [exitCode = EXIT.ok, otherExitCode] = exitCodes;
+  return otherExitCode === undefined ? exitCode : EXIT.failed;
 }

@@ -22,18 +22,18 @@ import {
   listUnreadyEndpoints,
   withNode,
 } from '../store.ts';
-import { reportWait } from '../waiting.ts';
+import { startWaitReporter } from '../waiting.ts';
 import { formatBytes, formatTable } from '../../lib/units.ts';
 
 /** The maximum number of endpoints to query, including the members that other nodes report. */
 const ENDPOINTS_MAX = 64;
-/** The timeout of one attempt of `--wait`, and the pause between two attempts. */
-const ATTEMPT_MS_MAX = 1000;
-const PAUSE_MS = 100;
+/** The timeout of one attempt of `--wait`, and the delay between two attempts. */
+const ATTEMPT_TIMEOUT_MS = 1000;
+const RETRY_DELAY_MS = 100;
 /** This timeout keeps a health check under a second, including the start of Node.js. */
-const HEALTH_MS_MAX = 600;
+const HEALTH_TIMEOUT_MS = 600;
 /** Limits the wait for a node that hangs. */
-const RESPONSE_MS_MAX = 2000;
+const RESPONSE_TIMEOUT_MS = 2000;
 
 /**
  * Exits with 69 if no node responded, and with 1 if there is no leader or the nodes belong to different clusters. With `--node`
@@ -46,13 +46,13 @@ export const command: CliCommand = {
     'Shows role, term and log positions of every endpoint, and of the other members that they know. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
     'Below the table are the current problems that nodes report about themselves or their peers.',
     'Exit code 1 if there is no leader, or if two nodes belong to different clusters; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
-    `With --node it queries only the endpoints, once, with a timeout of ${HEALTH_MS_MAX} ms unless --timeout is given: a health check. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
+    `With --node it queries only the endpoints, once, with a timeout of ${HEALTH_TIMEOUT_MS} ms unless --timeout is given: a health check. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
   ],
   options: {
     '--wait TIME': 'Wait until the endpoints are ready, for at most this long, such as 30s',
     '--node': 'Show only the endpoints, and whether they are ready',
     ...CLIENT_OPTIONS,
-    '--timeout MS': `Timeout for the response of a node (default ${RESPONSE_MS_MAX})`,
+    '--timeout MS': `Timeout for the response of a node (default ${RESPONSE_TIMEOUT_MS})`,
   },
   examples: {
     'oxide-kv status': 'The node on this machine, and the others',
@@ -61,94 +61,98 @@ export const command: CliCommand = {
     'oxide-kv status --node -e 127.0.0.1:9002': 'A health check of one node',
   },
   async run(args, context) {
-    const untilMs = performance.now() + (args.time('wait') ?? 0);
-    const checksReadiness = args.has('node') || args.has('wait');
+    const deadlineMs = performance.now() + (args.durationMs('wait') ?? 0);
+    const shouldCheckReadiness = args.has('node') || args.has('wait');
     const clusters = parseClusters(args, context.env);
     const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
     const queryAll = (): Promise<readonly (readonly EndpointStatus[])[]> =>
       Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, context)));
     const poll = (): Promise<readonly [readonly (readonly EndpointStatus[])[], readonly string[]]> =>
-      Promise.all([queryAll(), checksReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
+      Promise.all([queryAll(), shouldCheckReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
     let shards: readonly (readonly EndpointStatus[])[] = [];
-    let unready: readonly string[] = ['Not all nodes have answered yet'];
-    const stopWaiting = reportWait(context, async () => unready[0]);
+    let unreadyReasons: readonly string[] = ['Not all nodes have answered yet'];
+    const stopWaiting = startWaitReporter(context, async () => unreadyReasons[0]);
     try {
-      [shards, unready] = await poll();
-      while (unready.length > 0 && performance.now() < untilMs) {
-        await new Promise<void>((resolve) => void setTimeout(resolve, PAUSE_MS));
-        [shards, unready] = await poll();
+      [shards, unreadyReasons] = await poll();
+      while (unreadyReasons.length > 0 && performance.now() < deadlineMs) {
+        await new Promise<void>((resolve) => void setTimeout(resolve, RETRY_DELAY_MS));
+        [shards, unreadyReasons] = await poll();
       }
     } finally {
       stopWaiting();
     }
     // The statuses are fetched again, because they may be from before the election, or before the nodes had caught up.
-    if (args.has('wait') && unready.length === 0) shards = await queryAll();
-    const hasLeader = shards.every((rows) => findLeaderId(rows) !== undefined);
+    if (args.has('wait') && unreadyReasons.length === 0) shards = await queryAll();
+    const hasLeader = shards.every((statuses) => findLeaderId(statuses) !== undefined);
     if (args.has('json')) {
       const [first, ...others] = shards.map(createStatusJson);
       context.out.json(others.length === 0 ? (first ?? {}) : { shards: [first, ...others] });
     } else {
-      for (const rows of shards) {
-        for (const line of [...formatStatusTable(rows), ...listClusterNames(rows), ...listProblems(rows)])
+      for (const statuses of shards) {
+        for (const line of [
+          ...formatStatusTable(statuses),
+          ...listClusterNames(statuses),
+          ...listProblems(statuses),
+        ])
           context.out.line(line);
-        if (findLeaderId(rows) === undefined && !checksReadiness)
+        if (findLeaderId(statuses) === undefined && !shouldCheckReadiness)
           context.err.line('No leader among the nodes that answered');
       }
     }
-    const clusterMismatches = shards.flatMap(checkSameCluster);
-    for (const line of [...clusterMismatches, ...unready]) context.err.line(line);
+    const clusterMismatches = shards.flatMap(listClusterMismatches);
+    for (const line of [...clusterMismatches, ...unreadyReasons]) context.err.line(line);
     if (shards.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
-    const isHealthy = clusterMismatches.length + unready.length === 0;
-    return isHealthy && (checksReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
+    const isHealthy = clusterMismatches.length + unreadyReasons.length === 0;
+    return isHealthy && (shouldCheckReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
   },
 };
 
-function createStatusJson(rows: readonly EndpointStatus[]): object {
-  const nodes = rows.map(({ endpoint, status, why }) => ({
+function createStatusJson(statuses: readonly EndpointStatus[]): object {
+  const nodes = statuses.map(({ endpoint, status, errorMessage }) => ({
     endpoint,
-    ...(status ?? { code: 'unavailable', message: why }),
+    ...(status ?? { code: 'unavailable', message: errorMessage }),
   }));
-  return { leader: findLeaderId(rows) ?? null, nodes };
+  return { leader: findLeaderId(statuses) ?? null, nodes };
 }
 
 function chooseAttemptTimeoutMs(args: Args): number {
-  const defaultMs = args.has('node') ? HEALTH_MS_MAX : RESPONSE_MS_MAX;
+  const defaultMs = args.has('node') ? HEALTH_TIMEOUT_MS : RESPONSE_TIMEOUT_MS;
   const timeoutMs = args.has('timeout') ? parseTimeoutMs(args) : defaultMs;
-  return args.has('wait') ? Math.min(ATTEMPT_MS_MAX, timeoutMs) : timeoutMs;
+  return args.has('wait') ? Math.min(ATTEMPT_TIMEOUT_MS, timeoutMs) : timeoutMs;
 }
 
 interface EndpointStatus {
   readonly endpoint: string;
   /** The status of the node, or undefined if it did not respond. */
   readonly status?: StatusDocument;
-  readonly why?: string;
+  readonly errorMessage?: string;
   /** The member's id, if it runs on another machine and accepts only local clients, so that it cannot be queried. */
   readonly localOnlyId?: number;
 }
 
 /** Queries all endpoints of a cluster in parallel. Without `--node`, it then queries the other members that they report. */
 async function queryCluster(
-  givenEndpoints: readonly string[],
+  initialEndpoints: readonly string[],
   args: Args,
   context: Context,
 ): Promise<readonly EndpointStatus[]> {
   const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
-  let endpoints = givenEndpoints;
-  const queried = new Set<string>();
-  const rows: EndpointStatus[] = [];
-  while (endpoints.length > 0 && queried.size < ENDPOINTS_MAX) {
-    for (const endpoint of endpoints) queried.add(endpoint);
-    rows.push(...(await Promise.all(endpoints.map((endpoint) => query(endpoint, options)))));
+  let endpoints = initialEndpoints;
+  const queriedEndpoints = new Set<string>();
+  const statuses: EndpointStatus[] = [];
+  while (endpoints.length > 0 && queriedEndpoints.size < ENDPOINTS_MAX) {
+    for (const endpoint of endpoints) queriedEndpoints.add(endpoint);
+    statuses.push(...(await Promise.all(endpoints.map((endpoint) => queryEndpoint(endpoint, options)))));
     if (args.has('node')) break;
-    const ids = new Set(rows.map((row) => getNumber(row, 'raft', 'id')));
-    const discoveredEndpoints = rows.flatMap(({ endpoint, status = {} }) =>
+    const ids = new Set(statuses.map((node) => getNumber(node, 'raft', 'id')));
+    const discoveredEndpoints = statuses.flatMap(({ endpoint, status = {} }) =>
       parseStatusMembers(status)
         .filter((member) => member.client !== '' && !ids.has(member.id) && !isLocalOnly(member, status))
         .map(({ client }) => resolveReportedAddress(endpoint, client)),
     );
-    endpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queried.has(endpoint));
+    endpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queriedEndpoints.has(endpoint));
   }
-  return args.has('node') ? rows : [...rows, ...listLocalOnlyMembers(rows)];
+  return args.has('node') ? statuses : [...statuses, ...listLocalOnlyMembers(statuses)];
 }
 
 /**
@@ -164,24 +168,26 @@ function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): 
   return isLoopback(clientHost) && !isLoopback(host) && host !== ownHost;
 }
 
-/** Returns a row for each member that cannot be queried because it accepts only local clients on another machine. */
-function listLocalOnlyMembers(rows: readonly EndpointStatus[]): readonly EndpointStatus[] {
-  const rowsById = new Map<number, EndpointStatus>();
-  for (const { status = {} } of rows) {
+/**
+ * Returns a placeholder status for each member that cannot be queried because it accepts only local clients on another machine.
+ */
+function listLocalOnlyMembers(statuses: readonly EndpointStatus[]): readonly EndpointStatus[] {
+  const statusesById = new Map<number, EndpointStatus>();
+  for (const { status = {} } of statuses) {
     for (const member of parseStatusMembers(status).filter((each) => isLocalOnly(each, status))) {
-      const why = `accepts only local clients, on ${tryParseAddress(member.address)?.host}`;
-      rowsById.set(member.id, { endpoint: member.client, why, localOnlyId: member.id });
+      const errorMessage = `accepts only local clients, on ${tryParseAddress(member.address)?.host}`;
+      statusesById.set(member.id, { endpoint: member.client, errorMessage, localOnlyId: member.id });
     }
   }
-  for (const row of rows) rowsById.delete(getNodeId(row));
-  return [...rowsById.values()];
+  for (const node of statuses) statusesById.delete(getNodeId(node));
+  return [...statusesById.values()];
 }
 
-async function query(endpoint: string, options: ConnectOptions): Promise<EndpointStatus> {
+async function queryEndpoint(endpoint: string, options: ConnectOptions): Promise<EndpointStatus> {
   try {
     return { endpoint, status: await withNode(endpoint, options, (client) => client.status()) };
   } catch (error) {
-    return { endpoint, why: describeConnectFailure(error) ?? getErrorMessage(error) };
+    return { endpoint, errorMessage: describeConnectFailure(error) ?? getErrorMessage(error) };
   }
 }
 
@@ -189,32 +195,34 @@ async function query(endpoint: string, options: ConnectOptions): Promise<Endpoin
  * Returns the id of the leader with the highest term. If no leader responded, returns a local-only member that other nodes
  * follow.
  */
-function findLeaderId(rows: readonly EndpointStatus[]): number | undefined {
-  const leaders = rows.filter((row) => getText(row, 'raft', 'role') === 'leader');
-  const highest = leaders.toSorted((a, b) => getNumber(b, 'raft', 'term') - getNumber(a, 'raft', 'term'))[0];
-  if (highest !== undefined) return getNodeId(highest);
-  const leadersOfOthers = new Set(rows.map((row) => getNumber(row, 'raft', 'leader')));
-  return rows.find(({ localOnlyId }) => localOnlyId !== undefined && leadersOfOthers.has(localOnlyId))
+function findLeaderId(statuses: readonly EndpointStatus[]): number | undefined {
+  const leaders = statuses.filter((node) => getText(node, 'raft', 'role') === 'leader');
+  const newestLeader = leaders.toSorted(
+    (a, b) => getNumber(b, 'raft', 'term') - getNumber(a, 'raft', 'term'),
+  )[0];
+  if (newestLeader !== undefined) return getNodeId(newestLeader);
+  const reportedLeaders = new Set(statuses.map((node) => getNumber(node, 'raft', 'leader')));
+  return statuses.find(({ localOnlyId }) => localOnlyId !== undefined && reportedLeaders.has(localOnlyId))
     ?.localOnlyId;
 }
 
 /** Returns the id of the node, or 0 if it did not respond. */
-function getNodeId(row: EndpointStatus): number {
-  return row.localOnlyId ?? getNumber(row, 'raft', 'id');
+function getNodeId(node: EndpointStatus): number {
+  return node.localOnlyId ?? getNumber(node, 'raft', 'id');
 }
 
 const HEADER: readonly string[] =
   'NODE ENDPOINT ROLE TERM LEADER COMMIT APPLIED LAST WAL FREE ENGINE KEYS REVISION VERSION'.split(' ');
 
 /** Lists the cluster names, which a joining node needs. Normally there is only one. */
-function listClusterNames(rows: readonly EndpointStatus[]): readonly string[] {
-  const names = rows.flatMap(({ status }) => (status === undefined ? [] : [getClusterName(status)]));
+function listClusterNames(statuses: readonly EndpointStatus[]): readonly string[] {
+  const names = statuses.flatMap(({ status }) => (status === undefined ? [] : [getClusterName(status)]));
   return [...new Set(names)].map((name) => sanitize(`Cluster ${name}`));
 }
 
-/** Returns an error message if two endpoints that should share a cluster belong to different clusters. */
-function checkSameCluster(rows: readonly EndpointStatus[]): readonly string[] {
-  const [first, ...others] = rows.filter(({ status }) => status !== undefined);
+/** Returns an error message if the endpoints belong to different clusters, and otherwise an empty list. */
+function listClusterMismatches(statuses: readonly EndpointStatus[]): readonly string[] {
+  const [first, ...others] = statuses.filter(({ status }) => status !== undefined);
   const other = others.find(
     ({ status = {} }) => getClusterName(status) !== getClusterName(first?.status ?? {}),
   );
@@ -224,15 +232,18 @@ function checkSameCluster(rows: readonly EndpointStatus[]): readonly string[] {
 }
 
 /** Returns a line for each problem, with the nodes that report it. */
-function listProblems(rows: readonly EndpointStatus[]): readonly string[] {
-  const reporters = new Map<string, string[]>();
-  for (const row of rows) {
-    const problems = row.status?.['problems'];
+function listProblems(statuses: readonly EndpointStatus[]): readonly string[] {
+  const nodesByProblem = new Map<string, string[]>();
+  for (const node of statuses) {
+    const problems = node.status?.['problems'];
     if (!Array.isArray(problems)) continue;
     for (const problem of new Set(problems.map(String)))
-      reporters.set(problem, [...(reporters.get(problem) ?? []), `n${getNumber(row, 'raft', 'id')}`]);
+      nodesByProblem.set(problem, [
+        ...(nodesByProblem.get(problem) ?? []),
+        `n${getNumber(node, 'raft', 'id')}`,
+      ]);
   }
-  return Array.from(reporters, ([problem, ids]) => sanitize(`${ids.join(' ')}: ${problem}`));
+  return Array.from(nodesByProblem, ([problem, ids]) => sanitize(`${ids.join(' ')}: ${problem}`));
 }
 
 const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
@@ -240,33 +251,33 @@ const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
   ['short', 'cannot write'],
 ]);
 
-function formatState(row: EndpointStatus): string {
-  const storage = getText(row, 'storage');
+function formatState(node: EndpointStatus): string {
+  const storage = getText(node, 'storage');
   if (storage === 'failed') return 'stopped';
   const exhaustion = EXHAUSTION_LABELS.get(storage);
-  return `${formatRole(row)}${formatLeaderNote(row)}${exhaustion === undefined ? '' : `, ${exhaustion}`}`;
+  return `${formatRole(node)}${formatLeaderNote(node)}${exhaustion === undefined ? '' : `, ${exhaustion}`}`;
 }
 
-function formatStatusTable(rows: readonly EndpointStatus[]): readonly string[] {
-  const sorted = rows.toSorted((a, b) => getNodeId(a) - getNodeId(b));
-  const cells = sorted.map((row) =>
-    row.status === undefined
-      ? [String(row.localOnlyId ?? '?'), row.endpoint, sanitize(row.why ?? '')]
+function formatStatusTable(statuses: readonly EndpointStatus[]): readonly string[] {
+  const sorted = statuses.toSorted((a, b) => getNodeId(a) - getNodeId(b));
+  const cells = sorted.map((node) =>
+    node.status === undefined
+      ? [String(node.localOnlyId ?? '?'), node.endpoint, sanitize(node.errorMessage ?? '')]
       : [
-          formatCell(row, 'raft', 'id'),
-          row.endpoint,
-          formatState(row),
-          formatCell(row, 'raft', 'term'),
-          getNumber(row, 'raft', 'leader') === 0 ? '-' : formatCell(row, 'raft', 'leader'),
-          formatCell(row, 'raft', 'commit'),
-          formatCell(row, 'raft', 'applied'),
-          formatCell(row, 'raft', 'last', 'index'),
-          formatOptionalBytes(row.status['wal_bytes']),
-          formatOptionalBytes(row.status['free_bytes']),
-          getText(row, 'engine', 'kind') || '?',
-          formatCell(row, 'keys'),
-          formatCell(row, 'revision'),
-          getText(row, 'version') || '?',
+          formatCell(node, 'raft', 'id'),
+          node.endpoint,
+          formatState(node),
+          formatCell(node, 'raft', 'term'),
+          getNumber(node, 'raft', 'leader') === 0 ? '-' : formatCell(node, 'raft', 'leader'),
+          formatCell(node, 'raft', 'commit'),
+          formatCell(node, 'raft', 'applied'),
+          formatCell(node, 'raft', 'last', 'index'),
+          formatOptionalBytes(node.status['wal_bytes']),
+          formatOptionalBytes(node.status['free_bytes']),
+          getText(node, 'engine', 'kind') || '?',
+          formatCell(node, 'keys'),
+          formatCell(node, 'revision'),
+          getText(node, 'version') || '?',
         ].map(sanitize),
   );
   return formatTable([HEADER, ...cells]);
@@ -278,20 +289,20 @@ function formatOptionalBytes(value: unknown): string {
 }
 
 /** Returns the Raft role of a node. A follower that is a learner, or is not a member, is labelled as such. */
-function formatRole(row: EndpointStatus): string {
-  const role = getText(row, 'raft', 'role');
-  if (role !== 'follower' || !Array.isArray(row.status?.['members'])) return role;
-  const self = parseStatusMembers(row.status).find(({ id }) => id === getNumber(row, 'raft', 'id'));
+function formatRole(node: EndpointStatus): string {
+  const role = getText(node, 'raft', 'role');
+  if (role !== 'follower' || !Array.isArray(node.status?.['members'])) return role;
+  const self = parseStatusMembers(node.status).find(({ id }) => id === getNumber(node, 'raft', 'id'));
   if (self === undefined) return 'no member';
   return self.role === 'learner' || self.role === 'promoting' ? 'learner' : role;
 }
 
 /** Returns a note on a leader: the target of its leadership transfer, or `(lease)` if its lease outlasts the next heartbeat. */
-function formatLeaderNote(row: EndpointStatus): string {
-  const to = getNumber(row, 'raft', 'transfer_to');
-  if (to !== 0) return ` (transfers to ${to})`;
-  const leaseUntilMs = getNumber(row, 'raft', 'lease_until_ms');
-  return leaseUntilMs > getNumber(row, 'raft', 'deadline_ms') ? ' (lease)' : '';
+function formatLeaderNote(node: EndpointStatus): string {
+  const targetId = getNumber(node, 'raft', 'transfer_to');
+  if (targetId !== 0) return ` (transfers to ${targetId})`;
+  const leaseUntilMs = getNumber(node, 'raft', 'lease_until_ms');
+  return leaseUntilMs > getNumber(node, 'raft', 'deadline_ms') ? ' (lease)' : '';
 }
 
 function getNumber({ status }: EndpointStatus, ...path: readonly string[]): number {

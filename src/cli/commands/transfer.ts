@@ -16,9 +16,9 @@ export const command: CliCommand = {
     'oxide-kv transfer': 'To the follower with the most complete log',
   },
   async run(args, context) {
-    const text = args.positional(0);
-    const to = text === '' ? undefined : parseNodeId(text, 'transfer');
-    const leader = await withCluster(args, context, (client) => client.transferLeader(to));
+    const idText = args.positional(0);
+    const targetId = idText === '' ? undefined : parseNodeId(idText, 'transfer');
+    const leader = await withCluster(args, context, (client) => client.transferLeader(targetId));
     return reportSuccess(args, context, { leader }, `Node ${leader} leads`);
   },
 };

@@ -12,7 +12,8 @@ import { toLatin1 } from '../../lib/bytes.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, awaitStart } from '../failure.ts';
 
-const SILENCE_MS = 2000;
+/** How long the last step waits for a read that is blocked. */
+const BLOCKED_READ_MS = 2000;
 const COLUMN_CHARS = 42;
 
 export const command: CliCommand = {
@@ -51,47 +52,49 @@ class Presentation {
 
   async run(): Promise<void> {
     await this.#transactAs('dora', (tx) => ['ann', 'bob'].forEach((name) => tx.set(name, '100')));
-    await this.#show(
+    await this.#printStep(
       `Ann has 100 on shard A, and Bob has 100 on shard B. Each shard is a cluster of its own; no log has both.`,
     );
-    await this.#transactAs('carl', pay(10), 2);
-    await this.#show(`Carl moves 10 from Ann to Bob, and crashes after the prepare phase. A lock on Bob's key holds his new balance.
+    await this.#transactAs('carl', createPayment(10), 2);
+    await this.#printStep(`Carl moves 10 from Ann to Bob, and crashes after the prepare phase. A lock on Bob's key holds his new balance.
 Carl's record on shard A decides whether the money was paid. It says 0 and the lock belongs to transaction 1, so
 the transfer is not committed. A read does not wait for the lock. Bob has ${await this.#readBalance('bob')}.`);
-    await this.#transactAs('dora', pay(5));
-    await this.#show(`Dora wants to pay Bob 5. She waits three seconds for Carl. Then she writes "1 aborted" on his record, undoes
+    await this.#transactAs('dora', createPayment(5));
+    await this.#printStep(`Dora wants to pay Bob 5. She waits three seconds for Carl. Then she writes "1 aborted" on his record, undoes
 his lock, and pays. If Carl was only paused, he can no longer commit, because his record has changed.`);
-    await this.#transactAs('eve', pay(20), 3);
-    await this.#show(
+    await this.#transactAs('eve', createPayment(20), 3);
+    await this.#printStep(
       `Eve moves 20, and crashes right after her decision to commit. Ann's shard knows it, but Bob's does not yet.`,
     );
-    const sum = await this.#readBalance('bob');
-    await this.#show(`It is paid, because her record says "1 committed". The next read of Bob finds the lock, looks up the record, and
-applies the write that the lock holds. Bob has ${sum}.`);
-    await this.#transactAs('finn', pay(1), 2);
+    const balance = await this.#readBalance('bob');
+    await this.#printStep(`It is paid, because her record says "1 committed". The next read of Bob finds the lock, looks up the record, and
+applies the write that the lock holds. Bob has ${balance}.`);
+    await this.#transactAs('finn', createPayment(1), 2);
     const machine = at(this.#clusters, 0).node(1);
     await machine.crash();
-    const reading = this.#readBalance('bob');
+    const pendingBalance = this.#readBalance('bob');
     const timeout = new Promise(
-      (resolve) => void setTimeout(resolve, SILENCE_MS, '… no answer for two seconds'),
+      (resolve) => void setTimeout(resolve, BLOCKED_READ_MS, '… no answer for two seconds'),
     );
-    await this.#say(`The textbook protocol keeps the decision on one machine. To show that, shard A has a single node, which
+    await this.#printAndWaitForEnter(`The textbook protocol keeps the decision on one machine. To show that, shard A has a single node, which
 goes down after Finn has prepared. Did he pay? Shard B cannot know, and must not guess.
-Bob has ${String(await Promise.race([reading, timeout]))}.`);
+Bob has ${String(await Promise.race([pendingBalance, timeout]))}.`);
     await machine.restart();
-    const lateBalance = await reading;
-    const end = `The machine is back, and Bob has ${lateBalance}. With three nodes on shard A, another one would have become
+    const lateBalance = await pendingBalance;
+    const closingText = `The machine is back, and Bob has ${lateBalance}. With three nodes on shard A, another one would have become
 leader after half a second. Replicating the decision keeps two-phase commit from blocking.`;
-    await this.#show(end, true);
+    await this.#printStep(closingText, true);
   }
 
-  /** Runs a transaction as the client `name`, which crashes after `writes` writes. */
+  /**
+   * Runs a transaction as the client `name`, which crashes after `writesBeforeCrash` writes. Returns undefined if it has crashed.
+   */
   async #transactAs<T>(
     name: string,
     run: (tx: Attempt) => T | Promise<T>,
-    writes = Infinity,
+    writesBeforeCrash = Infinity,
   ): Promise<T | undefined> {
-    let remainingWrites = writes;
+    let remainingWrites = writesBeforeCrash;
     let signalCrash: ((nothing: undefined) => void) | undefined;
     const crashed = new Promise<undefined>((resolve) => (signalCrash = resolve));
     const hosts = this.#clients.map((client): TransactionHost => ({
@@ -105,7 +108,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     }));
     const shards = new Map(hosts.entries());
     const protocol = new TwoPhaseCommit(shards, {
-      findShard: shardOf,
+      findShard: chooseShard,
       newName: () => name,
       clock: SYSTEM_CLOCK,
     });
@@ -122,7 +125,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
   }
 
   /** Prints a text and all keys of both stores. Locks and transaction records are ordinary keys, so they appear too. */
-  async #show(text: string, isLast?: boolean): Promise<void> {
+  async #printStep(text: string, isLast?: boolean): Promise<void> {
     const columns = await Promise.all(
       this.#clients.map(async (client) => (await client.scan('')).map(formatKeyValue)),
     );
@@ -132,15 +135,15 @@ leader after half a second. Replicating the decision keeps two-phase commit from
       shardBLines[i] ?? '',
     ]);
     const rows = [['SHARD A', 'SHARD B'], ...lines].map(
-      ([remainingWrites = '', right = '']) => `    ${remainingWrites.padEnd(COLUMN_CHARS)}${right}`,
+      ([left = '', right = '']) => `    ${left.padEnd(COLUMN_CHARS)}${right}`,
     );
-    await this.#say([text, ...rows.map((row) => row.trimEnd())].join('\n'), isLast);
+    await this.#printAndWaitForEnter([text, ...rows.map((row) => row.trimEnd())].join('\n'), isLast);
   }
 
-  async #say(text: string, isLast = false): Promise<void> {
-    const { out, stdinIsTty } = this.#context;
+  async #printAndWaitForEnter(text: string, isLast = false): Promise<void> {
+    const { out, isStdinTty } = this.#context;
     for (const line of [...text.split('\n'), '']) out.line(line);
-    if (!out.isTty || !stdinIsTty || isLast || process.stdin.readableEnded) return;
+    if (!out.isTty || !isStdinTty || isLast || process.stdin.readableEnded) return;
     out.write('› Enter ');
     process.stdin.resume();
     await new Promise((resolve) => void process.stdin.once('data', resolve).once('end', resolve));
@@ -148,14 +151,14 @@ leader after half a second. Replicating the decision keeps two-phase commit from
   }
 }
 
-function shardOf({ start }: { readonly start: string }): number {
+function chooseShard({ start }: { readonly start: string }): number {
   return start === 'ann' ? 0 : 1;
 }
 
-function pay(sum: number): (tx: Attempt) => Promise<void> {
+function createPayment(amount: number): (tx: Attempt) => Promise<void> {
   return async (tx) => {
-    await tx.add('ann', -sum);
-    await tx.add('bob', sum);
+    await tx.add('ann', -amount);
+    await tx.add('bob', amount);
   };
 }
 

@@ -33,7 +33,7 @@ const IGNORED_SWITCHES = `
   peer-skip-client-san-verification pre-vote socket-reuse-address socket-reuse-port stop-grpc-service-on-defrag
   strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync`;
 
-/** The other ignored flags. limits.ts rejects the values that a test would depend on. */
+/** The ignored flags that take a value. limits.ts rejects some of them, where ignoring the value could mislead a test. */
 const IGNORED_OPTIONS = `
   auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention backend-batch-interval backend-batch-limit
   backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes cipher-suites client-cert-allowed-hostname
@@ -67,59 +67,63 @@ const EXIT_BAD_FLAG = 2;
 /** A parsed etcd command line. `args` omits switches that are false and flags whose value is empty. */
 export interface EtcdFlags {
   readonly args: Args;
-  /** The given flags that have no effect. */
-  readonly ignored: readonly string[];
+  /** The flags that were given but have no effect. */
+  readonly ignoredFlags: readonly string[];
   /** The `ETCD_*` variables that name no flag. */
   readonly unknownVariables: readonly string[];
 }
 
-/** Parses flags and variables. As in etcd, `--help` and `--version` leave the variables unread. */
+/**
+ * Parses the command line and the `ETCD_*` variables. As in etcd, the variables are not read if `--help` or `--version` is given.
+ */
 export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFlags {
-  const values = parseWords(argv);
-  const onCommandLine = new Set(values.keys());
+  const values = parseCommandLine(argv);
+  const commandLineFlags = new Set(values.keys());
   const unknownVariables: string[] = [];
   const variables = values.has('help') || values.get('version') === 'true' ? [] : Object.entries(env);
   for (const [variable, value = ''] of variables.filter(([each]) => each.startsWith('ETCD_'))) {
     const name = normalizeName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'));
     // Install scripts often export ETCD_VERSION.
     if (!KNOWN_FLAGS.includes(name) || name === 'version') unknownVariables.push(variable);
-    else if (onCommandLine.has(name))
+    else if (commandLineFlags.has(name))
       throw new UsageError(
         `conflicting environment variable ${variable} is shadowed by the flag --${name}: remove one of them`,
       );
     else if (value !== '') values.set(name, normalizeValue(name, value));
   }
-  // Falling back on the default would open a port that nobody has asked for.
+  // An empty list is an error, because falling back to the default would open a port that the user did not ask for.
   if (values.get('listen-client-urls')?.replaceAll(/[\s,]/g, '') === '')
     throw new UsageError('Option --listen-client-urls needs a URL');
   const activeFlags = [...values].filter(([name, value]) => value !== (SWITCHES.has(name) ? 'false' : ''));
   return {
     args: new Args([], new Map(activeFlags.map(([name, value]) => [name, [value]]))),
-    ignored: [...values.keys()].filter((name) => IGNORED_FLAGS.includes(name)).map((name) => `--${name}`),
+    ignoredFlags: [...values.keys()]
+      .filter((name) => IGNORED_FLAGS.includes(name))
+      .map((name) => `--${name}`),
     unknownVariables,
   };
 }
 
 /** As in Go's flag package, one dash means the same as two, a value may begin with a dash, and the last value of a flag wins. */
-function parseWords(argv: readonly string[]): Map<string, string> {
+function parseCommandLine(argv: readonly string[]): Map<string, string> {
   const values = new Map<string, string>();
-  const words = argv.at(-1) === '--' ? argv.slice(0, -1) : [...argv];
-  for (let word = words.shift(); word !== undefined; word = words.shift()) {
-    const [, typedName, inlineValue] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(word) ?? [];
-    if (typedName === undefined)
+  const remainingArgs = argv.at(-1) === '--' ? argv.slice(0, -1) : [...argv];
+  for (let arg = remainingArgs.shift(); arg !== undefined; arg = remainingArgs.shift()) {
+    const [, rawName, inlineValue] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(arg) ?? [];
+    if (rawName === undefined)
       throw new UsageError(
-        `'${word}' is not a valid flag. There are no subcommands, and a switch is written as --flag=false`,
+        `'${arg}' is not a valid flag. There are no subcommands, and a switch is written as --flag=false`,
       );
-    if (typedName === 'help' || typedName === 'h') return new Map([['help', 'true']]);
-    const name = normalizeName(typedName);
+    if (rawName === 'help' || rawName === 'h') return new Map([['help', 'true']]);
+    const name = normalizeName(rawName);
     if (!KNOWN_FLAGS.includes(name)) {
       const suggestion = findNearestWord(name, KNOWN_FLAGS);
       throw createFlagError(
-        `flag provided but not defined: -${typedName}. ${suggestion ? `Did you mean --${suggestion}?` : 'See: oxide-etcd --help'}`,
+        `flag provided but not defined: -${rawName}. ${suggestion ? `Did you mean --${suggestion}?` : 'See: oxide-etcd --help'}`,
       );
     }
-    const value = inlineValue ?? (SWITCHES.has(name) ? 'true' : words.shift());
-    if (value === undefined) throw createFlagError(`flag needs an argument: -${typedName}`);
+    const value = inlineValue ?? (SWITCHES.has(name) ? 'true' : remainingArgs.shift());
+    if (value === undefined) throw createFlagError(`flag needs an argument: -${rawName}`);
     values.set(name, normalizeValue(name, value));
   }
   return values;

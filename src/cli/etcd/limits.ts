@@ -1,19 +1,24 @@
 /**
- * Checks the flags of etcd that the test server cannot honour. A flag is rejected if ignoring it could let a wrong test pass, or
- * would split a cluster into separate stores. If a test that depends on the flag fails visibly, a warning is enough.
+ * Checks the flags of etcd that the test server cannot honour. A flag is rejected if ignoring it could let a faulty test pass, or
+ * would split a cluster into separate stores. If ignoring it would make a test that depends on it fail visibly, a warning is
+ * enough.
  */
 import { TXN_OPERATIONS_MAX } from '../../kv/operation.ts';
 import { LIMITS } from '../../net/protocol.ts';
 import type { Args } from '../args.ts';
 import { UsageError } from '../failure.ts';
 
-/** A test that sets a smaller quota presumably intends to exceed it. */
+/** A test that sets a smaller quota than this presumably intends to exceed it, so such a quota is rejected. */
 const QUOTA_BYTES_MIN = 64 * 1024 * 1024;
 const ONE_PROCESS_REASON =
   'the whole cluster runs in this process. Start it once, and give all clients its address';
 const ONLY_CA_REASON = 'client certificates are checked only against --trusted-ca-file';
 
-/** Returns the warnings. @throws UsageError for the first flag that is rejected */
+/**
+ * Checks the flags, and returns the warnings to log.
+ *
+ * @throws UsageError for the first flag that is rejected
+ */
 export function checkLimits(args: Args): readonly string[] {
   const readNumber = (name: string): number =>
     args.integer(name, { min: -1, max: Number.MAX_SAFE_INTEGER }, 0);
@@ -49,13 +54,13 @@ export function checkLimits(args: Args): readonly string[] {
     ],
     ['enable-v2', true, 'only the v3 API is served'],
   ];
-  const explain = (rules: readonly Rule[]): readonly string[] =>
+  const describeMatchingRules = (rules: readonly Rule[]): readonly string[] =>
     rules
       .filter(([name, applies]) => applies && args.has(name))
       .map(([name, , reason]) => `Cannot honour --${name}=${args.text(name)}: ${reason}`);
-  const [rejection] = explain(rejections);
+  const [rejection] = describeMatchingRules(rejections);
   if (rejection !== undefined) throw new UsageError(rejection);
-  return explain(warnings);
+  return describeMatchingRules(warnings);
 }
 
 type Rule = readonly [flag: string, applies: boolean, reason: string];

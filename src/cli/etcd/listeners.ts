@@ -14,7 +14,11 @@ interface Url extends Address {
   readonly scheme: string;
 }
 
-/** Returns at least one address. @throws UsageError */
+/**
+ * Returns the addresses to listen on, of which there is at least one.
+ *
+ * @throws UsageError if a URL or a TLS flag is invalid
+ */
 export function readListeners(args: Args): TestStoreOptions['listen'] {
   const requestedUrls = readUrls(args, 'listen-client-urls');
   const urls = [
@@ -36,8 +40,8 @@ export function readListeners(args: Args): TestStoreOptions['listen'] {
 }
 
 /**
- * Returns the client URLs to advertise. The list is empty if each client can be told the address that it has dialled, which is
- * not possible on a Unix socket.
+ * Returns the client URLs to advertise. An empty list means that each client is told the address that it has dialled. That is not
+ * possible on a Unix socket, so in that case the listen URLs are advertised.
  */
 export function readAdvertisedUrls(args: Args): readonly string[] {
   if (readUrls(args, 'advertise-client-urls').length > 0) return args.list('advertise-client-urls');
@@ -59,7 +63,10 @@ function readUrls(args: Args, flag: string): readonly Url[] {
   });
 }
 
-/** Returns one URL for each socket, because `localhost` and `127.0.0.1` may both be given. */
+/**
+ * Expands the URLs and removes duplicates, so that there is one URL for each socket. For example, `localhost` and `127.0.0.1` may
+ * both be given.
+ */
 function listSockets(urls: readonly Url[]): readonly Url[] {
   const sockets = new Map<string, Url>();
   for (const url of urls.flatMap(expandAddress)) {

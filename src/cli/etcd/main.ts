@@ -44,8 +44,8 @@ export async function run(argv: readonly string[], context: Context): Promise<nu
   } catch (error) {
     const { message, exitCode } = explainError(error);
     // Test fixtures look for Go's error message, and then try another port.
-    const isTaken = error instanceof Error && getErrorCode(error.cause) === 'EADDRINUSE';
-    context.err.line(`oxide-etcd: ${message}${isTaken ? ' (bind: address already in use)' : ''}`);
+    const isPortInUse = error instanceof Error && getErrorCode(error.cause) === 'EADDRINUSE';
+    context.err.line(`oxide-etcd: ${message}${isPortInUse ? ' (bind: address already in use)' : ''}`);
     return exitCode === EXIT.usage ? EXIT.failed : exitCode;
   }
 }
@@ -56,7 +56,7 @@ function formatVersion(): string {
   return `etcd Version: ${ETCD_VERSION}\nGit SHA: oxide-kv-${VERSION}\nGo Version: none\nGo OS/Arch: ${platform}\n`;
 }
 
-async function serve({ args, ignored, unknownVariables }: EtcdFlags, context: Context): Promise<number> {
+async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, context: Context): Promise<number> {
   const warnings = checkLimits(args);
   const listen = readListeners(args);
   const options: TestStoreOptions = {
@@ -70,7 +70,7 @@ async function serve({ args, ignored, unknownVariables }: EtcdFlags, context: Co
   };
   const log = createLogger(args, context);
   log('info', `Oxide-KV ${VERSION} stands in for etcd: data stay in memory, and are lost when it stops`);
-  if (ignored.length > 0) log('info', `ignored flags: ${ignored.join(' ')}`);
+  if (ignoredFlags.length > 0) log('info', `ignored flags: ${ignoredFlags.join(' ')}`);
   for (const variable of unknownVariables) log('warn', `unrecognized environment variable ${variable}`);
   for (const warning of warnings) log('warn', warning);
   return await runTestServer(options, context, ({ addresses }) => {
@@ -88,7 +88,7 @@ async function serve({ args, ignored, unknownVariables }: EtcdFlags, context: Co
 /** As in etcd, zero means the default, and the shortest interval is 100 ms. */
 function readProgressMs(args: Args): number | undefined {
   const flag = 'watch-progress-notify-interval';
-  const ms = args.text(flag) === '0' ? 0 : (args.time(flag) ?? 0);
+  const ms = args.text(flag) === '0' ? 0 : (args.durationMs(flag) ?? 0);
   return ms === 0 ? undefined : Math.max(ms, 100);
 }
 

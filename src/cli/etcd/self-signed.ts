@@ -11,29 +11,37 @@ const OID = { commonName: '550403', ecdsaWithSha256: '2a8648ce3d040302' };
 /** Returns a new key and its certificate. No authority has signed it, so clients must skip verification, as with etcd. */
 export function generateCertificate(): Certificates {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  const algorithm = encode(TAG.sequence, encode(TAG.oid, Buffer.from(OID.ecdsaWithSha256, 'hex')));
+  const algorithm = encodeDer(TAG.sequence, encodeDer(TAG.oid, Buffer.from(OID.ecdsaWithSha256, 'hex')));
   const attribute = [
-    encode(TAG.oid, Buffer.from(OID.commonName, 'hex')),
-    encode(TAG.text, Buffer.from('localhost')),
+    encodeDer(TAG.oid, Buffer.from(OID.commonName, 'hex')),
+    encodeDer(TAG.text, Buffer.from('localhost')),
   ];
-  const name = encode(TAG.sequence, encode(TAG.set, encode(TAG.sequence, ...attribute)));
-  const validity = ['200101000000Z', '491231235959Z'].map((time) => encode(TAG.time, Buffer.from(time)));
-  const serial = encode(TAG.integer, Buffer.of(1));
+  const name = encodeDer(TAG.sequence, encodeDer(TAG.set, encodeDer(TAG.sequence, ...attribute)));
+  const validity = ['200101000000Z', '491231235959Z'].map((time) => encodeDer(TAG.time, Buffer.from(time)));
+  const serial = encodeDer(TAG.integer, Buffer.of(1));
   const spki = publicKey.export({ type: 'spki', format: 'der' });
-  const body = encode(TAG.sequence, serial, algorithm, name, encode(TAG.sequence, ...validity), name, spki);
-  const signature = encode(TAG.bits, Buffer.of(0), sign('sha256', body, privateKey));
+  const body = encodeDer(
+    TAG.sequence,
+    serial,
+    algorithm,
+    name,
+    encodeDer(TAG.sequence, ...validity),
+    name,
+    spki,
+  );
+  const signature = encodeDer(TAG.bits, Buffer.of(0), sign('sha256', body, privateKey));
   return {
-    cert: new X509Certificate(encode(TAG.sequence, body, algorithm, signature)).toString(),
+    cert: new X509Certificate(encodeDer(TAG.sequence, body, algorithm, signature)).toString(),
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
   };
 }
 
-function encode(tag: number, ...parts: Buffer[]): Buffer {
+function encodeDer(tag: number, ...parts: Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;
-  const digits = length < 0x100 ? [length] : [length >> 8, length & 0xff];
+  const lengthBytes = length < 0x100 ? [length] : [length >> 8, length & 0xff];
   return Buffer.concat([
-    Buffer.of(tag, ...(length < 0x80 ? [] : [0x80 + digits.length]), ...digits),
+    Buffer.of(tag, ...(length < 0x80 ? [] : [0x80 + lengthBytes.length]), ...lengthBytes),
     content,
   ]);
 }

@@ -1,8 +1,9 @@
 /**
- * Reads a file of `snapshot save`, from this store or from an etcd: a bbolt database (storage/bolt-file.ts), followed
- * by its SHA-256. The file `member/snap/db` of an etcd is the same without the SHA-256. A restore needs only the newest version of each key.
+ * Reads a file that `snapshot save` has written, for this store or for an etcd. The file is a bbolt database
+ * (storage/bolt-file.ts), followed by its SHA-256. The file `member/snap/db` of an etcd is the same without the SHA-256. A
+ * restore needs only the newest version of each key.
  */
-// oxlint-disable-next-line no-restricted-imports -- SHA-256, which depends on its input alone
+// oxlint-disable-next-line no-restricted-imports -- only SHA-256 is used, which is deterministic
 import { createHash } from 'node:crypto';
 import {
   encodeBigEndian,
@@ -21,14 +22,17 @@ import type { ReadProgress } from './report.ts';
 
 const CHUNK_BYTES = 1_048_576;
 const SHA256_BYTES = 32;
-const ROWS_PER_STEP = 2000;
-/** A database consists of whole pages, whose size is a multiple of this. etcd recognizes the SHA-256 in the same way. */
+const RECORDS_PER_STEP = 2000;
+/**
+ * The page size of a database is a multiple of this. A remainder in the file size therefore shows that a SHA-256 is appended.
+ * etcd uses the same test.
+ */
 const SECTOR_BYTES = 512;
-/** A higher revision would leave a restored store too few safe integers. */
+/** With a higher revision, a restored store could soon exceed `Number.MAX_SAFE_INTEGER`. */
 const REVISION_MAX = 2 ** 52;
 
-/** The formats in which backups are often kept: each has a name, and magic bytes at an offset. */
-const ARCHIVES = [
+/** The archive formats in which backups are often kept, as `[name, offset, magic bytes]`. */
+const ARCHIVE_FORMATS = [
   ['gzip', 0, '\x1f\x8b'],
   ['zstd', 0, '\x28\xb5\x2f\xfd'],
   ['xz', 0, '\xfd7zXZ'],
@@ -39,7 +43,7 @@ const ARCHIVES = [
   ['tar', 257, 'ustar  \0'],
 ] as const;
 
-export type Readable = Pick<File, 'size' | 'read'>;
+export type ReadableFile = Pick<File, 'size' | 'read'>;
 
 interface SavedLease {
   readonly id: bigint;
@@ -49,8 +53,8 @@ interface SavedLease {
   readonly grantedTtlSeconds: number;
 }
 
-/** The position of a key in the file. */
-export interface KeyPosition {
+/** The location of a key's newest version in the file. */
+export interface KeyLocation {
   readonly revision: number;
   readonly offset: number;
   readonly bytes: number;
@@ -60,57 +64,58 @@ export interface KeyPosition {
 export interface VerifiedBackup {
   readonly revision: number;
   /** The keys are in the order of their revisions. */
-  readonly keys: readonly KeyPosition[];
+  readonly keys: readonly KeyLocation[];
   readonly leases: ReadonlyMap<bigint, SavedLease>;
-  /** The file is from an etcd with authentication enabled. This store has no users or roles. */
+  /** Set if the file is from an etcd with authentication enabled. This store has no users or roles. */
   readonly hadUsers?: true;
-  /** The file is the database of an etcd, so only its structure could be checked. */
+  /** Set if the file is the raw database of an etcd, which has no SHA-256, so that only its structure could be checked. */
   readonly lacksChecksum?: true;
   /** Reads the version of a key from the file. */
-  readVersion(position: KeyPosition): Version;
+  readVersion(location: KeyLocation): Version;
 }
 
-/** Says what to do with a file that is not a bbolt database. */
-function describeOtherFile(file: Readable): string {
+/** Returns an error message with advice for a file that is not a bbolt database. */
+function describeNonBoltFile(file: ReadableFile): string {
   const head = toLatin1(file.read(0, SECTOR_BYTES));
-  const [name] = ARCHIVES.find(([, offset, magic]) => head.startsWith(magic, offset)) ?? [];
+  const [name] = ARCHIVE_FORMATS.find(([, offset, magic]) => head.startsWith(magic, offset)) ?? [];
   if (name === undefined)
     return 'it is not a file of `snapshot save`; for a file from `export`, use `oxide-kv import`';
   return `it is ${name === 'tar' ? 'an archive made' : 'compressed'} with ${name}; unpack it first`;
 }
 
-/** Reads and checks all of a file. @throws CorruptionError when it is damaged or inconsistent */
-export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadProgress, VerifiedBackup> {
-  if (!isBoltFile(file)) throw createRestoreError(path, describeOtherFile(file));
+/** Reads and checks the whole file. @throws CorruptionError if it is damaged or inconsistent */
+export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<ReadProgress, VerifiedBackup> {
+  if (!isBoltFile(file)) throw createRestoreError(path, describeNonBoltFile(file));
   const reader = new BoltReader(file, path);
   const lacksChecksum = file.size() % SECTOR_BYTES === 0;
   if (!lacksChecksum) yield* verifyHash(file, path);
   if (!reader.hasBucket('key')) throw createRestoreError(path, 'it is a bbolt database, but not one of etcd');
   const leases = new Map<bigint, SavedLease>();
-  for (const row of reader.readBucket('lease')) {
-    const lease = readRow(parseLease, row, path);
+  for (const record of reader.readBucket('lease')) {
+    const lease = parseRecord(parseLease, record, path);
     leases.set(lease.id, lease);
   }
-  const keys = new Map<string, KeyPosition & { readonly lease: bigint }>();
+  const keys = new Map<string, KeyLocation & { readonly lease: bigint }>();
   let revision = 1;
-  let rowCount = 0;
-  for (const row of reader.readBucket('key')) {
-    const { key, version, lease, revision: changeRevision } = readRow(parseVersion, row, path);
+  let recordCount = 0;
+  for (const record of reader.readBucket('key')) {
+    const { key, version, lease, revision: changeRevision } = parseRecord(parseVersion, record, path);
     revision = changeRevision;
-    rowCount += 1;
+    recordCount += 1;
     // The key is deleted first, so that the map stays in the order of revisions.
     keys.delete(key);
-    if (version > 0) keys.set(key, { revision, offset: row.offset, bytes: row.value.length, lease });
-    if (rowCount % ROWS_PER_STEP === 0) yield { file: path, bytes: 0 };
+    if (version > 0) keys.set(key, { revision, offset: record.offset, bytes: record.value.length, lease });
+    if (recordCount % RECORDS_PER_STEP === 0) yield { file: path, bytes: 0 };
   }
-  // A key without its lease expires at once. Without a checksum, damage is the more likely reason for the missing lease.
+  // A key whose lease is missing would expire right after the restore. In a file without a checksum, the more likely cause is
+  // damage, so the file is rejected.
   for (const { lease, offset } of lacksChecksum ? keys.values() : [])
     if (lease !== 0n && !leases.has(lease))
       throw createRestoreError(path, `the row at ${offset}: its lease is missing`);
   // A compaction may have removed the newest changes, if they were deletions.
-  for (const row of reader.readBucket('meta')) {
-    if (toLatin1(row.key) === 'finishedCompactRev')
-      revision = Math.max(revision, readRow(parseCompacted, row, path));
+  for (const record of reader.readBucket('meta')) {
+    if (toLatin1(record.key) === 'finishedCompactRev')
+      revision = Math.max(revision, parseRecord(parseCompactedRevision, record, path));
   }
   const hadUsers = Array.from(reader.readBucket('auth')).some(
     ({ key, value }) => toLatin1(key) === 'authEnabled' && value[0] === 1,
@@ -121,11 +126,11 @@ export function* verifyEtcdBackup(file: Readable, path: string): Generator<ReadP
     leases,
     ...(hadUsers && { hadUsers }),
     ...(lacksChecksum && { lacksChecksum }),
-    readVersion: (position) => readVersion(file, position),
+    readVersion: (location) => readVersion(file, location),
   };
 }
 
-function* verifyHash(file: Readable, path: string): Generator<ReadProgress, void> {
+function* verifyHash(file: ReadableFile, path: string): Generator<ReadProgress, void> {
   const bytes = file.size() - SHA256_BYTES;
   if (bytes % SECTOR_BYTES !== 0)
     throw createRestoreError(
@@ -142,57 +147,57 @@ function* verifyHash(file: Readable, path: string): Generator<ReadProgress, void
     throw createRestoreError(path, 'its SHA-256 is wrong');
 }
 
-/** Parses a row of the bucket `key`. @throws OxideError unless a store can hold the version */
-function parseVersion(row: LocatedKeyValue): Version {
-  const parsed = decodeVersionRow(row);
-  const { revision, created, version } = parsed;
+/** Parses a record of the bucket `key`. @throws OxideError if its revisions, version or lease id are out of range */
+function parseVersion(record: LocatedKeyValue): Version {
+  const decoded = decodeVersionRow(record);
+  const { revision, created, version } = decoded;
   if (revision < 1 || revision > REVISION_MAX) throwBadRequest(`its revision ${revision} is out of range`);
-  if (version === 0) return parsed;
+  if (version === 0) return decoded;
   if (created < 1 || created > revision || version > REVISION_MAX)
     throwBadRequest(
       `its revision is ${revision}, but it claims to be version ${version} of a key created at ${created}`,
     );
-  return { ...parsed, lease: convertLeaseId(parsed.lease) };
+  return { ...decoded, lease: convertLeaseId(decoded.lease) };
 }
 
-function parseCompacted({ value }: LocatedKeyValue): number {
+function parseCompactedRevision({ value }: LocatedKeyValue): number {
   const revision = value.length < 8 ? Infinity : Number(Buffer.from(value).readBigUint64BE());
   return revision > REVISION_MAX ? throwBadRequest('the compacted revision is out of range') : revision;
 }
 
 function convertLeaseId(id: bigint): bigint {
-  const converted = toEtcdLeaseId(id);
-  return BigInt.asIntN(64, converted) === converted
-    ? converted
+  const etcdId = toEtcdLeaseId(id);
+  return BigInt.asIntN(64, etcdId) === etcdId
+    ? etcdId
     : throwBadRequest(`its lease id ${id} is out of range`);
 }
 
-/** Reads the version at a position. Its sub-revision is not preserved. */
-function readVersion(file: Readable, { revision, offset, bytes }: KeyPosition): Version {
+/** Reads the version at a location in the file. Its sub-revision is not preserved. */
+function readVersion(file: ReadableFile, { revision, offset, bytes }: KeyLocation): Version {
   const version = decodeVersionRow({ key: encodeRevisionKey(revision, 0), value: file.read(offset, bytes) });
   return { ...version, lease: toEtcdLeaseId(version.lease) };
 }
 
-/** Parses a row of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
-function parseLease(row: LocatedKeyValue): SavedLease {
-  const { id, ttlSeconds, remainingSeconds } = decodeLeaseRow(row);
-  if (id === 0n || !equalBytes(row.key, encodeBigEndian(id)))
+/** Parses a record of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
+function parseLease(record: LocatedKeyValue): SavedLease {
+  const { id, ttlSeconds, remainingSeconds } = decodeLeaseRow(record);
+  if (id === 0n || !equalBytes(record.key, encodeBigEndian(id)))
     throwBadRequest(`its lease id ${id} is 0, or differs from its key`);
   const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
-  const leftSeconds =
+  const effectiveSeconds =
     remainingSeconds > 0 ? Math.min(remainingSeconds, grantedTtlSeconds) : grantedTtlSeconds;
-  return { id: convertLeaseId(id), ttlMs: 1000 * leftSeconds, grantedTtlSeconds };
+  return { id: convertLeaseId(id), ttlMs: 1000 * effectiveSeconds, grantedTtlSeconds };
 }
 
-function readRow<T>(read: (row: LocatedKeyValue) => T, row: LocatedKeyValue, path: string): T {
+function parseRecord<T>(parse: (record: LocatedKeyValue) => T, record: LocatedKeyValue, path: string): T {
   try {
-    return read(row);
+    return parse(record);
   } catch (error) {
     if (!(error instanceof OxideError)) throw error;
-    throw createRestoreError(path, `the row at ${row.offset}: ${error.message}`);
+    throw createRestoreError(path, `the row at ${record.offset}: ${error.message}`);
   }
 }
 
-function createRestoreError(path: string, why: string): CorruptionError {
-  return new CorruptionError(`Cannot restore "${path}": ${why}`);
+function createRestoreError(path: string, reason: string): CorruptionError {
+  return new CorruptionError(`Cannot restore "${path}": ${reason}`);
 }

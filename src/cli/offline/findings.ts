@@ -14,17 +14,17 @@ export class Findings {
    * Returns the result of `read`. If the data are damaged or unreadable, adds a finding and returns undefined. Rethrows other
    * errors.
    */
-  attempt<T>(file: string, read: () => T): T | undefined {
+  tryRead<T>(file: string, read: () => T): T | undefined {
     try {
       return read();
     } catch (error) {
-      this.fail(file, error);
+      this.addError(file, error);
       return undefined;
     }
   }
 
   /** Adds a finding for a storage error. Rethrows any other error. */
-  fail(file: string, error: unknown): void {
+  addError(file: string, error: unknown): void {
     if (error instanceof CorruptionError) this.add(file, 'damaged', error.message);
     else if (error instanceof StorageError) this.add(file, 'unreadable', error.message);
     else throw error;

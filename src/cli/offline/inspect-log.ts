@@ -26,9 +26,10 @@ interface ReadState {
   readonly segments: SegmentReport[];
   readonly replay: Replay;
   /**
-   * Whether the replay has stopped at a bad record. Only the first such record is reported, since no later one would fit either.
+   * Whether the replay has stopped at an invalid record. Only the first such record is reported, because later records cannot be
+   * replayed without it.
    */
-  isBroken: boolean;
+  isReplayStopped: boolean;
   hasRecords: boolean;
 }
 
@@ -41,19 +42,19 @@ export function* inspectLog(
   const readState: ReadState = {
     segments: [],
     replay: createEmptyReplay(),
-    isBroken: false,
+    isReplayStopped: false,
     hasRecords: false,
   };
-  const numbers = listSegmentNumbers(fs, `${directory}/wal`, findings);
+  const segmentNumbers = listSegmentNumbers(fs, `${directory}/wal`, findings);
   let previous: { readonly number: number; readonly bytes: number } | undefined;
-  for (const [position, number] of numbers.entries()) {
+  for (const [i, number] of segmentNumbers.entries()) {
     const name = formatSegmentName(number);
-    const bytes = findings.attempt(`wal/${name}`, () => readFile(fs, `${directory}/wal/${name}`));
+    const bytes = findings.tryRead(`wal/${name}`, () => readFile(fs, `${directory}/wal/${name}`));
     if (bytes === undefined) {
-      readState.isBroken = true;
+      readState.isReplayStopped = true;
       continue;
     }
-    const parsedSegment = readSegment(bytes, number, { previous, isLast: position === numbers.length - 1 });
+    const parsedSegment = readSegment(bytes, number, { previous, isLast: i === segmentNumbers.length - 1 });
     previous = { number, bytes: parsedSegment.bytes };
     for (const { segment, offset, why, isNewerFormat } of parsedSegment.faults) {
       findings.add(
@@ -71,9 +72,9 @@ export function* inspectLog(
       ...findRange(entries),
       tornBytes: parsedSegment.isTorn ? parsedSegment.bytes - parsedSegment.end : 0,
     });
-    // These are the records before the damage, if there is any.
-    for (const record of parsedSegment.records) replay(readState, `wal/${name}`, record, findings);
-    if (parsedSegment.faults.some(({ segment }) => segment === number)) readState.isBroken = true;
+    // If the segment is damaged, `records` holds only the records before the damage.
+    for (const record of parsedSegment.records) replayAndCheck(readState, `wal/${name}`, record, findings);
+    if (parsedSegment.faults.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
     yield { file: `wal/${name}`, bytes: bytes.length };
   }
   const { hard, entries } = readState.replay;
@@ -85,14 +86,14 @@ export function* inspectLog(
   return { report, replay: readState.replay };
 }
 
-function replay(readState: ReadState, file: string, record: WalRecord, findings: Findings): void {
-  if (readState.isBroken) return;
+function replayAndCheck(readState: ReadState, file: string, record: WalRecord, findings: Findings): void {
+  if (readState.isReplayStopped) return;
   const decoded = decodeLogRecord(record.type, record.payload);
-  const why = typeof decoded === 'string' ? decoded : replayRecord(readState.replay, decoded);
+  const problem = typeof decoded === 'string' ? decoded : replayRecord(readState.replay, decoded);
   readState.hasRecords = true;
-  if (why === undefined) return;
-  findings.add(file, 'damaged', why);
-  readState.isBroken = true;
+  if (problem === undefined) return;
+  findings.add(file, 'damaged', problem);
+  readState.isReplayStopped = true;
 }
 
 function decodeEntries({ type, payload }: WalRecord): readonly Entry[] {
@@ -112,7 +113,7 @@ function findRange(entries: readonly Entry[]): EntryRange {
 }
 
 function listSegmentNumbers(fs: FileSystem, directory: string, findings: Findings): readonly number[] {
-  const names = findings.attempt('wal', () => fs.list(directory)) ?? [];
+  const names = findings.tryRead('wal', () => fs.list(directory)) ?? [];
   const numbers: number[] = [];
   for (const name of names) {
     if (name.startsWith('.')) continue;
@@ -123,8 +124,8 @@ function listSegmentNumbers(fs: FileSystem, directory: string, findings: Finding
   }
   numbers.sort((a, b) => a - b);
   for (let i = 1; i < numbers.length; i++) {
-    for (let missing = at(numbers, i - 1) + 1; missing < at(numbers, i); missing++)
-      findings.add(`wal/${formatSegmentName(missing)}`, 'damaged', 'it is missing');
+    for (let missingNumber = at(numbers, i - 1) + 1; missingNumber < at(numbers, i); missingNumber++)
+      findings.add(`wal/${formatSegmentName(missingNumber)}`, 'damaged', 'it is missing');
   }
   return numbers;
 }

@@ -13,7 +13,7 @@ import type { ReadProgress, SnapshotReport } from './report.ts';
 
 /** The maximum sizes of the first and the last line of a snapshot. */
 const HEADER_BYTES_MAX = 65_536;
-const END_BYTES_MAX = 256;
+const TRAILER_BYTES_MAX = 256;
 const NEWLINE = 0x0a;
 /** This is about as much as {@link SnapshotFile.verify} reads in one step. */
 const STEP_BYTES = 1_048_576;
@@ -48,7 +48,7 @@ export function* inspectSnapshots(
       const inspection = yield* inspectSnapshot(fs, path, { name: file, index, verify, findings });
       if (inspection === undefined) continue;
       reports.push(inspection.report);
-      config = findings.attempt(file, () => parseSnapshotConfig(inspection.meta)) ?? config;
+      config = findings.tryRead(file, () => parseSnapshotConfig(inspection.meta)) ?? config;
     }
   }
   return { reports, config, leftovers };
@@ -57,7 +57,7 @@ export function* inspectSnapshots(
 /** The directory may be missing: the first start may have been interrupted before it was created. */
 function listSnapshotNames(fs: FileSystem, directory: string, findings: Findings): readonly string[] {
   if (!fs.exists(directory)) return [];
-  return findings.attempt('snapshots', () => fs.list(directory)) ?? [];
+  return findings.tryRead('snapshots', () => fs.list(directory)) ?? [];
 }
 
 /**
@@ -76,11 +76,11 @@ export function* inspectSnapshot(
   },
 ): Generator<ReadProgress, { readonly report: SnapshotReport; readonly meta: SnapshotFields } | undefined> {
   const { name, index, verify, findings } = options;
-  const file = findings.attempt(name, () => fs.open(path, 'read'));
+  const file = findings.tryRead(name, () => fs.open(path, 'read'));
   if (file === undefined) return undefined;
   try {
     if (verify) yield* verifySnapshot(file, { name, index, findings });
-    return findings.attempt(name, () => readSummary(file, name, { verify, findings }));
+    return findings.tryRead(name, () => readSummary(file, name, { verify, findings }));
   } finally {
     file.close();
   }
@@ -95,14 +95,14 @@ function* verifySnapshot(
   const snapshot = new SnapshotFile(file, { action: 'Cannot read it', expected });
   let remainingBytes = snapshot.totalBytes;
   for (;;) {
-    const verdict = findings.attempt(name, () => snapshot.verify());
-    const step = Math.min(remainingBytes, STEP_BYTES);
-    remainingBytes -= step;
-    if (step > 0) yield { file: name, bytes: step };
-    if (verdict?.kind === 'more') continue;
-    if (verdict?.kind === 'damaged') findings.add(name, 'damaged', verdict.why);
-    if (verdict?.kind === 'newer') findings.add(name, 'unreadable', verdict.why);
-    if (verdict?.kind === 'whole') findings.attempt(name, () => checkVersions(snapshot));
+    const result = findings.tryRead(name, () => snapshot.verify());
+    const stepBytes = Math.min(remainingBytes, STEP_BYTES);
+    remainingBytes -= stepBytes;
+    if (stepBytes > 0) yield { file: name, bytes: stepBytes };
+    if (result?.kind === 'more') continue;
+    if (result?.kind === 'damaged') findings.add(name, 'damaged', result.why);
+    if (result?.kind === 'newer') findings.add(name, 'unreadable', result.why);
+    if (result?.kind === 'whole') findings.tryRead(name, () => checkVersions(snapshot));
     return;
   }
 }
@@ -116,33 +116,35 @@ function checkVersions(snapshot: SnapshotFile): void {
 function readSummary(
   file: File,
   name: string,
-  peekOptions: { readonly verify: boolean; readonly findings: Findings },
+  options: { readonly verify: boolean; readonly findings: Findings },
 ): { readonly report: SnapshotReport; readonly meta: SnapshotFields } | undefined {
   const bytes = file.size();
   const head = parseLineFields(file.read(0, Math.min(bytes, HEADER_BYTES_MAX)), 'first');
-  const tailBytes = Math.min(bytes, END_BYTES_MAX);
+  const tailBytes = Math.min(bytes, TRAILER_BYTES_MAX);
   const tail = parseLineFields(file.read(bytes - tailBytes, tailBytes), 'last');
   const { format, index, term, stateLines } = head ?? {};
   const { end, lines } = tail ?? {};
   if (!isNatural(format) || !isNatural(index) || !isNatural(term) || end !== true || !isNatural(lines)) {
     // With `verify`, the verification has already reported the reason.
-    if (!peekOptions.verify)
-      peekOptions.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
+    if (!options.verify)
+      options.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
     return undefined;
   }
   const versions = format === SNAPSHOT_FORMAT && isNatural(stateLines) ? lines - stateLines : undefined;
   return {
-    report: { name, bytes, format, index, term, versions, verified: peekOptions.verify },
+    report: { name, bytes, format, index, term, versions, verified: options.verify },
     meta: { ...head, index, term },
   };
 }
 
 function parseLineFields(
   bytes: Uint8Array,
-  which: 'first' | 'last',
+  linePosition: 'first' | 'last',
 ): Readonly<Record<string, unknown>> | undefined {
-  if (which === 'last' && bytes.at(-1) !== NEWLINE) return undefined;
-  const newline = which === 'first' ? bytes.indexOf(NEWLINE) : bytes.subarray(0, -1).lastIndexOf(NEWLINE);
-  const line = which === 'first' ? bytes.subarray(0, Math.max(0, newline)) : bytes.subarray(newline + 1);
+  if (linePosition === 'last' && bytes.at(-1) !== NEWLINE) return undefined;
+  const newline =
+    linePosition === 'first' ? bytes.indexOf(NEWLINE) : bytes.subarray(0, -1).lastIndexOf(NEWLINE);
+  const line =
+    linePosition === 'first' ? bytes.subarray(0, Math.max(0, newline)) : bytes.subarray(newline + 1);
   return tryValidate(expectObject, parseJson(decodeUtf8(line)));
 }

@@ -23,7 +23,7 @@ export interface TreeContents {
   readonly leftovers: readonly string[];
 }
 
-interface Options {
+interface InspectTreeOptions {
   readonly verify: boolean;
   readonly findings: Findings;
 }
@@ -32,20 +32,20 @@ interface Options {
 export function* inspectTree(
   fs: FileSystem,
   directory: string,
-  options: Options,
+  options: InspectTreeOptions,
 ): Generator<ReadProgress, TreeContents | undefined> {
   const { findings } = options;
   const root = `${directory}/lsm`;
   // An overlay protects the directory, because `findManifest` removes the remains of an interrupted first start.
   const overlay = new OverlayFileSystem(fs);
-  const found = findings.attempt('lsm', () => findManifest({ fs: overlay, directory: root }));
-  if (found === undefined) return undefined;
-  const { state } = found;
+  const foundManifest = findings.tryRead('lsm', () => findManifest({ fs: overlay, directory: root }));
+  if (foundManifest === undefined) return undefined;
+  const { state } = foundManifest;
   for (const { meta } of iterateTables(state.levels)) {
     yield* inspectTableFile(fs, root, meta, options);
   }
   const { checkpoint, config } = yield* inspectCheckpoint(fs, root, state, options);
-  const manifest = formatManifestName(found.number);
+  const manifest = formatManifestName(foundManifest.number);
   return {
     report: { manifest, horizon: state.horizon, checkpoint, levels: describeLevels(state) },
     config,
@@ -58,18 +58,18 @@ function* inspectTableFile(
   fs: FileSystem,
   root: string,
   meta: TableMeta,
-  { verify, findings }: Options,
+  { verify, findings }: InspectTreeOptions,
 ): Generator<ReadProgress, void> {
   const path = getTablePath(root, meta.number);
   const name = `lsm${path.slice(root.length)}`;
-  const exists = findings.attempt(name, () => fs.exists(path));
+  const exists = findings.tryRead(name, () => fs.exists(path));
   if (exists === undefined) return;
   if (!exists) {
     findings.add(name, 'damaged', 'it is missing');
     return;
   }
   if (verify) {
-    findings.attempt(name, () => {
+    findings.tryRead(name, () => {
       const table = new Table({ fs, directory: root, meta, cache: new BlockCache(0) });
       try {
         table.verify();
@@ -80,21 +80,21 @@ function* inspectTableFile(
     yield { file: name, bytes: meta.bytes };
     return;
   }
-  const size = findings.attempt(name, () => readFileSize(fs, path));
+  const size = findings.tryRead(name, () => readFileSize(fs, path));
   if (size !== undefined) checkSize(findings, name, size, meta.bytes);
 }
 
 function checkSize(findings: Findings, file: string, size: number, expected: number): void {
   if (size === expected) return;
-  const why = `it has ${size} bytes, expected ${expected}`;
-  findings.add(file, 'damaged', `offset ${Math.min(size, expected)}: ${why}`);
+  const reason = `it has ${size} bytes, expected ${expected}`;
+  findings.add(file, 'damaged', `offset ${Math.min(size, expected)}: ${reason}`);
 }
 
 function* inspectCheckpoint(
   fs: FileSystem,
   root: string,
   { checkpoint }: TreeState,
-  { verify, findings }: Options,
+  { verify, findings }: InspectTreeOptions,
 ): Generator<
   ReadProgress,
   { readonly checkpoint: SnapshotReport | undefined; readonly config: Config | undefined }
@@ -102,15 +102,15 @@ function* inspectCheckpoint(
   if (checkpoint === undefined) return { checkpoint: undefined, config: undefined };
   const path = getStatePath(root, checkpoint.number);
   const name = `lsm${path.slice(root.length)}`;
-  const found = yield* inspectSnapshot(fs, path, { name, verify: false, findings });
-  if (found === undefined) return { checkpoint: undefined, config: undefined };
-  const config = findings.attempt(name, () => parseSnapshotConfig(found.meta));
-  checkSize(findings, name, found.report.bytes, checkpoint.bytes);
+  const inspection = yield* inspectSnapshot(fs, path, { name, verify: false, findings });
+  if (inspection === undefined) return { checkpoint: undefined, config: undefined };
+  const config = findings.tryRead(name, () => parseSnapshotConfig(inspection.meta));
+  checkSize(findings, name, inspection.report.bytes, checkpoint.bytes);
   if (verify) {
-    findings.attempt(name, () => readStateFile(fs, root, checkpoint));
-    yield { file: name, bytes: found.report.bytes };
+    findings.tryRead(name, () => readStateFile(fs, root, checkpoint));
+    yield { file: name, bytes: inspection.report.bytes };
   }
-  return { checkpoint: { ...found.report, verified: verify }, config };
+  return { checkpoint: { ...inspection.report, verified: verify }, config };
 }
 
 function describeLevels({ levels }: TreeState): readonly LevelReport[] {
@@ -132,7 +132,10 @@ function describeLevel(level: number, tables: readonly LevelTable[]): LevelRepor
   };
 }
 
-/** Lists the files that the next start removes or resumes. They are unreferenced, or belong to a partly received checkpoint. */
+/**
+ * Lists the files that are unreferenced or belong to a partly received checkpoint. The next start removes the former, and may
+ * resume the transfer of the latter.
+ */
 function listLeftovers(
   fs: FileSystem,
   root: string,
@@ -144,7 +147,7 @@ function listLeftovers(
     referencedFiles.add(getTablePath('', meta.number).slice(1));
   if (state.checkpoint !== undefined) referencedFiles.add(getStatePath('', state.checkpoint.number).slice(1));
   const leftovers: string[] = [];
-  findings.attempt('lsm', () => {
+  findings.tryRead('lsm', () => {
     for (const name of fs.list(root)) {
       if (name.startsWith('.') || referencedFiles.has(name)) continue;
       if (isTreeFile(name)) leftovers.push(`lsm/${name}`);

@@ -51,23 +51,23 @@ export function estimateBytesToRead(options: InspectOptions): number {
 export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeReport> {
   const { fs = new NodeFileSystem(), path, verify } = options;
   const findings = new Findings();
-  const identity = findings.attempt('node.json', () => readIdentity(fs, path));
-  // The log of a witness, or of a later format, has records that this version would mistake for damage.
-  const isForeign = findings.list.some(({ kind }) => kind === 'unreadable');
-  const peers = findings.attempt('peers.json', () =>
+  const identity = findings.tryRead('node.json', () => readIdentity(fs, path));
+  // The log of a witness node, or of a newer format, has records that this version would mistake for damage.
+  const isUnsupported = findings.list.some(({ kind }) => kind === 'unreadable');
+  const peers = findings.tryRead('peers.json', () =>
     fs.exists(`${path}/peers.json`) ? readSealedJson(fs, `${path}/peers.json`, PEERS_FILE) : undefined,
   );
-  const damage = findings.attempt('damage.json', () => readRecordedDamage(fs, path));
+  const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined)
     findings.add('damage.json', 'damaged', `the next start sets the data aside: ${damage}`);
-  const corruptionAlarm = findings.attempt('contradiction.json', () => readCorruptionAlarm(fs, path));
+  const corruptionAlarm = findings.tryRead('contradiction.json', () => readCorruptionAlarm(fs, path));
   if (corruptionAlarm !== undefined)
     findings.add(
       'contradiction.json',
       'damaged',
       `the node refuses to start with this directory: ${corruptionAlarm}`,
     );
-  const log = yield* inspectLog(fs, path, isForeign ? new Findings() : findings);
+  const log = yield* inspectLog(fs, path, isUnsupported ? new Findings() : findings);
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });
@@ -107,8 +107,8 @@ function getNewestConfig(
 function checkNoGap(log: LogContents, checkpointIndex: number, findings: Findings): void {
   const { base, hard } = log.replay;
   if (base.index <= checkpointIndex || hard.term === 0 || findings.list.length > 0) return;
-  const why = `the log begins after ${base.index}, but the newest snapshot ends at ${checkpointIndex}`;
-  findings.add('wal', 'damaged', why);
+  const reason = `the log begins after ${base.index}, but the newest snapshot ends at ${checkpointIndex}`;
+  findings.add('wal', 'damaged', reason);
 }
 
 /** Returns the last configuration in the log, or that of the checkpoint if the log has no newer one. */
@@ -125,17 +125,20 @@ function findMembers(
     : { index: checkpoint.index, text: describeConfig(checkpoint.config) };
 }
 
-/** Counts files and bytes. Files that cannot be opened are ignored here, because the code that reads them reports them. */
+/**
+ * Counts the files and bytes in a directory. Files that cannot be opened are skipped, because they are reported when they are
+ * inspected.
+ */
 function measureDirectory(
   fs: FileSystem,
   directory: string,
 ): { readonly files: number; readonly bytes: number } {
-  const ignored = new Findings();
+  const ignoredFindings = new Findings();
   let files = 0;
   let bytes = 0;
   if (!fs.exists(directory)) return { files, bytes };
-  for (const name of ignored.attempt(directory, () => fs.list(directory)) ?? []) {
-    const size = ignored.attempt(name, () => readFileSize(fs, `${directory}/${name}`));
+  for (const name of ignoredFindings.tryRead(directory, () => fs.list(directory)) ?? []) {
+    const size = ignoredFindings.tryRead(name, () => readFileSize(fs, `${directory}/${name}`));
     if (size === undefined) continue;
     files += 1;
     bytes += size;

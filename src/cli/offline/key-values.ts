@@ -18,15 +18,17 @@ import { inspectLog } from './inspect-log.ts';
 export interface StoredKeyValues {
   /** The index of the last applied entry. A running cluster may have committed more. */
   readonly index: number;
-  /** The highest index that is known to be committed. The cluster may have dropped later entries that it never acknowledged. */
-  readonly committed: number;
+  /**
+   * The highest index that is known to be committed. Later entries were applied, too, but the cluster may have discarded them.
+   */
+  readonly commitIndex: number;
   readonly revision: number;
   /** The first damage in the log, if any. Only the entries before it are applied. */
   readonly damage: string | undefined;
   /** The newest version of each key, in key order. The versions are read on demand. */
-  readonly rows: IterableIterator<Version>;
+  readonly keyValues: IterableIterator<Version>;
   /** Returns an upper bound on the remaining time to live of a key, or undefined if the key does not expire. */
-  readonly getTtlMs: (row: Version) => number | undefined;
+  readonly getTtlMs: (keyValue: Version) => number | undefined;
   close(): void;
 }
 
@@ -53,14 +55,14 @@ export function openKeyValues(options: {
     const { applied: index } = machine;
     const { revision } = machine.store;
     const range = { start: prefix, end: getPrefixEnd(prefix) };
-    const committed = Math.min(index, Math.max(log.commit, newest?.meta.index ?? 0));
-    const rows = store.engine.scan(range, revision);
+    const commitIndex = Math.min(index, Math.max(log.commit, newest?.meta.index ?? 0));
+    const keyValues = store.engine.scan(range, revision);
     const getTtlMs = ({ lease: id }: Version): number | undefined => {
       const lease = machine.leases.get(id);
       return lease && Math.max(1, machine.leases.remainingMs(lease));
     };
     const { damage } = log;
-    return { index, committed, revision, damage, rows, getTtlMs, close: () => store.close() };
+    return { index, commitIndex, revision, damage, keyValues, getTtlMs, close: () => store.close() };
   } catch (error) {
     store.close();
     throw error;
@@ -78,9 +80,11 @@ function readEntries(fs: FileSystem, path: string): LogEntries {
   for (;;) {
     const step = work.next();
     if (step.done !== true) continue;
-    const unreadable = findings.list.find(({ kind }) => kind === 'unreadable');
-    if (unreadable !== undefined)
-      throw new StorageError(`Cannot read keys of "${path}": ${unreadable.file}: ${unreadable.message}`);
+    const unreadableFinding = findings.list.find(({ kind }) => kind === 'unreadable');
+    if (unreadableFinding !== undefined)
+      throw new StorageError(
+        `Cannot read keys of "${path}": ${unreadableFinding.file}: ${unreadableFinding.message}`,
+      );
     const [firstFinding] = findings.list;
     const { entries, hard } = step.value.replay;
     return {

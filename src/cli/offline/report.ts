@@ -5,12 +5,12 @@ import type { EngineKind } from '../../storage/version-engine.ts';
 export interface Finding {
   /** The file or directory, relative to the data directory. */
   readonly file: string;
-  /** `damaged` means that the contents have changed. `unreadable` means a later format, a foreign file, or a system error. */
+  /** `damaged` means that the contents are corrupt. `unreadable` means a newer format, an unexpected file, or a system error. */
   readonly kind: 'damaged' | 'unreadable';
   readonly message: string;
 }
 
-/** The first and the last of a list of entries. All fields are 0 if the list is empty. */
+/** The index and term of the first and the last entry of a list. All fields are 0 if the list is empty. */
 export interface EntryRange {
   readonly firstIndex: number;
   readonly lastIndex: number;
@@ -42,7 +42,7 @@ export interface SnapshotReport {
   readonly format: number;
   readonly index: number;
   readonly term: number;
-  /** The number of key versions, or undefined if the file has a later format. */
+  /** The number of key versions, or undefined if the file has a newer format. */
   readonly versions: number | undefined;
   /** Whether the checksum of the whole file was compared. */
   readonly verified: boolean;
@@ -62,6 +62,7 @@ export interface LevelReport {
 
 export interface TreeReport {
   readonly manifest: string;
+  /** The history before this revision may have been compacted away. */
   readonly horizon: number;
   readonly checkpoint: SnapshotReport | undefined;
   /** The levels that have tables. */
@@ -103,7 +104,7 @@ export interface NodeReport {
   readonly findings: readonly Finding[];
 }
 
-/** The file that is being read, for a progress bar. `bytes` were read since the last report. */
+/** A progress report. `file` is the file that is being read, and `bytes` is the number of bytes read since the last report. */
 export interface ReadProgress {
   readonly file: string;
   readonly bytes: number;

@@ -16,27 +16,31 @@ import { NodeFileSystem } from '../../storage/fs.ts';
 import { openStore } from '../../storage/open-store.ts';
 import type { SnapshotFields } from '../../storage/snapshot-file.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
-import { type KeyPosition, type Readable, type VerifiedBackup, verifyEtcdBackup } from './etcd-backup.ts';
+import { type KeyLocation, type ReadableFile, type VerifiedBackup, verifyEtcdBackup } from './etcd-backup.ts';
 import type { ReadProgress } from './report.ts';
 
 /** The term of the checkpoint, lower than that of any election. */
-const TERM = 1;
+const CHECKPOINT_TERM = 1;
 const KEYS_PER_STEP = 500;
 
 /** The time from which the revisions of restored stores count: 2025-01-01T00:00:00Z. */
 const REVISION_EPOCH_MS = 1_735_689_600_000;
-/** No store sustains 100,000 writes a second. At this rate the revisions reach 10^14 in the year 2056. */
+/**
+ * Restored revisions grow at this rate, which is 100,000 a second. No store sustains that many writes. At this rate, the
+ * revisions reach 10^14 in the year 2056.
+ */
 const REVISIONS_PER_MS = 100;
 /**
- * The number of revisions to skip if the clock cannot be used. It normally exceeds the writes of the old store since the
- * snapshot.
+ * The number of revisions to skip if the snapshot's revision is ahead of the clock. It normally exceeds the number of writes that
+ * the old store has made since the snapshot.
  */
 const REVISIONS_SKIPPED = 1_000_000_000;
 
 /**
- * Chooses the first revision of a restored store from the time of the restore. The result grows faster than a store writes, so it
- * is above all earlier revisions, including those of earlier restores. Hence fencing tokens of locks keep increasing, and a watch that
- * resumes from a revision of the old store is refused. It has at most 14 digits, because clients in Lua round longer numbers.
+ * Derives the first revision of a restored store from the time of the restore. The result grows faster with time than the
+ * revision of any running store, so it is above all earlier revisions, including those of earlier restores. As a result, the
+ * fencing tokens of locks keep increasing, and a watch that resumes from a revision of the old store is rejected. The revision
+ * has at most 14 digits, because Lua clients round longer numbers.
  *
  * @param savedRevision the revision of the snapshot
  * @param epochMs the time of the restore
@@ -64,11 +68,11 @@ export interface RestoreTarget {
   readonly newIncarnation: () => string;
 }
 
-/** An open snapshot file, which is first verified and then restored. */
-export class SnapshotToRestore {
+/** Holds an open backup file, which it first verifies and then restores. */
+export class BackupRestorer {
   readonly totalBytes: number;
   readonly #fs: FileSystem;
-  readonly #file: Readable & { close(): void };
+  readonly #file: ReadableFile & { close(): void };
   readonly #path: string;
   #snapshot: VerifiedBackup | undefined;
 
@@ -112,7 +116,7 @@ export class SnapshotToRestore {
     openDataDirectory({ fs, path, cluster, nodeId, engine, newIncarnation });
     const store = openStore({ fs, directory: path, choice: { kind: engine } });
     try {
-      yield* this.#fill(store, snapshot, target);
+      yield* this.#populateStore(store, snapshot, target);
     } finally {
       store.close();
     }
@@ -122,7 +126,7 @@ export class SnapshotToRestore {
     this.#file.close();
   }
 
-  *#fill(
+  *#populateStore(
     store: CheckpointStore,
     snapshot: VerifiedBackup,
     target: RestoreTarget,
@@ -131,15 +135,15 @@ export class SnapshotToRestore {
     const stateCounters = new StateCounters(snapshot);
     let index = 1;
     let bytesSinceReport = 0;
-    for (const [keyIndex, position] of snapshot.keys.entries()) {
-      const version = { ...snapshot.readVersion(position), sub: stateCounters.nextSubRevision(position) };
+    for (const [keyIndex, location] of snapshot.keys.entries()) {
+      const version = { ...snapshot.readVersion(location), sub: stateCounters.nextSubRevision(location) };
       store.engine.put(version);
       stateCounters.add(version.key, version.value.length, version.lease);
       stateCounters.hash.addVersion(version);
-      bytesSinceReport += position.bytes;
+      bytesSinceReport += location.bytes;
       if ((keyIndex + 1) % KEYS_PER_STEP > 0) continue;
       if (store.isDue) {
-        writeCheckpoint(store, { index, term: TERM, config }, []);
+        writeCheckpoint(store, { index, term: CHECKPOINT_TERM, config }, []);
         index += 1;
         while (store.engine.work());
       }
@@ -149,12 +153,12 @@ export class SnapshotToRestore {
     const lines = stateCounters.buildStateLines(computeRestoreRevision(snapshot.revision, target.epochMs));
     // A trial restore detects a state that the node would reject when it starts.
     new StateMachine(store.engine).restore(index, lines);
-    writeCheckpoint(store, { index, term: TERM, config }, lines);
+    writeCheckpoint(store, { index, term: CHECKPOINT_TERM, config }, lines);
     yield { file: target.directory, bytes: bytesSinceReport };
   }
 }
 
-function createMemoryFile(bytes: Uint8Array): Readable & { close(): void } {
+function createMemoryFile(bytes: Uint8Array): ReadableFile & { close(): void } {
   return {
     size: () => bytes.length,
     read: (offset, length) => bytes.subarray(offset, offset + length),
@@ -167,15 +171,15 @@ function writeCheckpoint(store: CheckpointStore, meta: SnapshotFields, state: re
   while (!writer.advance());
 }
 
-/** Computes the counters and leases that the state machine has for its versions. */
+/** Accumulates the counters and leases that a state machine would have after storing the restored versions. */
 class StateCounters {
   readonly hash = new SetHash();
   readonly #snapshot: VerifiedBackup;
   readonly #keysByLease = new Map<bigint, Set<string>>();
-  #count = 0;
+  #keyCount = 0;
   #bytes = 0;
   #revision = 0;
-  #sub = 0;
+  #subRevision = 0;
 
   constructor(snapshot: VerifiedBackup) {
     this.#snapshot = snapshot;
@@ -183,14 +187,14 @@ class StateCounters {
   }
 
   /** Returns the sub-revision of the next key, which is its position within its revision. */
-  nextSubRevision({ revision }: KeyPosition): number {
-    this.#sub = revision === this.#revision ? this.#sub + 1 : 0;
+  nextSubRevision({ revision }: KeyLocation): number {
+    this.#subRevision = revision === this.#revision ? this.#subRevision + 1 : 0;
     this.#revision = revision;
-    return this.#sub;
+    return this.#subRevision;
   }
 
   add(key: string, valueBytes: number, lease: bigint): void {
-    this.#count += 1;
+    this.#keyCount += 1;
     this.#bytes += key.length + valueBytes;
     if (lease === 0n) return;
     const keys = this.#keysByLease.get(lease) ?? new Set();
@@ -198,11 +202,12 @@ class StateCounters {
   }
 
   /**
-   * Leases continue with their remaining time. A lease that the snapshot lacks was revoked during the save, and expires at once.
+   * Builds the lines of the state machine's checkpoint. Leases keep their remaining time. A lease that is missing from the
+   * snapshot was revoked during the save, so it expires at once.
    */
   buildStateLines(revision: number): readonly string[] {
     const { leases } = this.#snapshot;
-    const counters = { count: this.#count, bytes: this.#bytes, historyBytes: 0, hash: this.hash.hex() };
+    const counters = { count: this.#keyCount, bytes: this.#bytes, historyBytes: 0, hash: this.hash.hex() };
     // No older revision can be read.
     const lines = [formatCountersLine({ revision, compactedRevision: revision, ...counters })];
     const ids = [...this.#keysByLease.keys()].toSorted((a, b) => (a < b ? -1 : 1));

@@ -101,9 +101,9 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     });
     // The last write was acknowledged, but its commit index was not persisted.
     expect(stored.index).toBe(log?.lastIndex);
-    expect(stored.committed).toBe(log?.hardState?.commit);
-    expect(stored.committed).toBe(stored.index - 1);
-    expect(Array.from(stored.rows, ({ key, value }) => [key, value])).toEqual(fixture.rows);
+    expect(stored.commitIndex).toBe(log?.hardState?.commit);
+    expect(stored.commitIndex).toBe(stored.index - 1);
+    expect(Array.from(stored.keyValues, ({ key, value }) => [key, value])).toEqual(fixture.rows);
     stored.close();
     expect(readAllFiles(fs)).toEqual(before);
     expect(fs.openFiles).toBe(0);

@@ -11,7 +11,7 @@ import type { KeyValue } from '../../../src/kv/operation.ts';
 import { type Query, type QueryResult, encodeKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import type { WatchEvent } from '../../../src/net/protocol.ts';
-import { SnapshotToRestore, computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
+import { BackupRestorer, computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { type BoltBucket, encodeBoltFile } from '../../../src/storage/bolt-file.ts';
 import { readIdentity } from '../../../src/storage/data-directory.ts';
@@ -93,7 +93,7 @@ function finish<T>(work: Generator<ReadProgress, T>): T {
 }
 
 function verify(fs: CrashFileSystem): unknown {
-  const source = new SnapshotToRestore(FILE, fs);
+  const source = new BackupRestorer(FILE, fs);
   try {
     return finish(source.verify());
   } finally {
@@ -102,7 +102,7 @@ function verify(fs: CrashFileSystem): unknown {
 }
 
 function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = NOON_MS): void {
-  const source = new SnapshotToRestore(FILE, fs);
+  const source = new BackupRestorer(FILE, fs);
   finish(source.verify());
   const target = {
     directory: 'data',
