@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { ConnectOptions } from '../client/connect.ts';
 import { EtcdCalls, SNAPSHOT_PATH } from '../client/etcd/calls.ts';
-import { type Call, STATUS } from '../client/etcd/codec.ts';
+import { type Call, STATUS_CALL } from '../client/etcd/codec.ts';
 import { GrpcSocket } from '../client/grpc-socket.ts';
 import { defined } from '../lib/assert.ts';
 import { equalBytes } from '../lib/bytes.ts';
@@ -21,9 +21,9 @@ import { LIMITS } from '../net/protocol.ts';
  */
 const CATCH_UP_READ: Call<undefined> = {
   path: '/etcdserverpb.KV/Range',
-  message: (reservedBytes) =>
+  encodeRequest: (reservedBytes) =>
     createProtobufCodec(RangeRequest).encode({ key: '\0', count_only: true }, reservedBytes),
-  read: () => undefined,
+  decodeResponse: () => undefined,
 };
 const PART_CODEC = createProtobufCodec(SnapshotResponse);
 
@@ -80,9 +80,9 @@ class BackupConnection {
     const address = defined(tryParseAddress(splitEndpoint(endpoint).place), 'address of an endpoint');
     const certificates = (ca ?? cert ?? key) === undefined ? undefined : omitUndefined({ ca, cert, key });
     this.#socket = new GrpcSocket(
-      { address, certificates, silenceMs: timeoutMs },
+      { address, certificates, responseTimeoutMs: timeoutMs },
       {
-        ready: (http2) => {
+        onReady: (http2) => {
           this.#calls = new EtcdCalls(
             http2,
             user === undefined ? undefined : { user, password },
@@ -91,7 +91,7 @@ class BackupConnection {
           this.#resolveWait();
         },
         onOtherProtocol: () => undefined,
-        closed: (reason) => {
+        onClosed: (reason) => {
           this.#failure = reason;
           this.#calls?.close();
           this.#resolveWait();
@@ -99,16 +99,16 @@ class BackupConnection {
       },
     );
     // A node may sort its data for minutes before it sends the first part. It is alive as long as it responds to other calls.
-    this.#keepAliveTimer = setInterval(() => void this.#calls?.invoke(STATUS), timeoutMs);
+    this.#keepAliveTimer = setInterval(() => void this.#calls?.invoke(STATUS_CALL), timeoutMs);
     this.#signal = signal;
     signal.addEventListener('abort', this.#onAbort);
   }
 
   async *download(): AsyncGenerator<DownloadedPart> {
     while (this.#calls === undefined) await this.#waitForEvent();
-    for (const outcome of [await this.#calls.renew(), await this.#calls.invoke(CATCH_UP_READ)]) {
+    for (const outcome of [await this.#calls.renewToken(), await this.#calls.invoke(CATCH_UP_READ)]) {
       if (outcome.kind === 'failed') throw new Error(outcome.text);
-      if (outcome.kind !== 'answered') throw this.#failure ?? new Error('the call was cut off');
+      if (outcome.kind !== 'responded') throw this.#failure ?? new Error('the call was cut off');
     }
     // The last message is the SHA-256 of all earlier messages.
     const hash = createHash('sha256');

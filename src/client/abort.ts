@@ -6,22 +6,22 @@ import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
 class AbortListeners {
   readonly #signal: AbortSignal;
   readonly #abortCallbacks: Set<() => void> = new Set();
-  readonly #endAll = (): void => {
-    for (const end of this.#abortCallbacks) end();
+  readonly #notifyAll = (): void => {
+    for (const onAbort of this.#abortCallbacks) onAbort();
   };
 
   constructor(signal: AbortSignal) {
     this.#signal = signal;
   }
 
-  add(end: () => void): void {
-    if (this.#abortCallbacks.size === 0) this.#signal.addEventListener('abort', this.#endAll);
-    this.#abortCallbacks.add(end);
+  add(onAbort: () => void): void {
+    if (this.#abortCallbacks.size === 0) this.#signal.addEventListener('abort', this.#notifyAll);
+    this.#abortCallbacks.add(onAbort);
   }
 
-  delete(end: () => void): void {
-    this.#abortCallbacks.delete(end);
-    if (this.#abortCallbacks.size === 0) this.#signal.removeEventListener('abort', this.#endAll);
+  delete(onAbort: () => void): void {
+    this.#abortCallbacks.delete(onAbort);
+    if (this.#abortCallbacks.size === 0) this.#signal.removeEventListener('abort', this.#notifyAll);
   }
 }
 
@@ -33,12 +33,12 @@ export function runAbortable<T>(signal: AbortSignal | undefined, run: () => Prom
   const listeners = LISTENERS_BY_SIGNAL.get(signal) ?? new AbortListeners(signal);
   LISTENERS_BY_SIGNAL.set(signal, listeners);
   return new Promise((resolve, reject) => {
-    const giveUp = (): void => reject(signal.reason);
-    if (signal.aborted) return giveUp();
-    listeners.add(giveUp);
+    const onAbort = (): void => reject(signal.reason);
+    if (signal.aborted) return onAbort();
+    listeners.add(onAbort);
     void run()
       .then(resolve, reject)
-      .finally(() => listeners.delete(giveUp));
+      .finally(() => listeners.delete(onAbort));
   });
 }
 
@@ -48,7 +48,7 @@ export function iterateAbortable<T>(
   items: AsyncIterableIterator<T>,
 ): AsyncIterableIterator<T> {
   const signal = getValueAtPath(options, 'signal');
-  // The function that created the iterator rejects a `signal` option of any other type.
+  // A `signal` option of another type needs no check here, because the function that created the iterator rejects it.
   if (!isAbortSignal(signal)) return items;
   const next = async (): Promise<IteratorResult<T, unknown>> => {
     try {

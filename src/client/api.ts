@@ -85,7 +85,7 @@ export interface WatchOptions {
 
 export interface LockOptions {
   /**
-   * The lock's time to live in milliseconds. The client keeps renewing the lock, so it expires only if the holder dies or loses
+   * The lock's time to live in milliseconds. The client keeps renewing the lock, so it expires only if the holder dies or cannot reach
    * the store. The default is 10,000, and the minimum is 1,000.
    */
   readonly ttlMs?: number;
@@ -183,7 +183,7 @@ export interface ClusterClient {
    * is closed.
    *
    * @throws OxideError `unavailable` when the next changes were compacted, or `after` is a revision of another store. If `after`
-   * is 0 or absent, also when the store is unreachable at the start
+   * is 0 or absent, the same error is thrown when the store is unreachable at the start
    * @example
    * for await (const { key, value } of client.watch('config/', { after: 0 })) {
    *   console.log(value === undefined ? `${key} was deleted` : `${key}=${value}`);
@@ -274,5 +274,8 @@ export interface LogClient extends ClusterClient {
  */
 export type LockCallback<T> = (signal: AbortSignal, token: number, store: FencedClient) => T | Promise<T>;
 
-/** The client that a lock's callback gets. Its writes also check the lock, so its transactions may use one key fewer. */
+/**
+ * The client that a lock's callback gets. Each write also checks the lock's key, which counts towards the key limit of a
+ * transaction.
+ */
 export type FencedClient = Omit<ClusterClient, 'lock' | 'close' | typeof Symbol.asyncDispose>;

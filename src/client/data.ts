@@ -9,8 +9,8 @@ import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeKeyLeaseTtl, createPu
 const SET_VALIDATORS: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
 /** Returns the lease id for a key that is written with these options, or 0 if the key does not expire. */
-function parseLeaseOption(options: SetOptions, call: string): bigint {
-  const { ttlMs } = checkOptions(call, options, SET_VALIDATORS);
+function parseLeaseOption(options: SetOptions, methodName: string): bigint {
+  const { ttlMs } = checkOptions(methodName, options, SET_VALIDATORS);
   return ttlMs === undefined ? 0n : encodeKeyLeaseTtl(ttlMs);
 }
 
@@ -29,8 +29,13 @@ export function buildCasOperation(
 ): Put {
   const lease = options === undefined ? 0n : parseLeaseOption(options, 'cas()');
   const [storedKey, newValue] = [parseData(key, 'key'), parseData(value, 'value')];
-  const isAbsent = expected === undefined || expected === null;
-  return createCas(storedKey, isAbsent ? undefined : parseData(expected, 'expected value'), newValue, lease);
+  const mustBeAbsent = expected === undefined || expected === null;
+  return createCas(
+    storedKey,
+    mustBeAbsent ? undefined : parseData(expected, 'expected value'),
+    newValue,
+    lease,
+  );
 }
 
 /** Decodes a value as text. @throws OxideError `bad_request` if the value is not valid UTF-8 */
@@ -44,11 +49,11 @@ export function decodeTextValue(value: Uint8Array): string {
  * Converts a key or value to the store's representation, a string with one character per byte.
  *
  * @param data the caller's argument, which may be anything in JavaScript
- * @param what the name of the argument in error messages, such as "key"
+ * @param label the name of the argument in error messages, such as "key"
  * @throws OxideError `bad_request`, with advice on what to pass instead. Other types are not converted silently, because reads
  * would then return a different type than was written
  */
-export function parseData(data: unknown, what: string): string {
+export function parseData(data: unknown, label: string): string {
   let problem: string;
   try {
     if (typeof data === 'string' && data.isWellFormed()) return textToLatin1(data);
@@ -56,36 +61,37 @@ export function parseData(data: unknown, what: string): string {
     problem = describeInvalidData(data);
   } catch (error) {
     // Reading can fail for a proxy, for a getter that throws, or for a buffer that was transferred.
-    throw new OxideError('bad_request', `The ${what} cannot be read: ${getErrorMessage(error)}`, {
+    throw new OxideError('bad_request', `The ${label} cannot be read: ${getErrorMessage(error)}`, {
       cause: error,
     });
   }
-  throw new OxideError('bad_request', `The ${what} is ${problem}`);
+  throw new OxideError('bad_request', `The ${label} is ${problem}`);
 }
 
 function describeInvalidData(data: unknown): string {
-  // UTF-8 would turn every lone surrogate into U+FFFD, and two keys into one.
+  // UTF-8 encoding would turn every lone surrogate into U+FFFD, so two different keys could become the same key.
   if (typeof data === 'string') return 'text with a lone surrogate, which has no UTF-8 form';
   const tag = Object.prototype.toString.call(data).slice('[object '.length, -1);
   if (data === undefined) return 'missing: text or a Uint8Array is expected';
   if (data === null) return 'null: text or a Uint8Array is expected, and delete() removes a key';
   if (typeof data === 'number' || typeof data === 'bigint' || typeof data === 'boolean')
     return `a ${typeof data}: write String(${data}), and it comes back as text`;
-  const name = typeof data === 'object' ? `${/^[AEIO]/.test(tag) ? 'an' : 'a'} ${tag}` : `a ${typeof data}`;
+  const typeText =
+    typeof data === 'object' ? `${/^[AEIO]/.test(tag) ? 'an' : 'a'} ${tag}` : `a ${typeof data}`;
   if (ArrayBuffer.isView(data))
-    return `${name}: write new Uint8Array(it.buffer, it.byteOffset, it.byteLength)`;
-  return `${name}: ${REMEDIES.get(tag) ?? 'text or a Uint8Array is expected'}`;
+    return `${typeText}: write new Uint8Array(it.buffer, it.byteOffset, it.byteLength)`;
+  return `${typeText}: ${CONVERSION_HINTS.get(tag) ?? 'text or a Uint8Array is expected'}`;
 }
 
-const AS_JSON = 'write JSON.stringify(it), and it comes back as text';
-const ENTRIES_AS_JSON = 'write JSON.stringify([...it]), and it comes back as text';
+const JSON_HINT = 'write JSON.stringify(it), and it comes back as text';
+const ENTRIES_JSON_HINT = 'write JSON.stringify([...it]), and it comes back as text';
 
 /** Advice on how to convert each type of object. JSON is not suggested for other types, because it would lose their contents. */
-const REMEDIES: ReadonlyMap<string, string> = new Map([
-  ['Object', AS_JSON],
-  ['Array', AS_JSON],
-  ['Map', ENTRIES_AS_JSON],
-  ['Set', ENTRIES_AS_JSON],
+const CONVERSION_HINTS: ReadonlyMap<string, string> = new Map([
+  ['Object', JSON_HINT],
+  ['Array', JSON_HINT],
+  ['Map', ENTRIES_JSON_HINT],
+  ['Set', ENTRIES_JSON_HINT],
   ['Date', 'write it.toISOString()'],
   ['Promise', 'await it first'],
   ['ArrayBuffer', 'write new Uint8Array(it)'],

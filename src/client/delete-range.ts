@@ -1,4 +1,4 @@
-/** Deletes ranges of any size. The store limits the keys that one request may change (kv/budget.ts). */
+/** Deletes ranges of any size, although the store limits the number of keys that one request may change (kv/budget.ts). */
 import { PAGE_KEYS_MAX, type Query, type QueryResult } from '../kv/operation.ts';
 import { OxideError, hadNoEffect } from '../lib/errors.ts';
 import type { KeyRange } from '../lib/key-range.ts';
@@ -26,11 +26,11 @@ export async function deleteInBatches(
     for (let remainingRange = range; ;) {
       const page = await query({ kind: 'page', range: remainingRange, revision: 0, limit: PAGE_KEYS_MAX });
       if (page.kind !== 'page') throw createRejectionError(page);
-      const last = page.rows.at(-1);
-      if (!page.more || last === undefined) return deletedCount + (await deleteBatch(remainingRange));
-      const next = `${last.key}\0`;
-      deletedCount += await deleteBatch({ start: remainingRange.start, end: next });
-      remainingRange = { start: next, end: range.end };
+      const lastKeyValue = page.rows.at(-1);
+      if (!page.more || lastKeyValue === undefined) return deletedCount + (await deleteBatch(remainingRange));
+      const nextStart = `${lastKeyValue.key}\0`;
+      deletedCount += await deleteBatch({ start: remainingRange.start, end: nextStart });
+      remainingRange = { start: nextStart, end: range.end };
     }
   } catch (error) {
     if (deletedCount === 0 || !(error instanceof OxideError) || !hadNoEffect(error)) throw error;

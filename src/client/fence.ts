@@ -1,6 +1,6 @@
 /**
- * Writes that take effect only while a lock is held. Each becomes a transaction that compares the lock's token, so
- * the store itself rejects a stale holder that still believes it has the lock.
+ * Makes writes take effect only while a lock is held. Each write becomes a transaction that compares the lock's token, so the
+ * store itself rejects a stale holder that still believes it has the lock.
  */
 import { OxideError } from '../lib/errors.ts';
 import type { Compare, Operation, TxnStep } from '../kv/operation.ts';
@@ -9,28 +9,31 @@ import type { Dispatcher } from './dispatcher.ts';
 /** The part of the dispatcher that is needed to read and write keys. */
 export type RequestSender = Pick<Dispatcher, 'sendRequest' | 'write' | 'abandon' | 'isClosed'>;
 
-/** Wraps `requests`: if the compare `lockCompare` fails, a write has no effect and throws the error that `markLockLost` returns. */
+/**
+ * Wraps `sender` so that every write is conditional on `lockCompare`. If that comparison fails, the write has no effect and
+ * throws the error that `markLockLost` returns.
+ */
 export function fenceWrites(
-  requests: RequestSender,
+  sender: RequestSender,
   lockCompare: Compare,
   markLockLost: () => OxideError,
 ): RequestSender {
   return {
-    sendRequest: (build, read, options) => requests.sendRequest(build, read, options),
-    abandon: (owner) => requests.abandon(owner),
+    sendRequest: (build, read, options) => sender.sendRequest(build, read, options),
+    abandon: (owner) => sender.abandon(owner),
     get isClosed() {
-      return requests.isClosed;
+      return sender.isClosed;
     },
     write: (build, read) =>
-      requests.write(
+      sender.write(
         () => ({ kind: 'txn', compares: [lockCompare], success: [toTxnStep(build())], failure: [] }),
-        (done) => {
-          if (done.result.kind !== 'txn') return read(done);
-          if (!done.result.succeeded) throw markLockLost();
-          const [result] = done.result.responses;
+        (response) => {
+          if (response.result.kind !== 'txn') return read(response);
+          if (!response.result.succeeded) throw markLockLost();
+          const [result] = response.result.responses;
           if (result === undefined || result.kind === 'range')
             throw new OxideError('unknown', 'The response is empty');
-          return read({ ...done, result });
+          return read({ ...response, result });
         },
       ),
   };

@@ -19,8 +19,7 @@ import type { Attempt, TransportWatch } from './transport.ts';
 import { type ConnectionOptions, WrongProtocolError, type NodeConnection } from './node-connection.ts';
 import { StreamMultiplexer } from './multiplexer.ts';
 
-/** The gRPC status code `UNIMPLEMENTED`. */
-const UNKNOWN_METHOD = 12;
+const GRPC_UNIMPLEMENTED = 12;
 const OTHER_PROGRAM_PREFIX = 'another program listens there, which';
 const MAYBE_ETCD_MESSAGE = `${OTHER_PROGRAM_PREFIX} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
 const NODE_UNREACHABLE = createErrorReply('unavailable', 'The node does not answer');
@@ -29,10 +28,10 @@ export class GrpcConnection implements NodeConnection {
   readonly #options: ConnectionOptions;
   readonly #socket: GrpcSocket;
   readonly #multiplexer: StreamMultiplexer;
-  readonly #messages = new MessageSplitter(NODE_MESSAGE_BYTES_MAX, (message) =>
+  readonly #splitter = new MessageSplitter(NODE_MESSAGE_BYTES_MAX, (message) =>
     this.#multiplexer.receive(decodeNodeItems(message)),
   );
-  #call: Http2Stream | undefined;
+  #stream: Http2Stream | undefined;
   /** Set if the node has rejected the whole stream. Every request gets this error as its response. */
   #rejection: ErrorReply | undefined;
   #failure: Error | undefined;
@@ -41,19 +40,19 @@ export class GrpcConnection implements NodeConnection {
 
   constructor(options: ConnectionOptions) {
     this.#options = options;
-    this.#multiplexer = new StreamMultiplexer((items) => this.#post(items), options.ended);
+    this.#multiplexer = new StreamMultiplexer((items) => this.#sendItems(items), options.onOutcome);
     this.#socket = new GrpcSocket(options, {
-      ready: (http2) => {
-        this.#call = http2.request(encodeCallHeaders(options.expected?.cluster), {
+      onReady: (http2) => {
+        this.#stream = http2.request(encodeCallHeaders(options.expectedCluster?.cluster), {
           head: (fields) => this.#handleHeaders(fields),
           data: (chunk) => this.#handleData(chunk),
           end: () => undefined,
-          close: () => this.#socket.hungUp(),
+          close: () => this.#socket.handleHangUp(),
         });
         this.#multiplexer.open();
       },
       onOtherProtocol: (received) => this.#parseErrorLine(received),
-      closed: (reason) => this.#handleClose(reason),
+      onClosed: (reason) => this.#handleClose(reason),
     });
   }
 
@@ -78,43 +77,44 @@ export class GrpcConnection implements NodeConnection {
     return this.#multiplexer.watch(request, onEvent);
   }
 
-  close(reason: Error, why?: ErrorReply): void {
-    this.#watchError = why;
+  close(reason: Error, watchError?: ErrorReply): void {
+    this.#watchError = watchError;
     this.#socket.close(reason);
   }
 
-  #post(items: readonly ClientItem[]): void {
-    for (const message of encodeClientItems(items)) this.#call?.write(message);
-    if (this.#multiplexer.sentCount > 0) this.#socket.startTimeout();
+  #sendItems(items: readonly ClientItem[]): void {
+    for (const message of encodeClientItems(items)) this.#stream?.write(message);
+    if (this.#multiplexer.inFlightCount > 0) this.#socket.startTimeout();
   }
 
   #handleData(chunk: Uint8Array): void {
     try {
-      this.#messages.push(chunk);
+      this.#splitter.push(chunk);
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
       return this.#socket.close(error);
     }
-    if (this.#multiplexer.sentCount > 0) this.#socket.restartTimeout();
+    if (this.#multiplexer.inFlightCount > 0) this.#socket.restartTimeout();
     else this.#socket.stopTimeout();
   }
 
   /** Handles the headers or trailers of the response. */
   #handleHeaders(fields: readonly HeaderField[]): void {
     const grpcStatus = parseGrpcStatus(fields);
-    const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
-    if (status !== '200')
-      return this.#socket.close(new WrongProtocolError(`${OTHER_PROGRAM_PREFIX} answers HTTP ${status}`));
+    const httpStatus = fields.find(({ name }) => name === ':status')?.value ?? '200';
+    if (httpStatus !== '200')
+      return this.#socket.close(new WrongProtocolError(`${OTHER_PROGRAM_PREFIX} answers HTTP ${httpStatus}`));
     if (grpcStatus === undefined || grpcStatus.code === 0) return;
     const rejection = parseRejection(fields);
     if (rejection !== undefined) this.#socket.close(this.#recordRejection(rejection));
-    else if (grpcStatus.code === UNKNOWN_METHOD)
+    else if (grpcStatus.code === GRPC_UNIMPLEMENTED)
       this.#socket.close(new WrongProtocolError(MAYBE_ETCD_MESSAGE));
     else this.#socket.close(new Error(`the node has ended the call: ${grpcStatus.message}`));
   }
 
   /**
-   * Parses the line of JSON that a node with too many clients sends, whatever the protocol. Returns undefined for any other text.
+   * Parses the line of JSON with which a node rejects a connection when it has too many clients. The node sends that line
+   * whatever protocol the client speaks. Returns undefined for any other text.
    */
   #parseErrorLine(received: Uint8Array): Error | undefined {
     const reply = parseJson(decodeUtf8(received));
@@ -123,21 +123,21 @@ export class GrpcConnection implements NodeConnection {
   }
 
   #recordRejection(rejection: ErrorReply): Error {
-    const { expected } = this.#options;
-    const isMismatch = rejection.code === 'other_cluster' && expected !== undefined;
+    const { expectedCluster } = this.#options;
+    const isMismatch = rejection.code === 'other_cluster' && expectedCluster !== undefined;
     if (!isMismatch) this.#rejection = rejection;
-    return new OxideError(rejection.code, isMismatch ? expected.mismatch : rejection.message);
+    return new OxideError(rejection.code, isMismatch ? expectedCluster.mismatchMessage : rejection.message);
   }
 
   #handleClose(reason: Error): void {
     this.#failure = reason;
-    this.#options.closed(reason);
+    this.#options.onClosed(reason);
     const rejection = this.#rejection;
     const wasNotProcessed = reason instanceof WrongProtocolError || getErrorCode(reason) === 'other_cluster';
     this.#multiplexer.endInFlight(
       rejection === undefined
         ? { kind: wasNotProcessed ? 'unsent' : 'lost', cause: reason }
-        : { kind: 'answered', answer: rejection },
+        : { kind: 'responded', response: rejection },
     );
     this.#multiplexer.stopSending(reason);
     this.#multiplexer.endWatches(this.#watchError ?? rejection ?? NODE_UNREACHABLE);

@@ -11,14 +11,17 @@ import { Http2Connection } from '../net/http2/connection.ts';
 import { dial } from '../net/tls.ts';
 import { type ConnectionOptions, WrongProtocolError, ResponseTimeoutError } from './node-connection.ts';
 
-/** A node's peer port closes a client's connection without sending anything. */
+/** This is the symptom of connecting to a node's peer port, which closes a client's connection without sending anything. */
 const NO_RESPONSE_MESSAGE =
   'it closed the connection without a response: is it the port for clients, and does it want TLS (ca)?';
-/** A node that rejects the client's certificate also just closes, after the client already regards the handshake as complete. */
+/**
+ * A node that rejects the client's certificate also closes without a response. By then, the client already regards the TLS
+ * handshake as complete.
+ */
 const CERTIFICATE_REJECTED_MESSAGE =
   'it closed the connection without a response: does it accept the certificate of this client?';
 /** An HTTP/2 server begins with a SETTINGS frame. These are the type of that frame and the offset of the type field. */
-const SETTINGS = 4;
+const SETTINGS_FRAME_TYPE = 4;
 const FRAME_TYPE_OFFSET = 3;
 const TLS_ALERT = 0x15;
 /** The output of a server that speaks another protocol is read up to this length, or to the end of its first line. */
@@ -27,11 +30,11 @@ const LINE_END = 0x0a;
 
 export interface GrpcSocketListener {
   /** Called when the connection is established and calls can begin. */
-  ready(http2: Http2Connection): void;
+  onReady(http2: Http2Connection): void;
   /** Called with the server's first line if it speaks another protocol. Returns a specific error if the line is understood. */
-  onOtherProtocol(received: Uint8Array): Error | undefined;
+  onOtherProtocol(receivedBytes: Uint8Array): Error | undefined;
   /** Called once, when the connection closes. */
-  closed(reason: Error): void;
+  onClosed(reason: Error): void;
 }
 
 export class GrpcSocket {
@@ -42,14 +45,18 @@ export class GrpcSocket {
   #isReady = false;
   /** The bytes received so far, or undefined once the server is known to speak HTTP/2. */
   #firstBytes: Buffer | undefined = Buffer.alloc(0);
-  #watchdog: NodeJS.Timeout | undefined;
+  #timeoutTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(
-    { address, certificates, silenceMs }: Pick<ConnectionOptions, 'address' | 'certificates' | 'silenceMs'>,
+    {
+      address,
+      certificates,
+      responseTimeoutMs,
+    }: Pick<ConnectionOptions, 'address' | 'certificates' | 'responseTimeoutMs'>,
     listener: GrpcSocketListener,
   ) {
-    this.#responseTimeoutMs = silenceMs;
+    this.#responseTimeoutMs = responseTimeoutMs;
     this.#hangUpMessage =
       certificates?.cert === undefined ? NO_RESPONSE_MESSAGE : CERTIFICATE_REJECTED_MESSAGE;
     this.#listener = listener;
@@ -57,7 +64,7 @@ export class GrpcSocket {
       this.stopTimeout();
       this.#isReady = true;
       this.#socket.on('data', this.#detectProtocol);
-      listener.ready(new Http2Connection(this.#socket, { role: 'client' }));
+      listener.onReady(new Http2Connection(this.#socket, { role: 'client' }));
     };
     const onError = (error: Error): void => {
       const wasResetByServer =
@@ -66,78 +73,83 @@ export class GrpcSocket {
     };
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.
     this.#socket = dial(address, certificates, onReady, onError).socket;
-    this.#socket.once('close', () => this.hungUp());
+    this.#socket.once('close', () => this.handleHangUp());
     this.#armTimeout('no connection');
   }
 
   /** Starts the response timeout, unless it is already running. */
   startTimeout(): void {
-    if (this.#watchdog === undefined) this.#armTimeout('no answer');
+    if (this.#timeoutTimer === undefined) this.#armTimeout('no answer');
   }
 
   /** Restarts the timeout, because a response has arrived and more are expected. */
   restartTimeout(): void {
-    this.#watchdog?.refresh();
+    this.#timeoutTimer?.refresh();
   }
 
   /** Stops the timeout, because no response is expected. */
   stopTimeout(): void {
-    clearTimeout(this.#watchdog);
-    this.#watchdog = undefined;
+    clearTimeout(this.#timeoutTimer);
+    this.#timeoutTimer = undefined;
   }
 
   /** Closes the connection after the server has closed the socket or the stream. */
-  hungUp(): void {
-    const received = this.#firstBytes;
-    if (received !== undefined && received.length > 0) this.#closeWrongProtocol(received);
-    else this.close(new Error(received === undefined ? 'the connection was closed' : this.#hangUpMessage));
+  handleHangUp(): void {
+    const receivedBytes = this.#firstBytes;
+    if (receivedBytes !== undefined && receivedBytes.length > 0) this.#closeForWrongProtocol(receivedBytes);
+    else
+      this.close(new Error(receivedBytes === undefined ? 'the connection was closed' : this.#hangUpMessage));
   }
 
   close(reason: Error): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.stopTimeout();
-    this.#listener.closed(reason);
+    this.#listener.onClosed(reason);
     this.#socket.destroy();
   }
 
   readonly #detectProtocol = (chunk: Buffer): void => {
-    const received = Buffer.concat([this.#firstBytes ?? chunk.subarray(0, 0), chunk]);
-    this.#firstBytes = received;
+    const receivedBytes = Buffer.concat([this.#firstBytes ?? chunk.subarray(0, 0), chunk]);
+    this.#firstBytes = receivedBytes;
     if (
-      received.length > FRAME_TYPE_OFFSET &&
-      received[FRAME_TYPE_OFFSET] === SETTINGS &&
-      received[0] === 0
+      receivedBytes.length > FRAME_TYPE_OFFSET &&
+      receivedBytes[FRAME_TYPE_OFFSET] === SETTINGS_FRAME_TYPE &&
+      receivedBytes[0] === 0
     ) {
       this.#firstBytes = undefined;
       this.#socket.off('data', this.#detectProtocol);
-    } else if (received[0] === TLS_ALERT || received.includes(LINE_END) || received.length > FIRST_BYTES_MAX)
-      this.#closeWrongProtocol(received);
+    } else if (
+      receivedBytes[0] === TLS_ALERT ||
+      receivedBytes.includes(LINE_END) ||
+      receivedBytes.length > FIRST_BYTES_MAX
+    )
+      this.#closeForWrongProtocol(receivedBytes);
   };
 
-  #closeWrongProtocol(received: Buffer): void {
-    const what =
-      received[0] === TLS_ALERT
+  #closeForWrongProtocol(receivedBytes: Buffer): void {
+    const behaviour =
+      receivedBytes[0] === TLS_ALERT
         ? 'speaks TLS'
-        : `answers ${describeValue(decodeUtf8Lossy(received.subarray(0, 80)))}`;
+        : `answers ${describeValue(decodeUtf8Lossy(receivedBytes.subarray(0, 80)))}`;
     this.close(
-      this.#listener.onOtherProtocol(received) ??
-        new WrongProtocolError(`another program listens there, which ${what}`),
+      this.#listener.onOtherProtocol(receivedBytes) ??
+        new WrongProtocolError(`another program listens there, which ${behaviour}`),
     );
   }
 
-  #armTimeout(what: string): void {
+  #armTimeout(problem: string): void {
     this.stopTimeout();
-    const ms = this.#responseTimeoutMs;
-    const watchdog = setTimeout(() => {
+    const timeoutMs = this.#responseTimeoutMs;
+    const timer = setTimeout(() => {
       const { bytesRead } = this.#socket;
       // If this process was stalled, the response may have arrived already, because Node.js runs timers before it reads input.
       setImmediate(() => {
-        if (this.#watchdog !== watchdog) return;
-        if (this.#socket.bytesRead > bytesRead) this.#armTimeout(what);
-        else this.close(new ResponseTimeoutError(`${what} within ${ms} ms`));
+        if (this.#timeoutTimer !== timer) return;
+        if (this.#socket.bytesRead > bytesRead) this.#armTimeout(problem);
+        else this.close(new ResponseTimeoutError(`${problem} within ${timeoutMs} ms`));
       });
-    }, ms);
-    this.#watchdog = watchdog;
+    }, timeoutMs);
+    this.#timeoutTimer = timer;
   }
 }

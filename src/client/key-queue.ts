@@ -5,7 +5,8 @@
 import type { Clock } from './clock.ts';
 
 /**
- * The queue stops waiting for a transaction after this time, because it may itself be waiting for one that is queued behind it.
+ * The queue stops waiting for a transaction after this time, because that transaction may be waiting for one that is queued
+ * behind it.
  */
 const HOLD_MS_MAX = 1000;
 
@@ -16,17 +17,17 @@ export class KeyQueues {
   /** Waits until all earlier transactions on these keys have ended. @returns a function that lets the next ones proceed */
   async acquire(keys: readonly string[], clock: Clock): Promise<() => void> {
     const predecessors = keys.flatMap((key) => this.#tails.get(key) ?? []);
-    let resolve: (() => void) | undefined;
-    const turnEnded = new Promise<void>((done) => (resolve = done));
-    const end = (): void => resolve?.();
+    let resolveReleased: (() => void) | undefined;
+    const released = new Promise<void>((resolve) => (resolveReleased = resolve));
+    const release = (): void => resolveReleased?.();
     // The transaction joins the queues of all its keys in one step, so that two transactions never wait for each other.
-    for (const key of keys) this.#tails.set(key, turnEnded);
+    for (const key of keys) this.#tails.set(key, released);
     await Promise.all(predecessors);
-    const stop = clock.every(HOLD_MS_MAX, end, false);
+    const stopTimer = clock.runEvery(HOLD_MS_MAX, release, false);
     return () => {
-      stop();
-      end();
-      for (const key of keys) if (this.#tails.get(key) === turnEnded) this.#tails.delete(key);
+      stopTimer();
+      release();
+      for (const key of keys) if (this.#tails.get(key) === released) this.#tails.delete(key);
     };
   }
 }

@@ -7,17 +7,17 @@ export async function* mergeSorted<T>(
   sources: readonly AsyncIterator<T>[],
   getKey: (item: T) => string,
 ): AsyncGenerator<T, void> {
-  const heads: { readonly item: T; readonly from: AsyncIterator<T> }[] = [];
-  const pull = async (from: AsyncIterator<T>): Promise<void> => {
-    const next = await from.next();
-    if (next.done !== true) heads.push({ item: next.value, from });
+  const heads: { readonly item: T; readonly source: AsyncIterator<T> }[] = [];
+  const pull = async (source: AsyncIterator<T>): Promise<void> => {
+    const next = await source.next();
+    if (next.done !== true) heads.push({ item: next.value, source });
   };
   await Promise.all(sources.map(pull));
   while (heads.length > 0) {
     heads.sort((a, b) => (getKey(a.item) < getKey(b.item) ? -1 : 1));
-    const { item, from } = at(heads.splice(0, 1), 0);
+    const { item, source } = at(heads.splice(0, 1), 0);
     yield item;
-    await pull(from);
+    await pull(source);
   }
 }
 
@@ -34,17 +34,17 @@ export function mergeByArrival<T>(
 }
 
 /**
- * Wraps a generator so that `end` is called as soon as the consumer stops. The generator itself cannot react to that while it
+ * Wraps a generator so that `cleanup` is called as soon as the consumer stops. The generator itself cannot react to that while it
  * waits for its next item.
  */
 export function addCleanup<T>(
   items: AsyncGenerator<T, void>,
-  end: () => Promise<void> | void,
+  cleanup: () => Promise<void> | void,
 ): AsyncIterableIterator<T> {
   return {
     next: () => items.next(),
     return: async () => {
-      await end();
+      await cleanup();
       return items.return();
     },
     [Symbol.asyncIterator]() {
@@ -58,28 +58,28 @@ async function* interleave<T>(
   isWanted: (item: T) => boolean,
 ): AsyncGenerator<T, void> {
   const readyResults: {
-    readonly next: Promise<IteratorResult<T, unknown>>;
-    readonly from: AsyncIterator<T>;
+    readonly resultPromise: Promise<IteratorResult<T, unknown>>;
+    readonly source: AsyncIterator<T>;
   }[] = [];
   let wake: (() => void) | undefined;
-  const pull = (from: AsyncIterator<T>): void => {
-    const next = from.next();
-    const arrive = (): void => {
-      readyResults.push({ next, from });
+  const pull = (source: AsyncIterator<T>): void => {
+    const resultPromise = source.next();
+    const onSettled = (): void => {
+      readyResults.push({ resultPromise, source });
       wake?.();
     };
-    next.then(arrive, arrive);
+    resultPromise.then(onSettled, onSettled);
   };
   const sources = await sourcesPromise.catch(rethrow);
   for (const source of sources) pull(source);
   for (let openCount = sources.length; openCount > 0;) {
     if (readyResults.length === 0) await new Promise<void>((resolve) => (wake = resolve));
-    const { next, from } = at(readyResults.splice(0, 1), 0);
-    const result = await next.catch(rethrow);
+    const { resultPromise, source } = at(readyResults.splice(0, 1), 0);
+    const result = await resultPromise.catch(rethrow);
     if (result.done === true) openCount -= 1;
     else {
       if (isWanted(result.value)) yield result.value;
-      pull(from);
+      pull(source);
     }
   }
 }

@@ -8,11 +8,10 @@ import type { ErrorReply, Request, WatchEvent, WatchRequest } from '../net/proto
 import type { NodeResponse, Attempt, AttemptOutcome, TransportWatch } from './transport.ts';
 
 export class StreamMultiplexer {
-  readonly #post: (items: readonly ClientItem[]) => void;
+  readonly #sendItems: (items: readonly ClientItem[]) => void;
   readonly #onOutcome: (id: number, outcome: AttemptOutcome) => void;
   #isOpen = false;
-  /** The items that are queued for sending. */
-  #items: ClientItem[] = [];
+  #queuedItems: ClientItem[] = [];
   #isFlushScheduled = false;
   /** The requests that were sent and have no response yet. */
   readonly #sentRequests: InFlight<Request> = new InFlight();
@@ -21,19 +20,18 @@ export class StreamMultiplexer {
   #nextWatchId = 1;
 
   /**
-   * @param post sends items. It is not called before {@link openWatches}
-   * @param ended is called once for each request that was not forgotten
+   * @param sendItems passes items to the transport. It is not called before {@link open}
+   * @param onOutcome is called once for each request, unless {@link forget} was called for it
    */
   constructor(
-    post: (items: readonly ClientItem[]) => void,
-    ended: (id: number, outcome: AttemptOutcome) => void,
+    sendItems: (items: readonly ClientItem[]) => void,
+    onOutcome: (id: number, outcome: AttemptOutcome) => void,
   ) {
-    this.#post = post;
-    this.#onOutcome = ended;
+    this.#sendItems = sendItems;
+    this.#onOutcome = onOutcome;
   }
 
-  /** The number of requests in flight. */
-  get sentCount(): number {
+  get inFlightCount(): number {
     return this.#sentRequests.size;
   }
 
@@ -49,22 +47,23 @@ export class StreamMultiplexer {
 
   /** Sends requests, together with all queued items. */
   send(attempts: readonly Attempt[]): void {
-    for (const { id, request } of attempts) this.#items.push({ kind: 'request', id, request });
+    for (const { id, request } of attempts) this.#queuedItems.push({ kind: 'request', id, request });
     this.#flush();
   }
 
   /** Returns whether a request is queued or in flight. */
   has(id: number): boolean {
     return (
-      this.#sentRequests.has(id) || this.#items.some((item) => item.kind === 'request' && item.id === id)
+      this.#sentRequests.has(id) ||
+      this.#queuedItems.some((item) => item.kind === 'request' && item.id === id)
     );
   }
 
   /** Abandons a request. @returns whether it was sent */
   forget(id: number): boolean {
     if (this.#sentRequests.delete(id)) return true;
-    if (this.#items.length > 0)
-      this.#items = this.#items.filter((item) => item.kind !== 'request' || item.id !== id);
+    if (this.#queuedItems.length > 0)
+      this.#queuedItems = this.#queuedItems.filter((item) => item.kind !== 'request' || item.id !== id);
     return false;
   }
 
@@ -87,7 +86,7 @@ export class StreamMultiplexer {
     for (const item of items) {
       if (item.kind === 'event') this.#dispatch(item.id, item.event);
       else if (this.#sentRequests.delete(item.id))
-        this.#onOutcome(item.id, { kind: 'answered', answer: item.reply });
+        this.#onOutcome(item.id, { kind: 'responded', response: item.reply });
     }
   }
 
@@ -111,25 +110,25 @@ export class StreamMultiplexer {
   /** Stops sending. Queued requests end as `unsent`. */
   stopSending(cause: Error): void {
     this.#isOpen = false;
-    const items = this.#items;
-    this.#items = [];
+    const items = this.#queuedItems;
+    this.#queuedItems = [];
     for (const item of items)
       if (item.kind === 'request') this.#onOutcome(item.id, { kind: 'unsent', cause });
   }
 
-  /** Ends the watches, at the node too if it still runs, and notifies their listeners. */
-  endWatches(why: ErrorReply): void {
+  /** Ends all watches, and passes `error` to their listeners. If the node still runs, the watches are cancelled there, too. */
+  endWatches(error: ErrorReply): void {
     const openWatches = [...this.#watches];
     this.#watches.clear();
     for (const [id, onEvent] of openWatches) {
       this.#sendSoon({ kind: 'cancel', id });
-      onEvent(why);
+      onEvent(error);
     }
   }
 
   /** Batches the watch items of one tick, because thousands of watches may move to another node at once. */
   #sendSoon(item: ClientItem): void {
-    this.#items.push(item);
+    this.#queuedItems.push(item);
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
     queueMicrotask(() => {
@@ -139,10 +138,10 @@ export class StreamMultiplexer {
   }
 
   #flush(): void {
-    if (!this.#isOpen || this.#items.length === 0) return;
-    const items = this.#items;
-    this.#items = [];
+    if (!this.#isOpen || this.#queuedItems.length === 0) return;
+    const items = this.#queuedItems;
+    this.#queuedItems = [];
     for (const item of items) if (item.kind === 'request') this.#sentRequests.set(item.id, item.request);
-    this.#post(items);
+    this.#sendItems(items);
   }
 }

@@ -14,29 +14,29 @@ export interface NodeConnection {
   forget(id: number): boolean;
   /** See `ClientTransport.watch`. */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
-  /** Ends the requests in flight as `lost`, the queued ones as `unsent`, and the watches with `why`. It is idempotent. */
-  close(reason: Error, why?: ErrorReply): void;
+  /** Ends the requests in flight as `lost`, the queued ones as `unsent`, and the watches with `watchError`. It is idempotent. */
+  close(reason: Error, watchError?: ErrorReply): void;
 }
 
 /** The cluster that a client first connected to. The client accepts no other. */
 export interface ExpectedCluster {
   readonly cluster: string;
   /** The error message for a node of another cluster. */
-  readonly mismatch: string;
+  readonly mismatchMessage: string;
 }
 
 export interface ConnectionOptions {
   readonly address: Address;
   /** If this is undefined, a node of any cluster is accepted. */
-  readonly expected: ExpectedCluster | undefined;
-  /** See `dial`. */
+  readonly expectedCluster: ExpectedCluster | undefined;
+  /** If this is undefined, the connection does not use TLS. */
   readonly certificates: Certificates | undefined;
   /** The timeout for connecting, and for the gap between two responses while requests are pending. */
-  readonly silenceMs: number;
-  /** Called once for each request that was not forgotten. */
-  readonly ended: (id: number, ending: AttemptOutcome) => void;
+  readonly responseTimeoutMs: number;
+  /** Called once for each request, unless {@link NodeConnection.forget} was called for it. */
+  readonly onOutcome: (id: number, outcome: AttemptOutcome) => void;
   /** Called once, when the connection has failed or ended. */
-  readonly closed: (reason: Error) => void;
+  readonly onClosed: (reason: Error) => void;
 }
 
 export type OpenConnection = (options: ConnectionOptions) => NodeConnection;

@@ -17,7 +17,7 @@ import type { NodeId } from '../raft/entry.ts';
 import type { Attempt, ClientTransport, ClientTransportListener, TransportWatch } from './transport.ts';
 import { StreamMultiplexer } from './multiplexer.ts';
 
-const CLOSED = createErrorReply('closed', 'The client was closed');
+const CLOSED_ERROR = createErrorReply('closed', 'The client was closed');
 
 interface NodePort {
   readonly port: FramePort;
@@ -53,7 +53,7 @@ export class PortTransport implements ClientTransport {
         this.#closedError === undefined
           ? new Error(this.#unavailableMessage)
           : new OxideError('closed', this.#closedError.message);
-      for (const { id } of attempts) this.#listener?.ended(id, { kind: 'unsent', cause });
+      for (const { id } of attempts) this.#listener?.onEnded(id, { kind: 'unsent', cause });
       return;
     }
     nodePort.multiplexer.send(attempts);
@@ -74,10 +74,10 @@ export class PortTransport implements ClientTransport {
   /** Uses `port` to reach a node from now on. The transport takes ownership of the port. */
   attach(node: NodeId, port: FramePort): void {
     if (this.#closedError !== undefined) return port.close();
-    this.#drop(node);
+    this.#dropPort(node);
     const multiplexer = new StreamMultiplexer(
       (items) => postFrame(port, FROM_CLIENT.encode(items)),
-      (id, outcome) => this.#listener?.ended(id, outcome),
+      (id, outcome) => this.#listener?.onEnded(id, outcome),
     );
     multiplexer.open();
     const nodePort: NodePort = { port, multiplexer };
@@ -89,7 +89,7 @@ export class PortTransport implements ClientTransport {
   }
 
   detach(node: NodeId): void {
-    this.#drop(node);
+    this.#dropPort(node);
     this.#listener?.retryNow();
   }
 
@@ -114,8 +114,8 @@ export class PortTransport implements ClientTransport {
   }
 
   close(): void {
-    this.#closedError = CLOSED;
-    this.#closePorts(CLOSED);
+    this.#closedError = CLOSED_ERROR;
+    this.#closePorts(CLOSED_ERROR);
   }
 
   /** Forgets all nodes, because another cluster replaces this one and will attach its own ports. */
@@ -125,16 +125,16 @@ export class PortTransport implements ClientTransport {
     this.#leader = 0;
   }
 
-  #closePorts(why: ErrorReply): void {
+  #closePorts(error: ErrorReply): void {
     const nodePorts = [...this.#nodePorts.values()];
     this.#nodePorts.clear();
     for (const nodePort of nodePorts) {
-      nodePort.multiplexer.endWatches(why);
+      nodePort.multiplexer.endWatches(error);
       nodePort.port.close();
     }
   }
 
-  #drop(node: NodeId): void {
+  #dropPort(node: NodeId): void {
     const nodePort = this.#nodePorts.get(node);
     if (nodePort === undefined) return;
     this.#nodePorts.delete(node);
@@ -157,7 +157,7 @@ export class PortTransport implements ClientTransport {
   #pickTarget(): NodeId {
     if (this.#pinnedNode !== 0) return this.#pinnedNode;
     if (this.#nodePorts.has(this.#leader)) return this.#leader;
-    const [first] = this.#nodePorts.keys();
-    return first ?? 0;
+    const [firstNode] = this.#nodePorts.keys();
+    return firstNode ?? 0;
   }
 }

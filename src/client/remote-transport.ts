@@ -8,7 +8,7 @@ import { at, defined } from '../lib/assert.ts';
 import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../net/address.ts';
 import { ENDED_WATCH, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
-import { SYSTEM_CLOCK, pause } from './clock.ts';
+import { SYSTEM_CLOCK, sleepFor } from './clock.ts';
 import { type Certificates, TlsError } from '../net/tls.ts';
 import type {
   NodeResponse,
@@ -33,18 +33,18 @@ import {
 import { GrpcConnection } from './grpc-connection.ts';
 
 /** The number of leader hints that are followed without backoff. Nodes may point at each other until there is a leader. */
-const HOPS_MAX = 3;
+const REDIRECTS_MAX = 3;
 /**
- * How long a node may be silent before another is tried, unless the request timeout is shorter. The time doubles while all nodes
- * are silent, since they may be overloaded.
+ * How long to wait for a node's response before another node is tried, unless the request timeout is shorter. The timeout doubles
+ * as long as no node responds, since the nodes may be overloaded.
  */
-const SILENCE_MS_MIN = 2000;
-const SILENCE_MS_MAX = 8000;
+const RESPONSE_TIMEOUT_MS_MIN = 2000;
+const RESPONSE_TIMEOUT_MS_MAX = 8000;
 const CONNECTIONS_MAX = 16;
 /** The limit on requests in flight matches what a server accepts from one connection. Other requests wait in the client. */
 const IN_FLIGHT_MAX = 256;
 /** The delay between two attempts to reach a store that is not up yet. */
-const OPEN_PAUSE_MS = 100;
+const OPEN_RETRY_DELAY_MS = 100;
 /** How long to wait for the other endpoints once one has responded. A machine that is switched off never responds. */
 const PROBE_GRACE_MS = 100;
 /** The interval between refreshes of the member list doubles each time, and is reset after a failure. */
@@ -53,10 +53,10 @@ const REFRESH_MS_MAX = 8000;
 /** The id of the transport's own `Status` requests. The dispatcher's ids start at 1. */
 const STATUS_REQUEST_ID = 0;
 
-const CLOSED = createErrorReply('closed', 'The client was closed');
+const CLOSED_ERROR = createErrorReply('closed', 'The client was closed');
 
 /** The first response from an initial endpoint, or the reason why the endpoint cannot be used. */
-type Probe =
+type ProbeResult =
   | { readonly endpoint: string; readonly status: StatusDocument }
   | { readonly endpoint: string; readonly failure: Error };
 
@@ -70,32 +70,32 @@ export class RemoteTransport implements ClientTransport {
   #listener: ClientTransportListener | undefined;
   /** The endpoint that gets the next request. */
   #target: string;
-  #hops = 0;
+  #redirectCount = 0;
   readonly #timeoutMs: number;
   readonly #certificates: Certificates | undefined;
   readonly #openConnection: OpenConnection;
-  #responseTimeoutMs = SILENCE_MS_MIN;
+  #responseTimeoutMs = RESPONSE_TIMEOUT_MS_MIN;
   #refreshMs = REFRESH_MS_MIN;
   #refreshTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
   /** The name of the cluster, and the endpoint that reported it first. This client connects to no other cluster. */
   #cluster: { readonly endpoint: string; readonly name: string } | undefined;
-  /** While {@link existingConnection} is probing, this is called with the result of each probe. */
+  /** While {@link open} is probing, this function is called with the result of each probe. */
   #onProbe: ((endpoint: string, outcome: AttemptOutcome) => void) | undefined;
 
   /**
    * @param endpoints at least one `host:port`
    * @param timeoutMs the timeout of requests
    * @param certificates enables TLS
-   * @param open connects to a node
+   * @param openConnection connects to a node
    */
   constructor(
     endpoints: readonly string[],
     timeoutMs: number,
     certificates?: Certificates,
-    open: OpenConnection = (options) => new GrpcConnection(options),
+    openConnection: OpenConnection = (options) => new GrpcConnection(options),
   ) {
-    this.#openConnection = open;
+    this.#openConnection = openConnection;
     this.#initialEndpoints = [...new Set(endpoints)];
     this.#timeoutMs = timeoutMs;
     this.#certificates = certificates;
@@ -111,17 +111,20 @@ export class RemoteTransport implements ClientTransport {
    */
   async open(waitMs: number): Promise<void> {
     if (this.#refreshTimer !== undefined) return;
-    const untilMs = SYSTEM_CLOCK.nowMs() + waitMs;
+    const deadlineMs = SYSTEM_CLOCK.nowMs() + waitMs;
     for (;;) {
       const probes = await this.#probeAll();
       const failures = probes.flatMap((each) => ('failure' in each ? [each.failure] : []));
       const mismatch = failures.find((failure) => getErrorCode(failure) === 'other_cluster');
       if (mismatch !== undefined) throw mismatch;
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
-      const isHopeless = failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
-      const isLastAttempt = isHopeless || SYSTEM_CLOCK.nowMs() + OPEN_PAUSE_MS > untilMs;
-      const found = probes.find(knowsLeader) ?? (isLastAttempt ? probes.find(isNode) : undefined);
-      if (found !== undefined) return this.#selectEndpoint(found.endpoint, knowsLeader(found));
+      const areAllFailuresPermanent =
+        failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
+      const isLastAttempt =
+        areAllFailuresPermanent || SYSTEM_CLOCK.nowMs() + OPEN_RETRY_DELAY_MS > deadlineMs;
+      const chosenProbe = probes.find(knowsLeader) ?? (isLastAttempt ? probes.find(isNode) : undefined);
+      if (chosenProbe !== undefined)
+        return this.#selectEndpoint(chosenProbe.endpoint, knowsLeader(chosenProbe));
       const cause = failures.at(-1);
       if (isLastAttempt)
         throw new OxideError(
@@ -129,7 +132,7 @@ export class RemoteTransport implements ClientTransport {
           `Cannot reach ${this.#initialEndpoints.join(', ')}: ${describeConnectFailure(cause) ?? getErrorMessage(cause)}`,
           { cause },
         );
-      await pause(SYSTEM_CLOCK, OPEN_PAUSE_MS);
+      await sleepFor(SYSTEM_CLOCK, OPEN_RETRY_DELAY_MS);
     }
   }
 
@@ -143,14 +146,14 @@ export class RemoteTransport implements ClientTransport {
   }
 
   /**
-   * Probes all initial endpoints at once, and returns the results in their order. Once one node knows the leader, silent
-   * endpoints are left out.
+   * Probes all initial endpoints at once, and returns the results in the order of the endpoints. Once one node knows the leader,
+   * endpoints that do not respond within `PROBE_GRACE_MS` are left out.
    */
-  #probeAll(): Promise<readonly Probe[]> {
+  #probeAll(): Promise<readonly ProbeResult[]> {
     return new Promise((resolve) => {
-      const probes = new Map<string, Probe>();
+      const probes = new Map<string, ProbeResult>();
       let timer: NodeJS.Timeout | undefined;
-      const end = (): void => {
+      const finish = (): void => {
         clearTimeout(timer);
         this.#onProbe = undefined;
         resolve(this.#initialEndpoints.flatMap((endpoint) => probes.get(endpoint) ?? []));
@@ -158,22 +161,22 @@ export class RemoteTransport implements ClientTransport {
       this.#onProbe = (endpoint, outcome) => {
         const probe = this.#interpretProbe(endpoint, outcome);
         probes.set(endpoint, probe);
-        if (probes.size === this.#initialEndpoints.length) end();
-        else if (knowsLeader(probe)) timer ??= setTimeout(end, PROBE_GRACE_MS);
+        if (probes.size === this.#initialEndpoints.length) finish();
+        else if (knowsLeader(probe)) timer ??= setTimeout(finish, PROBE_GRACE_MS);
       };
       for (const endpoint of this.#initialEndpoints) this.#requestStatus(endpoint);
     });
   }
 
   /** Interprets the result of a probe. An open port may belong to another program, but only a node responds to `Status`. */
-  #interpretProbe(endpoint: string, outcome: AttemptOutcome): Probe {
-    if (outcome.kind !== 'answered') return { endpoint, failure: outcome.cause };
-    const { answer } = outcome;
+  #interpretProbe(endpoint: string, outcome: AttemptOutcome): ProbeResult {
+    if (outcome.kind !== 'responded') return { endpoint, failure: outcome.cause };
+    const { response } = outcome;
     // A node rejects this request only if it requires TLS.
-    if (answer.kind === 'error' && answer.code === 'bad_request')
-      return { endpoint, failure: new TlsError(answer.message) };
-    if (answer.kind !== 'document') return { endpoint, status: {} };
-    const status = answer.document;
+    if (response.kind === 'error' && response.code === 'bad_request')
+      return { endpoint, failure: new TlsError(response.message) };
+    if (response.kind !== 'document') return { endpoint, status: {} };
+    const status = response.document;
     return getClusterName(status) === this.#cluster?.name
       ? { endpoint, status }
       : { endpoint, failure: new OxideError('other_cluster', this.#describeMismatch(endpoint)) };
@@ -181,10 +184,10 @@ export class RemoteTransport implements ClientTransport {
 
   /** Returns the error message for an endpoint that does not belong to this client's cluster. */
   #describeMismatch(endpoint: string): string {
-    const first = this.#cluster?.endpoint ?? endpoint;
-    return first === endpoint
+    const firstEndpoint = this.#cluster?.endpoint ?? endpoint;
+    return firstEndpoint === endpoint
       ? `${endpoint} belongs to another cluster now`
-      : describeClusterMismatch(first, endpoint);
+      : describeClusterMismatch(firstEndpoint, endpoint);
   }
 
   start(listener: ClientTransportListener): void {
@@ -203,18 +206,18 @@ export class RemoteTransport implements ClientTransport {
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#refreshTimer);
-    const reason = new OxideError(CLOSED.code, CLOSED.message);
-    for (const connection of this.#connections.values()) connection.close(reason, CLOSED);
+    const reason = new OxideError(CLOSED_ERROR.code, CLOSED_ERROR.message);
+    for (const connection of this.#connections.values()) connection.close(reason, CLOSED_ERROR);
   }
 
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     if (this.#isClosed) {
-      onEvent(CLOSED);
+      onEvent(CLOSED_ERROR);
       return ENDED_WATCH;
     }
     const endpoint = this.#target;
     return this.#getConnection(endpoint).watch(request, (event) => {
-      if (event.kind === 'error') this.#switchTarget(endpoint, { kind: 'answered', answer: event });
+      if (event.kind === 'error') this.#switchTarget(endpoint, { kind: 'responded', response: event });
       onEvent(event);
     });
   }
@@ -225,7 +228,7 @@ export class RemoteTransport implements ClientTransport {
     if (this.#isClosed) return;
     this.#refreshMs = ms;
     this.#refreshTimer = setTimeout(() => {
-      // A watch may be silent for a long time, so only the response to another request shows that its node is alive.
+      // A watch may have no events for a long time, so only the response to another request shows that its node is alive.
       for (const [endpoint, { watchCount }] of Array.from(this.#connections))
         if (watchCount > 0 && endpoint !== this.#target) this.#requestStatus(endpoint);
       this.#requestStatus(this.#target);
@@ -254,18 +257,18 @@ export class RemoteTransport implements ClientTransport {
 
   #handleOutcome(endpoint: string, id: number, outcome: AttemptOutcome): void {
     if (id === STATUS_REQUEST_ID) {
-      if (outcome.kind === 'answered') this.#updateMembers(endpoint, outcome.answer);
+      if (outcome.kind === 'responded') this.#updateMembers(endpoint, outcome.response);
       else if (this.#onProbe === undefined) this.#switchTarget(endpoint, outcome);
       return this.#onProbe?.(endpoint, outcome);
     }
-    const isSuccess = outcome.kind === 'answered' && outcome.answer.kind !== 'error';
+    const isSuccess = outcome.kind === 'responded' && outcome.response.kind !== 'error';
     if (isSuccess) {
-      this.#hops = 0;
-      this.#responseTimeoutMs = SILENCE_MS_MIN;
+      this.#redirectCount = 0;
+      this.#responseTimeoutMs = RESPONSE_TIMEOUT_MS_MIN;
       this.hasLeader = true;
     }
     const shouldRetryNow = !isSuccess && this.#switchTarget(endpoint, outcome);
-    this.#listener?.ended(id, outcome);
+    this.#listener?.onEnded(id, outcome);
     if (shouldRetryNow) this.#listener?.retryNow();
   }
 
@@ -276,12 +279,13 @@ export class RemoteTransport implements ClientTransport {
   #switchTarget(endpoint: string, outcome: AttemptOutcome): boolean {
     if (this.#target !== endpoint) return false;
     if (this.#refreshMs > REFRESH_MS_MIN) this.#scheduleRefresh(REFRESH_MS_MIN);
-    const { leader } = outcome.kind === 'answered' && outcome.answer.kind === 'error' ? outcome.answer : {};
+    const { leader } =
+      outcome.kind === 'responded' && outcome.response.kind === 'error' ? outcome.response : {};
     const hint = leader && resolveReportedAddress(endpoint, leader.client);
     if (hint !== undefined && hint !== endpoint && tryParseAddress(hint) !== undefined) {
       this.#target = hint;
-      this.#hops += 1;
-      return this.#hops <= HOPS_MAX;
+      this.#redirectCount += 1;
+      return this.#redirectCount <= REDIRECTS_MAX;
     }
     this.#target = at(this.#endpoints, (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length);
     return false;
@@ -294,13 +298,16 @@ export class RemoteTransport implements ClientTransport {
     if (this.#onProbe === undefined && this.#connections.size >= CONNECTIONS_MAX) this.#closeOldest();
     const connection = this.#openConnection({
       address: defined(tryParseAddress(endpoint), 'checked endpoint'),
-      expected: this.#cluster && { cluster: this.#cluster.name, mismatch: this.#describeMismatch(endpoint) },
+      expectedCluster: this.#cluster && {
+        cluster: this.#cluster.name,
+        mismatchMessage: this.#describeMismatch(endpoint),
+      },
       certificates: this.#certificates,
-      silenceMs: Math.min(this.#responseTimeoutMs, this.#timeoutMs),
-      ended: (id, outcome) => this.#handleOutcome(endpoint, id, outcome),
-      closed: (reason) => {
+      responseTimeoutMs: Math.min(this.#responseTimeoutMs, this.#timeoutMs),
+      onOutcome: (id, outcome) => this.#handleOutcome(endpoint, id, outcome),
+      onClosed: (reason) => {
         if (reason instanceof ResponseTimeoutError)
-          this.#responseTimeoutMs = Math.min(2 * this.#responseTimeoutMs, SILENCE_MS_MAX);
+          this.#responseTimeoutMs = Math.min(2 * this.#responseTimeoutMs, RESPONSE_TIMEOUT_MS_MAX);
         if (this.#connections.get(endpoint) === connection) this.#connections.delete(endpoint);
       },
     });
@@ -310,17 +317,18 @@ export class RemoteTransport implements ClientTransport {
 
   /** Closes the oldest connection, preferring one without watches. */
   #closeOldest(): void {
-    const others = Array.from(this.#connections).filter(([endpoint]) => endpoint !== this.#target);
-    const [, oldest] = others.find(([, { watchCount }]) => watchCount === 0) ?? others[0] ?? [];
+    const otherConnections = Array.from(this.#connections).filter(([endpoint]) => endpoint !== this.#target);
+    const [, oldest] =
+      otherConnections.find(([, { watchCount }]) => watchCount === 0) ?? otherConnections[0] ?? [];
     oldest?.close(new Error('too many connections'));
   }
 }
 
-function isNode(probe: Probe): boolean {
+function isNode(probe: ProbeResult): boolean {
   return 'status' in probe;
 }
 
-function knowsLeader(probe: Probe): boolean {
+function knowsLeader(probe: ProbeResult): boolean {
   return 'status' in probe && probe.status['leader'] !== null;
 }
 

@@ -1,8 +1,8 @@
 /** Gives errors a stack trace that includes the line of the user's code that awaits the result. */
 import { OxideError } from '../lib/errors.ts';
 
-/** The client's own frames come first in a stack. Those of a sharded transaction exceed V8's default limit of ten. */
-const OWN_FRAMES_MAX = 20;
+/** The client's frames come first in a stack trace, and in a sharded transaction they exceed V8's default limit of ten frames. */
+const CLIENT_FRAMES_MAX = 20;
 
 /**
  * Rejects with `error`, and gives it the stack of the code that awaits the result. Without that, an error that was created in a
@@ -23,7 +23,7 @@ export async function throwToCaller(failure: unknown): Promise<never> {
   await Promise.resolve();
   const { stackTraceLimit } = Error;
   // Unlike an assignment, this does not throw in a program that has frozen its built-in objects.
-  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit + OWN_FRAMES_MAX);
+  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit + CLIENT_FRAMES_MAX);
   if (failure instanceof Error) Error.captureStackTrace(failure, throwToCaller);
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
   throw failure;

@@ -18,7 +18,7 @@ import { parseData } from './data.ts';
 export interface StorePage {
   /** All pages of a scan have the same revision. */
   readonly revision: number;
-  readonly rows: readonly StoredKeyValue[];
+  readonly keyValues: readonly StoredKeyValue[];
 }
 
 /** The part of a scan that reads one cluster. */
@@ -38,22 +38,22 @@ type RunQuery = (query: Query) => Promise<QueryResult>;
  */
 export async function* readPages(
   runQuery: RunQuery,
-  { start: first, end }: PageQuery['range'],
+  { start: firstKey, end }: PageQuery['range'],
   limit: number = Infinity,
 ): AsyncGenerator<StorePage, void> {
-  let start = first;
+  let start = firstKey;
   let revision = 0;
   for (let remainingCount = limit; ;) {
-    const page = {
+    const pageQuery = {
       kind: 'page',
       range: { start, end },
       revision,
       limit: Math.min(remainingCount, PAGE_KEYS_MAX),
     } as const;
-    const result = await runQuery(page);
+    const result = await runQuery(pageQuery);
     if (result.kind !== 'page') throw createRejectionError(result);
     if (revision === 0) revision = result.revision;
-    yield { revision, rows: result.rows };
+    yield { revision, keyValues: result.rows };
     remainingCount -= result.rows.length;
     const last = result.rows.at(-1);
     if (!result.more || last === undefined || remainingCount <= 0) return;
@@ -62,7 +62,7 @@ export async function* readPages(
 }
 
 export async function* flattenPages(pages: AsyncIterable<StorePage>): AsyncGenerator<StoredKeyValue, void> {
-  for await (const { rows } of pages) yield* rows;
+  for await (const { keyValues } of pages) yield* keyValues;
 }
 
 const SCAN_VALIDATORS: OptionValidators<ScanOptions> = {
@@ -89,7 +89,7 @@ export function captureScanArguments(
   }
 }
 
-/** Converts a key-value to its public type. The buffers of the result share no memory with others. */
+/** Converts a key-value to its public type. The key and the value are copied into buffers of their own. */
 export function toPublicKeyValue(keyValue: StoredKeyValue): KeyValue {
   return {
     key: latin1ToOwnedBuffer(keyValue.key),
@@ -104,19 +104,18 @@ export class PagedScan implements Scan {
   readonly #startScan: () => AsyncGenerator<StorePage, void>;
   #result: Promise<readonly KeyValue[]> | undefined;
 
-  /** @param pages starts the scan */
-  constructor(pages: () => AsyncGenerator<StorePage, void>) {
-    this.#startScan = pages;
+  constructor(startScan: () => AsyncGenerator<StorePage, void>) {
+    this.#startScan = startScan;
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<KeyValue, void> {
-    for await (const { rows } of this.#startScan())
-      for (const keyValue of rows) yield toPublicKeyValue(keyValue);
+    for await (const { keyValues } of this.#startScan())
+      for (const keyValue of keyValues) yield toPublicKeyValue(keyValue);
   }
 
-  // oxlint-disable-next-line no-thenable -- it is a promise of all rows
+  // oxlint-disable-next-line no-thenable -- a scan can be awaited like a promise
   then<A = readonly KeyValue[], B = never>(
-    onFulfilled?: ((rows: readonly KeyValue[]) => A | PromiseLike<A>) | null,
+    onFulfilled?: ((keyValues: readonly KeyValue[]) => A | PromiseLike<A>) | null,
     onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
     return this.#readAll().then(onFulfilled, onRejected);
@@ -138,8 +137,8 @@ export class PagedScan implements Scan {
   }
 
   async #collect(): Promise<readonly KeyValue[]> {
-    const rows: KeyValue[] = [];
-    for await (const keyValue of this) rows.push(keyValue);
-    return rows;
+    const keyValues: KeyValue[] = [];
+    for await (const keyValue of this) keyValues.push(keyValue);
+    return keyValues;
   }
 }

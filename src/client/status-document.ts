@@ -23,8 +23,8 @@ export function getClusterName({ cluster }: StatusDocument): string {
   return toText(cluster);
 }
 
-export function describeClusterMismatch(one: string, other: string): string {
-  return `${one} and ${other} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
+export function describeClusterMismatch(endpoint: string, otherEndpoint: string): string {
+  return `${endpoint} and ${otherEndpoint} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
 }
 
 function toText(value: unknown): string {

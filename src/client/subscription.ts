@@ -6,16 +6,16 @@ import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { WatchEvent, WatchRequest } from '../net/protocol.ts';
 import { createRejectionError } from '../net/rejection.ts';
-import { type Clock, pause } from './clock.ts';
+import { type Clock, sleepFor } from './clock.ts';
 import type { ClientTransport, TransportWatch } from './transport.ts';
 
 /** The delay before the next attempt after a failure. */
-export const PAUSE_MS = 100;
+export const RETRY_DELAY_MS = 100;
 /** The interval of a timer whose only purpose is to keep the process alive. */
 const KEEP_ALIVE_MS = 2 ** 30;
 
 export interface SubscriptionOptions {
-  readonly link: Pick<ClientTransport, 'watch'>;
+  readonly transport: Pick<ClientTransport, 'watch'>;
   readonly clock: Clock;
   /** Whether the subscription keeps the process alive. */
   readonly holdsProcess: boolean;
@@ -35,7 +35,7 @@ export class Subscription {
   constructor(request: WatchRequest, options: SubscriptionOptions) {
     this.#request = request;
     this.#options = options;
-    this.#stopKeepAlive = options.clock.every(KEEP_ALIVE_MS, () => undefined, options.holdsProcess);
+    this.#stopKeepAlive = options.clock.runEvery(KEEP_ALIVE_MS, () => undefined, options.holdsProcess);
   }
 
   /**
@@ -47,7 +47,7 @@ export class Subscription {
    */
   async next(): Promise<Changes | undefined> {
     this.#watch?.more();
-    let hasBegun = this.#watch !== undefined;
+    let hasWatchStarted = this.#watch !== undefined;
     while (!this.#isEnded) {
       const event = await this.#nextEvent();
       if (event?.kind === 'refused') throw createRejectionError(event, 'watch');
@@ -61,9 +61,9 @@ export class Subscription {
         if (!isTransientError(error)) throw error;
         this.#watch = undefined;
         // A watch that had started is reopened without delay, because the store might compact the next changes meanwhile.
-        if (!hasBegun) await pause(this.#options.clock, PAUSE_MS);
+        if (!hasWatchStarted) await sleepFor(this.#options.clock, RETRY_DELAY_MS);
       }
-      hasBegun = event?.kind === 'begun';
+      hasWatchStarted = event?.kind === 'begun';
     }
     return undefined;
   }
@@ -78,7 +78,7 @@ export class Subscription {
 
   /** @returns undefined when the subscription has ended */
   async #nextEvent(): Promise<WatchEvent | undefined> {
-    this.#watch ??= this.#options.link.watch(this.#request, (event) => {
+    this.#watch ??= this.#options.transport.watch(this.#request, (event) => {
       this.#events.push(event);
       this.#onEvent();
     });

@@ -40,16 +40,16 @@ import {
   compareUnchangedSince,
   createPut,
 } from '../kv/operation.ts';
-import { type Clock, pause } from './clock.ts';
+import { type Clock, sleepFor } from './clock.ts';
 import { parseData, buildSetOperation, decodeTextValue } from './data.ts';
-import { checkWithinLimit } from './dispatcher.ts';
+import { throwIfTooLarge } from './dispatcher.ts';
 import { checkOperationLimits } from '../net/limits.ts';
 import { createRejectionError } from '../net/rejection.ts';
 import type { KeyQueues } from './key-queue.ts';
 
 export interface TransactionHost {
   readonly query: (query: Query) => Promise<QueryResult>;
-  readonly operate: (operation: Operation) => Promise<OperationResult>;
+  readonly executeOperation: (operation: Operation) => Promise<OperationResult>;
 }
 
 /** The read set and write set of one attempt at a transaction. Keys are Latin-1 strings. */
@@ -63,43 +63,43 @@ export interface ReadWriteSet {
 }
 
 /** The store as one attempt sees it. */
-export interface View {
+export interface StoreView {
   /** Whether the revision is fixed, so that further reads do not see later writes. */
-  readonly isFixed: boolean;
+  readonly isRevisionFixed: boolean;
   /** Throws for keys and prefixes that this view does not accept. */
   readonly checkRange?: (range: KeyRange) => void;
   readonly read: (range: KeyRange) => Promise<Pick<RangeResult, 'revision' | 'rows'>>;
   /**
    * Commits the writes. Without writes, it only checks that the reads form a consistent snapshot.
    *
-   * @returns the revision of the store with the writes
-   * @throws Conflict when something that was read has changed
+   * @returns the revision of the store after the writes
+   * @throws ConflictError when something that was read has changed
    */
   readonly commit: (readWriteSet: ReadWriteSet) => Promise<number>;
 }
 
-/** A key that was read has changed, or was compacted: another attempt may succeed. */
-export class Conflict extends Error {}
+/** Thrown when a key that was read has changed, or the revision of the read was compacted. Another attempt may succeed. */
+export class ConflictError extends Error {}
 
 const ATTEMPTS_MAX = 100;
-const PAUSE_MS_MAX = 64;
-const WHOLE_NUMBER = /^-?\d+$/;
-const INTEGER: Validator<number> = (value, name) =>
+const BACKOFF_MS_MAX = 64;
+const INTEGER_PATTERN = /^-?\d+$/;
+const validateInteger: Validator<number> = (value, name) =>
   Number.isSafeInteger(value) ? Number(value) : throwValidationError(value, name, 'a whole number');
 
 /** Creates a view in which all reads see the same revision as the first read. */
-export function createSnapshotView(host: TransactionHost): View {
+export function createSnapshotView(host: TransactionHost): StoreView {
   let revision = 0;
   let firstRead: Promise<RangeResult> | undefined;
   const readRange = async (range: KeyRange): Promise<RangeResult> => {
     const result = await host.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
-    if (result.kind === 'refused' && result.reason === 'compacted') throw new Conflict();
+    if (result.kind === 'refused' && result.reason === 'compacted') throw new ConflictError();
     if (result.kind !== 'range') throw createRejectionError(result);
     if (revision === 0) ({ revision } = result);
     return { ...result, revision };
   };
   return {
-    get isFixed() {
+    get isRevisionFixed() {
       return firstRead !== undefined;
     },
     read: (range) => {
@@ -121,9 +121,9 @@ export function createSnapshotView(host: TransactionHost): View {
         const message = `A transaction reads ${compares.length} keys and writes ${success.length}, at most ${TXN_OPERATIONS_MAX} of each`;
         throw new OxideError('too_large', message);
       }
-      const result = await host.operate({ kind: 'txn', compares, success, failure: [] });
+      const result = await host.executeOperation({ kind: 'txn', compares, success, failure: [] });
       if (result.kind !== 'txn') throw createRejectionError(result, 'end the transaction');
-      if (!result.succeeded) throw new Conflict();
+      if (!result.succeeded) throw new ConflictError();
       return result.revision;
     },
   };
@@ -132,7 +132,7 @@ export function createSnapshotView(host: TransactionHost): View {
 /** The promise of a read. It records whether it was awaited, to detect a program that mistakes the promise for the value. */
 class TrackedRead<T> extends Promise<T> {
   /** The key or prefix, as it was passed. */
-  data: Data = '';
+  keyOrPrefix: Data = '';
   isAwaited = false;
 
   /** Makes `then()` return an ordinary promise. */
@@ -152,11 +152,10 @@ class TrackedRead<T> extends Promise<T> {
 }
 
 /** One attempt at a transaction: one call of its function. */
-export class Attempt implements Transaction {
-  readonly #view: View;
+export class TransactionAttempt implements Transaction {
+  readonly #view: StoreView;
   readonly #queues: KeyQueues;
   readonly #trackedReads: TrackedRead<unknown>[] = [];
-  /** The reads that are in progress. */
   readonly #pendingReads: Set<KeyRange> = new Set();
   readonly #reads: Map<string, number> = new Map();
   readonly #prefixes: Map<string, number> = new Map();
@@ -166,7 +165,7 @@ export class Attempt implements Transaction {
   #isEnded = false;
 
   /** @param queues the client's per-key queues, which also identify that client */
-  constructor(view: View, queues: KeyQueues) {
+  constructor(view: StoreView, queues: KeyQueues) {
     this.#view = view;
     this.#queues = queues;
   }
@@ -188,9 +187,11 @@ export class Attempt implements Transaction {
     const unawaitedReads = this.#trackedReads.filter(({ isAwaited }) => !isAwaited);
     // An unhandled rejection would end the process.
     for (const promise of unawaitedReads) promise.catch(() => undefined);
-    const [pending] = this.#pendingReads;
-    const data = unawaitedReads[0]?.data ?? (pending && fromLatin1(pending.start));
-    return data === undefined ? undefined : describeValue(isBytes(data) ? decodeUtf8Lossy(data) : data);
+    const [pendingRange] = this.#pendingReads;
+    const keyOrPrefix = unawaitedReads[0]?.keyOrPrefix ?? (pendingRange && fromLatin1(pendingRange.start));
+    return keyOrPrefix === undefined
+      ? undefined
+      : describeValue(isBytes(keyOrPrefix) ? decodeUtf8Lossy(keyOrPrefix) : keyOrPrefix);
   }
 
   /**
@@ -202,44 +203,44 @@ export class Attempt implements Transaction {
     if (this.#isEnded || queues !== this.#queues) return;
     for (const key of this.#reads.keys()) checkDisjoint(createSingleKeyRange(key), range);
     for (const prefix of this.#prefixes.keys()) checkDisjoint(createPrefixRange(prefix), range);
-    if (this.#view.isFixed) this.#outsideWrites.push(range);
+    if (this.#view.isRevisionFixed) this.#outsideWrites.push(range);
   }
 
   /** Validates a key or prefix, and checks that the attempt has not ended. */
-  #parseKey(data: Data, what: 'key' | 'prefix'): string {
+  #parseKey(data: Data, argumentName: 'key' | 'prefix'): string {
     if (this.#isEnded)
       throw new OxideError('bad_request', 'The transaction has ended: its function must await all its calls');
-    const start = parseData(data, what);
-    this.#view.checkRange?.(what === 'key' ? createSingleKeyRange(start) : createPrefixRange(start));
+    const start = parseData(data, argumentName);
+    this.#view.checkRange?.(argumentName === 'key' ? createSingleKeyRange(start) : createPrefixRange(start));
     return start;
   }
 
   /** Validates the arguments of a read, and tracks its promise. */
   #trackRead<T>(
-    call: string,
-    [what, data]: readonly ['key' | 'prefix', Data],
+    methodName: string,
+    [argumentName, data]: readonly ['key' | 'prefix', Data],
     options: NoOptions | undefined,
     read: (start: string) => Promise<T>,
   ): Promise<T> {
     const promise = new TrackedRead<T>((resolve) => {
       const start = runArgumentChecks(() => {
-        checkNoOptions(call, options);
-        return this.#parseKey(data, what);
+        checkNoOptions(methodName, options);
+        return this.#parseKey(data, argumentName);
       });
       resolve(read(start));
     });
-    promise.data = data;
+    promise.keyOrPrefix = data;
     this.#trackedReads.push(promise);
     return promise;
   }
 
   get(key: Data, options?: NoOptions): Promise<Buffer | undefined> {
-    return this.#trackRead('get()', ['key', key], options, (name) => this.#readValue(name));
+    return this.#trackRead('get()', ['key', key], options, (parsedKey) => this.#readValue(parsedKey));
   }
 
   getText(key: Data, options?: NoOptions): Promise<string | undefined> {
-    return this.#trackRead('getText()', ['key', key], options, async (name) => {
-      const value = await this.#readValue(name);
+    return this.#trackRead('getText()', ['key', key], options, async (parsedKey) => {
+      const value = await this.#readValue(parsedKey);
       return value && decodeTextValue(value);
     });
   }
@@ -263,18 +264,18 @@ export class Attempt implements Transaction {
   }
 
   async #readPrefix(start: string): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
-    const rows = new Map<string, Buffer>();
-    const { revision, rows: found } = await this.#readRange(createPrefixRange(start));
-    for (const keyValue of found) {
+    const valuesByKey = new Map<string, Buffer>();
+    const { revision, rows: storedKeyValues } = await this.#readRange(createPrefixRange(start));
+    for (const keyValue of storedKeyValues) {
       this.#recordRead(keyValue.key, keyValue.modRevision);
-      rows.set(keyValue.key, toOwnedBuffer(keyValue.value));
+      valuesByKey.set(keyValue.key, toOwnedBuffer(keyValue.value));
     }
     if (!this.#prefixes.has(start)) this.#prefixes.set(start, revision);
     for (const [key, put] of this.#writes) {
-      if (put === undefined) rows.delete(key);
-      else if (key.startsWith(start)) rows.set(key, latin1ToOwnedBuffer(put.value));
+      if (put === undefined) valuesByKey.delete(key);
+      else if (key.startsWith(start)) valuesByKey.set(key, latin1ToOwnedBuffer(put.value));
     }
-    return [...rows]
+    return [...valuesByKey]
       .toSorted(([a], [b]) => (a < b ? -1 : 1))
       .map(([key, value]) => ({ key: latin1ToOwnedBuffer(key), value }));
   }
@@ -284,7 +285,7 @@ export class Attempt implements Transaction {
       runArgumentChecks(() => {
         this.#parseKey(key, 'key');
         const put = buildSetOperation(key, value, options);
-        checkWithinLimit(checkOperationLimits(put));
+        throwIfTooLarge(checkOperationLimits(put));
         return put;
       }),
     );
@@ -294,39 +295,39 @@ export class Attempt implements Transaction {
     this.#writes.set(put.key, put);
   }
 
-  /** Adds `by` to the integer in a key, and returns the sum. The key keeps its time to live. */
-  async add(key: string, by: number): Promise<number> {
+  /** Adds `delta` to the integer in a key, and returns the sum. The key keeps its time to live. */
+  async add(key: string, delta: number): Promise<number> {
     const value = await this.#readValue(key);
     const text = value && decodeTextValue(value);
-    const sum = Number(text ?? 0) + by;
-    if (!WHOLE_NUMBER.test(text ?? '0') || !Number.isSafeInteger(sum))
+    const sum = Number(text ?? 0) + delta;
+    if (!INTEGER_PATTERN.test(text ?? '0') || !Number.isSafeInteger(sum))
       throw new OxideError(
         'bad_request',
-        `Cannot add ${by} to ${describeValue(text ?? '0')}: both and the sum must be whole numbers below 2^53`,
+        `Cannot add ${delta} to ${describeValue(text ?? '0')}: both and the sum must be whole numbers below 2^53`,
       );
     this.put({ ...createPut(key, String(sum)), ignoreLease: text !== undefined });
     return sum;
   }
 
-  /** Applies a put made by {@link buildCasOperation}. @returns whether it has set the key */
+  /** Buffers a put made by {@link buildCasOperation} if the key has the expected value. @returns whether the value matched */
   async cas({ onlyIf, ...put }: Put): Promise<boolean> {
-    const found = await this.#readKey(put.key);
-    if ((found && toLatin1(found.value)) !== onlyIf?.value) return false;
+    const keyValue = await this.#readKey(put.key);
+    if ((keyValue && toLatin1(keyValue.value)) !== onlyIf?.value) return false;
     this.put(put);
     return true;
   }
 
   delete(key: Data, options?: NoOptions): void {
-    const name = runArgumentChecks(() => {
+    const parsedKey = runArgumentChecks(() => {
       checkNoOptions('delete()', options);
       return this.#parseKey(key, 'key');
     });
-    this.#writes.set(name, undefined);
+    this.#writes.set(parsedKey, undefined);
   }
 
-  /** See {@link View.commit}. If the transaction's function has failed, the writes are dropped and only the reads are checked. */
-  commit(isFailed: boolean): Promise<number> {
-    if (isFailed) this.#writes.clear();
+  /** See {@link StoreView.commit}. If the transaction's function has failed, the writes are dropped and only the reads are checked. */
+  commit(hasFailed: boolean): Promise<number> {
+    if (hasFailed) this.#writes.clear();
     for (const [key, put] of this.#writes) checkNoSelfConflict(this.#queues, put ?? createDelete(key));
     return this.#view.commit({ reads: this.#reads, prefixes: this.#prefixes, writes: this.#writes });
   }
@@ -348,15 +349,16 @@ export class Attempt implements Transaction {
   }
 
   #recordRead(key: string, revision: number): void {
-    if ((this.#reads.get(key) ?? revision) !== revision) throw new Conflict();
+    if ((this.#reads.get(key) ?? revision) !== revision) throw new ConflictError();
     this.#reads.set(key, revision);
   }
 }
 
 /**
- * The transactions whose functions have started the running code. Only retries are tracked, so that first attempts stay cheap.
+ * The transaction attempts within whose functions the current code is running. Only retries are tracked, so that first attempts
+ * stay cheap.
  */
-const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly Attempt[]>();
+const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly TransactionAttempt[]>();
 
 /**
  * Must be called before a client writes without a transaction, or commits another transaction.
@@ -371,9 +373,9 @@ export function checkNoSelfConflict(queues: KeyQueues, write: Put | DeleteRange)
   for (const attempt of enclosingAttempts) attempt.checkNoSelfConflict(queues, range);
 }
 
-function checkDisjoint(read: KeyRange, written: KeyRange): void {
-  if (!contains(read, written.start) && !contains(written, read.start)) return;
-  const key = describeValue(decodeUtf8Lossy(fromLatin1(read.start)));
+function checkDisjoint(readRange: KeyRange, writtenRange: KeyRange): void {
+  if (!contains(readRange, writtenRange.start) && !contains(writtenRange, readRange.start)) return;
+  const key = describeValue(decodeUtf8Lossy(fromLatin1(readRange.start)));
   const message = `A transaction that reads ${key} cannot commit if its function also writes it through the client: use the transaction's own methods`;
   throw new OxideError('bad_request', message);
 }
@@ -381,13 +383,13 @@ function checkDisjoint(read: KeyRange, written: KeyRange): void {
 /** Validates the arguments of `increment()`, and returns the transaction function that increments the key. */
 export function prepareIncrement(
   key: Data,
-  by: number,
+  delta: number,
   options?: NoOptions,
-): (transaction: Attempt) => Promise<number> {
+): (transaction: TransactionAttempt) => Promise<number> {
   checkNoOptions('increment()', options);
-  const name = parseData(key, 'key');
-  checkArgument('increment()', 'by', by, INTEGER);
-  return (transaction) => transaction.add(name, by);
+  const parsedKey = parseData(key, 'key');
+  checkArgument('increment()', 'by', delta, validateInteger);
+  return (transaction) => transaction.add(parsedKey, delta);
 }
 
 export interface TransactOptions {
@@ -397,7 +399,7 @@ export interface TransactOptions {
   readonly attemptsMax?: number;
 }
 
-export interface Committed<T> {
+export interface CommitResult<T> {
   /** The result of the transaction's function. */
   readonly value: T;
   /** The revision of the writes. */
@@ -410,33 +412,33 @@ export interface Committed<T> {
  * @param createView creates the view for each attempt. Attempts are counted from 1
  * @throws OxideError `overloaded` when every attempt had a conflict
  */
-export async function transact<T>(
-  createView: (attempt: number) => View,
-  run: (transaction: Attempt) => T | Promise<T>,
+export async function runTransaction<T>(
+  createView: (attempt: number) => StoreView,
+  run: (transaction: TransactionAttempt) => T | Promise<T>,
   { clock, queues, attemptsMax = ATTEMPTS_MAX }: TransactOptions,
-): Promise<Committed<T>> {
+): Promise<CommitResult<T>> {
   checkFunction('transaction()', run);
-  let leaveQueues: (() => void) | undefined;
+  let releaseQueues: (() => void) | undefined;
   try {
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
-      const transaction = new Attempt(createView(attempt), queues);
+      const transaction = new TransactionAttempt(createView(attempt), queues);
       const enclosingAttempts = ENCLOSING_ATTEMPTS.getStore() ?? [];
       // Retries are tracked, because the function itself may have caused the conflict by writing through the client.
-      const start = () =>
+      const runFunction = () =>
         attempt === 1
           ? run(transaction)
           : ENCLOSING_ATTEMPTS.run([...enclosingAttempts, transaction], () => run(transaction));
       try {
-        return await runAttempt(transaction, start);
+        return await runAttempt(transaction, runFunction);
       } catch (error) {
-        if (!(error instanceof Conflict)) throw error;
+        if (!(error instanceof ConflictError)) throw error;
       }
-      if (leaveQueues === undefined) leaveQueues = await queues.acquire(transaction.keys, clock);
+      if (releaseQueues === undefined) releaseQueues = await queues.acquire(transaction.keys, clock);
       // The conflict is with another client. A random delay keeps the two from colliding again.
-      else await pause(clock, Math.ceil(Math.random() * Math.min(PAUSE_MS_MAX, 2 ** attempt)));
+      else await sleepFor(clock, Math.ceil(Math.random() * Math.min(BACKOFF_MS_MAX, 2 ** attempt)));
     }
   } finally {
-    leaveQueues?.();
+    releaseQueues?.();
   }
   throw new OxideError(
     'overloaded',
@@ -444,17 +446,20 @@ export async function transact<T>(
   );
 }
 
-async function runAttempt<T>(transaction: Attempt, run: () => T | Promise<T>): Promise<Committed<T>> {
+async function runAttempt<T>(
+  transaction: TransactionAttempt,
+  run: () => T | Promise<T>,
+): Promise<CommitResult<T>> {
   const [outcome] = await Promise.allSettled([(async () => run())()]);
   const unawaitedKey = transaction.end();
-  const isFailed = outcome.status === 'rejected';
-  if (unawaitedKey !== undefined && !isFailed)
+  const hasFailed = outcome.status === 'rejected';
+  if (unawaitedKey !== undefined && !hasFailed)
     throw new OxideError(
       'bad_request',
       `The transaction ended without awaiting its read of ${unawaitedKey}: its function must await all its calls`,
     );
   // An error is passed on only if the reads that led to it form a consistent snapshot. Otherwise the transaction is retried.
-  const revision = await transaction.commit(isFailed);
-  if (isFailed) throw outcome.reason;
+  const revision = await transaction.commit(hasFailed);
+  if (hasFailed) throw outcome.reason;
   return { value: outcome.value, revision };
 }

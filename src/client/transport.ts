@@ -19,13 +19,15 @@ export interface Attempt {
  * - `lost`: the attempt was sent, but no response will arrive.
  */
 export type AttemptOutcome =
-  | { readonly kind: 'answered'; readonly answer: NodeResponse }
+  | { readonly kind: 'responded'; readonly response: NodeResponse }
   | { readonly kind: 'unsent'; readonly cause: Error }
   | { readonly kind: 'lost'; readonly cause: Error };
 
 export interface ClientTransportListener {
-  /** Called once for each attempt that was not forgotten, possibly before {@link ClientTransport.send} returns. */
-  ended(id: number, outcome: AttemptOutcome): void;
+  /**
+   * Called once for each attempt that was not abandoned with `forget()`, possibly before {@link ClientTransport.send} returns.
+   */
+  onEnded(id: number, outcome: AttemptOutcome): void;
   /** Called when there is a new leader or a node is back, so that requests are retried without waiting for their backoff. */
   retryNow(): void;
 }
@@ -43,11 +45,11 @@ export interface ClientTransport {
   /** Abandons an attempt. @returns whether it was sent, and so may still take effect */
   forget(id: number): boolean;
   /**
-   * Calls `NodeService.watch` on some node. A broken connection ends the watch with `unavailable`, and {@link close} with
-   * `closed`.
+   * Calls `NodeService.watch` on some node. The watch ends with the error `unavailable` if the connection breaks, and with
+   * `closed` if {@link close} is called.
    */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
-  /** Closes the transport without calling `ended`, since the client has already abandoned all attempts. It is idempotent. */
+  /** Closes the transport without calling `onEnded`, since the client has already abandoned all attempts. It is idempotent. */
   close(): void;
 }
 

@@ -1,5 +1,5 @@
 /** The methods that a cluster on threads shares with a cluster in virtual time. */
-import { type Clock, pause } from '../client/clock.ts';
+import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { NEWEST_REVISION } from '../kv/operation.ts';
 import { OxideError, throwBadRequest } from '../lib/errors.ts';
@@ -24,7 +24,7 @@ export async function awaitLeader(
     const leader = findLeaderId();
     if (leader !== 0) return cluster.node(leader);
     if (clock.nowMs() > untilMs) throw new OxideError('unavailable', `No leader within ${timeoutMs} ms`);
-    await pause(clock, LEADER_POLL_MS);
+    await sleepFor(clock, LEADER_POLL_MS);
   }
 }
 
@@ -67,7 +67,7 @@ export async function resetCluster(
  */
 export async function compactHistory(client: StoreClient, revision?: number): Promise<number> {
   const targetRevision = revision ?? (await client.query(NEWEST_REVISION)).revision;
-  const result = await client.operate({ kind: 'compact', revision: targetRevision });
+  const result = await client.executeOperation({ kind: 'compact', revision: targetRevision });
   if (result.kind !== 'refused') return targetRevision;
   if (revision === undefined && result.reason === 'compacted') return result.compactedRevision;
   return throwBadRequest(

@@ -1,5 +1,5 @@
 /** Changes the membership of a cluster, one change at a time. After a lost reply it finds out whether the change was made. */
-import { type Clock, pause } from '../client/clock.ts';
+import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
 import type { MemberRole, NodeStatus } from '../net/protocol.ts';
@@ -157,7 +157,7 @@ export class Members {
           this.#host.shownIndex() < configIndex && waitedMs < VIEW_WAIT_MS;
           waitedMs += POLL_MS
         )
-          await pause(this.#host.clock, POLL_MS);
+          await sleepFor(this.#host.clock, POLL_MS);
         return result;
       } finally {
         await client.close();
@@ -196,7 +196,7 @@ class MembershipChange {
         const isFinal = error.code === 'already_member' || (error.code === 'not_member' && !isRemoval);
         if (isFinal || this.#clock.nowMs() > this.#untilMs) throw error;
       }
-      await pause(this.#clock, POLL_MS);
+      await sleepFor(this.#clock, POLL_MS);
     }
   }
 
@@ -211,7 +211,7 @@ class MembershipChange {
       if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isMet(reply.status))
         return reply.status;
       this.#checkDeadline(what);
-      await pause(this.#clock, POLL_MS);
+      await sleepFor(this.#clock, POLL_MS);
     }
   }
 
@@ -254,7 +254,7 @@ class MembershipChange {
       if (isOutcomeUnknown)
         this.#checkDeadline('leadership was transferred, which may still happen', 'unknown');
       else this.#checkDeadline('leadership was transferred');
-      await pause(this.#clock, POLL_MS);
+      await sleepFor(this.#clock, POLL_MS);
     }
   }
 

@@ -7,7 +7,7 @@ import type { Http2Connection } from './http2/connection.ts';
 
 /** An `unsent` call was never sent, so it had no effect. A `lost` call was sent, but no response will come. */
 export type CallOutcome =
-  | { readonly kind: 'answered'; readonly message: Uint8Array }
+  | { readonly kind: 'responded'; readonly message: Uint8Array }
   | Failure
   | { readonly kind: 'unsent' | 'lost' };
 
@@ -57,7 +57,7 @@ export function call(
       end: () => undefined,
       close() {
         if (failure !== undefined) resolve(failure);
-        else if (response !== undefined) resolve({ kind: 'answered', message: response });
+        else if (response !== undefined) resolve({ kind: 'responded', message: response });
         else resolve({ kind: wasSent ? 'lost' : 'unsent' });
       },
     });

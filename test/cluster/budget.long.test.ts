@@ -25,7 +25,7 @@ async function fill(client: StoreClient): Promise<void> {
     const puts = Array.from({ length: KEYS_PER_TXN }, (_, i) =>
       createPut(`k/${first + i}/`.padEnd(KEY_BYTES, 'x'), ''),
     );
-    expect((await client.operate(createTxn([], puts))).kind).toBe('txn');
+    expect((await client.executeOperation(createTxn([], puts))).kind).toBe('txn');
   }
 }
 
@@ -42,7 +42,7 @@ test('a forwarded deletion over the budget is rejected, and clear() deletes in b
     message: `etcdserver: ${BUDGET_MESSAGES.tooManyChanges}`,
   });
   const deletion = { kind: 'deleteRange', range: createPrefixRange('k/'), prevKv: false } as const;
-  expect(await store.operate(deletion)).toMatchObject({ reason: 'tooManyChanges' });
+  expect(await store.executeOperation(deletion)).toMatchObject({ reason: 'tooManyChanges' });
   const client = await connect(address);
   onTestFinished(() => client.close());
   expect(await client.clear('k/')).toBe(KEYS);

@@ -48,7 +48,7 @@ describe('Cluster.reset()', () => {
     const client = createStoreClient(cluster);
     const keys = ['', '\u{10ffff}', ...Array.from({ length: 1000 }, (_, i) => `k${i}`)];
     await Promise.all(keys.map((key) => client.set(key, 'v')));
-    await client.operate({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
+    await client.executeOperation({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
     const before = await client.write('index', '1');
     await cluster.reset();
     expect(await client.scan('')).toEqual([]);
@@ -184,20 +184,25 @@ test('a remote client can neither choose a session id nor set the lease clock', 
   ];
   const endings = await new Promise<readonly AttemptOutcome[]>((resolve) => {
     const outcomes: AttemptOutcome[] = [];
-    const ended = (id: number, ending: AttemptOutcome): void => {
+    const onOutcome = (id: number, ending: AttemptOutcome): void => {
       outcomes[id] = ending;
       if (Object.keys(outcomes).length === commands.length) resolve(outcomes);
     };
-    const options = { address, expected: undefined, certificates: undefined, silenceMs: 10_000 };
-    const connection = new GrpcConnection({ ...options, ended, closed: () => undefined });
+    const options = {
+      address,
+      expectedCluster: undefined,
+      certificates: undefined,
+      responseTimeoutMs: 10_000,
+    };
+    const connection = new GrpcConnection({ ...options, onOutcome, onClosed: () => undefined });
     onTestFinished(() => connection.close(new Error('The test is over')));
     connection.send(
       commands.map((command, id) => ({ id, request: { kind: 'write', command: encodeCommand(command) } })),
     );
   });
   expect(endings).toMatchObject([
-    { kind: 'answered', answer: { kind: 'session', id: expect.toSatisfy((id) => id !== 77) } },
-    { kind: 'answered', answer: { kind: 'error', code: 'bad_request' } },
+    { kind: 'responded', response: { kind: 'session', id: expect.toSatisfy((id) => id !== 77) } },
+    { kind: 'responded', response: { kind: 'error', code: 'bad_request' } },
   ]);
 });
 

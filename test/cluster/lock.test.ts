@@ -1,6 +1,6 @@
 /** Tests the guarantees of locks against a real store, and in virtual time where a test would take long. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { pause } from '../../src/client/clock.ts';
+import { sleepFor } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
@@ -165,7 +165,7 @@ test('a compare-and-set through a lock keeps the key’s time to live, like any 
       await store.cas('a', '1', '2');
       values.push(await store.getText('a'));
     });
-    await pause(virtual.time, 20_000);
+    await sleepFor(virtual.time, 20_000);
     values.push(await client.getText('a'));
   };
   void write().catch((error: unknown) => values.push(error));
@@ -189,7 +189,7 @@ test('servers that elect a leader with a lock continue after a long outage of th
       try {
         while (!signal.aborted) {
           await store.set('seen', name);
-          await pause(time, 1000);
+          await sleepFor(time, 1000);
         }
       } catch (error) {
         expect(error).toMatchObject({ name: 'OxideError' });

@@ -161,8 +161,8 @@ describe('sharded()', () => {
       for (const key of KEYS) await store.set(key, 'old');
       let isDead = false;
       for (const client of clients) {
-        const operate = client.operate.bind(client);
-        client.operate = async (operation) => {
+        const operate = client.executeOperation.bind(client);
+        client.executeOperation = async (operation) => {
           if (isDead) throw new OxideError('closed', 'The client has died');
           const result = await operate(operation);
           const steps = operation.kind === 'txn' ? operation.success : [];
@@ -232,8 +232,8 @@ describe('Expiring keys, written across shards by a client that dies after the c
     for (const key of KEYS) await store.set(key, 'old');
     let isDead = false;
     for (const client of clients) {
-      const operate = client.operate.bind(client);
-      client.operate = async (operation) => {
+      const operate = client.executeOperation.bind(client);
+      client.executeOperation = async (operation) => {
         if (isDead) return new Promise(() => undefined);
         const result = await operate(operation);
         isDead ||=

@@ -46,8 +46,8 @@ function createDyingClient(): ClusterClient {
     return response === undefined || isDead ? new Promise<T>(() => {}) : response;
   };
   for (const client of clients) {
-    const [operate, query] = [client.operate.bind(client), client.query.bind(client)];
-    client.operate = (operation) => sendUnlessDead(() => operate(operation));
+    const [operate, query] = [client.executeOperation.bind(client), client.query.bind(client)];
+    client.executeOperation = (operation) => sendUnlessDead(() => operate(operation));
     client.query = (asked, options) => sendUnlessDead(() => query(asked, options));
   }
   return new ShardedClient(clients);

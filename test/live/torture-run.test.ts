@@ -128,7 +128,7 @@ function clientOf(store: {
         const fields = { createRevision: 2, modRevision: 2, version: 1, lease: 0n };
         yield {
           revision: 2,
-          rows: found.map(([key, value]) => ({ key, value: encodeUtf8(value), ...fields })),
+          keyValues: found.map(([key, value]) => ({ key, value: encodeUtf8(value), ...fields })),
         };
       }),
     async *watch() {},

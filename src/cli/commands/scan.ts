@@ -83,7 +83,9 @@ export const command: CliCommand = {
       let count = 0;
       // Asking for one more key shows whether the limit has truncated the result.
       const startScan = async (): Promise<AsyncIterable<ScanItem>> =>
-        mergeSorted((await client.scans(range, limit + 1)).map(readKeyValues), ({ key }) => toLatin1(key));
+        mergeSorted((await client.startScans(range, limit + 1)).map(readKeyValues), ({ key }) =>
+          toLatin1(key),
+        );
       const items = isWatch ? client.watch(prefix, { after: 0 }) : await startScan();
       for await (const item of items) {
         if (out.isClosed) return;
@@ -99,9 +101,9 @@ export const command: CliCommand = {
 
 /** Yields the key-values of one cluster, with the remaining time of keys that expire. */
 async function* readKeyValues({ store, pages }: StoreScan): AsyncGenerator<ScanItem, void> {
-  for await (const { rows } of pages) {
-    const leases = await fetchLeases(rows, store);
-    for (const keyValue of rows) {
+  for await (const { keyValues } of pages) {
+    const leases = await fetchLeases(keyValues, store);
+    for (const keyValue of keyValues) {
       const ttlMs = leases.get(keyValue.lease)?.ttlMs;
       yield { key: fromLatin1(keyValue.key), value: keyValue.value, ...toKeyMetadata(keyValue), ttlMs };
     }

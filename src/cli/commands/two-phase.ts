@@ -4,7 +4,7 @@ import { SYSTEM_CLOCK } from '../../client/clock.ts';
 import { parseLock } from '../../client/sharding/key-locks.ts';
 import { checkStoreClients } from '../../client/sharding/sharded.ts';
 import type { StoreClient } from '../../client/store-client.ts';
-import type { Attempt, TransactionHost } from '../../client/transaction.ts';
+import type { TransactionAttempt, TransactionHost } from '../../client/transaction.ts';
 import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { at } from '../../lib/assert.ts';
@@ -91,7 +91,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
    */
   async #transactAs<T>(
     name: string,
-    run: (tx: Attempt) => T | Promise<T>,
+    run: (tx: TransactionAttempt) => T | Promise<T>,
     writesBeforeCrash = Infinity,
   ): Promise<T | undefined> {
     let remainingWrites = writesBeforeCrash;
@@ -99,9 +99,9 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     const crashed = new Promise<undefined>((resolve) => (signalCrash = resolve));
     const hosts = this.#clients.map((client): TransactionHost => ({
       query: (query) => client.query(query),
-      operate: (operation) => {
+      executeOperation: (operation) => {
         remainingWrites -= 1;
-        if (remainingWrites >= 0) return client.operate(operation);
+        if (remainingWrites >= 0) return client.executeOperation(operation);
         signalCrash?.(undefined);
         return new Promise(() => {});
       },
@@ -109,7 +109,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     const shards = new Map(hosts.entries());
     const protocol = new TwoPhaseCommit(shards, {
       findShard: chooseShard,
-      newName: () => name,
+      generateName: () => name,
       clock: SYSTEM_CLOCK,
     });
     const runToCompletion = async (): Promise<T> => {
@@ -155,7 +155,7 @@ function chooseShard({ start }: { readonly start: string }): number {
   return start === 'ann' ? 0 : 1;
 }
 
-function createPayment(amount: number): (tx: Attempt) => Promise<void> {
+function createPayment(amount: number): (tx: TransactionAttempt) => Promise<void> {
   return async (tx) => {
     await tx.add('ann', -amount);
     await tx.add('bob', amount);

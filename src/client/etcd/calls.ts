@@ -6,13 +6,19 @@ import { type Failure, call, encodeWithPrefix } from '../../net/grpc-call.ts';
 import { encodeRequestHeaders } from '../../net/grpc-frames.ts';
 import type { Http2Connection, Http2Stream, StreamListener } from '../../net/http2/connection.ts';
 import { LIMITS } from '../../net/protocol.ts';
-import { type Call, MEMBERS, STATUS, TOKEN_PATH, buildAuthenticateCall } from './codec.ts';
+import {
+  type Call,
+  MEMBER_LIST_CALL,
+  STATUS_CALL,
+  AUTHENTICATE_PATH,
+  buildAuthenticateCall,
+} from './codec.ts';
 import { needsToken } from './failures.ts';
 
 /** While calls are pending, the member is probed at this interval. */
-const PROBE_MS = 500;
+const PROBE_INTERVAL_MS = 500;
 /** The limit on concurrent calls. Over TLS, etcd accepts 250 per connection. */
-const CALLS_MAX = 200;
+const CONCURRENT_CALLS_MAX = 200;
 /** This limit exceeds both the size of a page and what the reads of a transaction may return. */
 const RESPONSE_BYTES_MAX = 2 * LIMITS.resultBytesMax;
 /** With this header, a member without a leader rejects calls and ends watches at once, instead of letting them wait. */
@@ -20,17 +26,21 @@ const REQUIRE_LEADER_HEADER: HeaderField = { name: 'hasleader', value: 'true' };
 
 export const SNAPSHOT_PATH = '/etcdserverpb.Maintenance/Snapshot';
 /** The calls that a member can serve without a leader. */
-const LEADERLESS_PATHS: ReadonlySet<string> = new Set([MEMBERS.path, STATUS.path, SNAPSHOT_PATH]);
+const LEADERLESS_PATHS: ReadonlySet<string> = new Set([
+  MEMBER_LIST_CALL.path,
+  STATUS_CALL.path,
+  SNAPSHOT_PATH,
+]);
 
 /** Credentials for an etcd with authentication enabled. */
-export interface Login {
+export interface Credentials {
   readonly user: string;
   readonly password: string;
 }
 
 /** The result of a call. See `CallOutcome` for the cases. */
 export type CallResult<T> =
-  | { readonly kind: 'answered'; readonly answer: T }
+  | { readonly kind: 'responded'; readonly response: T }
   | Failure
   | { readonly kind: 'unsent' | 'lost' };
 
@@ -43,22 +53,21 @@ export interface Watchdog {
 
 export class EtcdCalls {
   readonly #http2: Http2Connection;
-  readonly #login: Login | undefined;
+  readonly #credentials: Credentials | undefined;
   readonly #watchdog: Watchdog;
   /** Caches the encoded request headers for the current token, by path. */
   #headersByPath: Map<string, Uint8Array> = new Map();
   #token = '';
-  #renewal: Promise<CallResult<string>> | undefined;
-  /** The number of calls in flight. */
+  #pendingRenewal: Promise<CallResult<string>> | undefined;
   #inFlightCount = 0;
-  /** The calls that are waiting because `CALLS_MAX` is reached. */
+  /** Functions that resume the calls that are waiting because `CONCURRENT_CALLS_MAX` is reached. */
   readonly #queue: (() => void)[] = [];
   #isClosed = false;
   #probeTimer: NodeJS.Timeout | undefined;
 
-  constructor(http2: Http2Connection, login: Login | undefined, watchdog: Watchdog) {
+  constructor(http2: Http2Connection, credentials: Credentials | undefined, watchdog: Watchdog) {
     this.#http2 = http2;
-    this.#login = login;
+    this.#credentials = credentials;
     this.#watchdog = watchdog;
   }
 
@@ -76,7 +85,7 @@ export class EtcdCalls {
     let headers = this.#headersByPath.get(path);
     if (headers === undefined) {
       // etcd rejects an expired token even on the call that requests a new one.
-      const hasToken = this.#token !== '' && path !== TOKEN_PATH;
+      const hasToken = this.#token !== '' && path !== AUTHENTICATE_PATH;
       const token = hasToken ? [{ name: 'token', value: this.#token }] : [];
       headers = encodeRequestHeaders(
         path,
@@ -91,18 +100,18 @@ export class EtcdCalls {
   async invoke<T>(request: Call<T>): Promise<CallResult<T>> {
     const token = this.#token;
     const outcome = await this.#callOnce(request);
-    if (this.#login === undefined || outcome.kind !== 'failed' || !needsToken(outcome)) return outcome;
+    if (this.#credentials === undefined || outcome.kind !== 'failed' || !needsToken(outcome)) return outcome;
     if (token === this.#token) {
-      const renewed = await this.renew();
-      if (renewed.kind === 'failed') return renewed;
+      const renewalResult = await this.renewToken();
+      if (renewalResult.kind === 'failed') return renewalResult;
     }
     return await this.#callOnce(request);
   }
 
   /** Fetches a new token if there is a user. Concurrent callers share one request. */
-  renew(): Promise<CallResult<string>> {
-    this.#renewal ??= this.#authenticate().finally(() => (this.#renewal = undefined));
-    return this.#renewal;
+  renewToken(): Promise<CallResult<string>> {
+    this.#pendingRenewal ??= this.#authenticate().finally(() => (this.#pendingRenewal = undefined));
+    return this.#pendingRenewal;
   }
 
   /** Must be called when the connection has closed. */
@@ -112,28 +121,31 @@ export class EtcdCalls {
   }
 
   async #authenticate(): Promise<CallResult<string>> {
-    if (this.#login === undefined) return { kind: 'answered', answer: '' };
-    const outcome = await this.#callOnce(buildAuthenticateCall(this.#login.user, this.#login.password));
-    if (outcome.kind === 'answered') {
-      this.#token = outcome.answer;
+    if (this.#credentials === undefined) return { kind: 'responded', response: '' };
+    const outcome = await this.#callOnce(
+      buildAuthenticateCall(this.#credentials.user, this.#credentials.password),
+    );
+    if (outcome.kind === 'responded') {
+      this.#token = outcome.response;
       this.#headersByPath = new Map();
     }
     return outcome;
   }
 
   async #callOnce<T>(request: Call<T>): Promise<CallResult<T>> {
-    while (this.#inFlightCount >= CALLS_MAX) await new Promise<void>((go) => this.#queue.push(go));
+    while (this.#inFlightCount >= CONCURRENT_CALLS_MAX)
+      await new Promise<void>((resolve) => this.#queue.push(resolve));
     if (this.#isClosed) return { kind: 'unsent' };
     if (this.#inFlightCount === 0) this.#watchdog.startTimeout();
     this.#inFlightCount += 1;
     this.#probeTimer ??= this.#scheduleProbe();
-    const end = await this.#send(request);
+    const outcome = await this.#send(request);
     this.#inFlightCount -= 1;
     this.#queue.shift()?.();
     if (this.#inFlightCount === 0) this.#watchdog.stopTimeout();
-    if (end.kind !== 'answered') return end;
+    if (outcome.kind !== 'responded') return outcome;
     try {
-      return { kind: 'answered', answer: request.read(end.message) };
+      return { kind: 'responded', response: request.decodeResponse(outcome.message) };
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
       // The response is malformed, but the call may have taken effect.
@@ -145,18 +157,18 @@ export class EtcdCalls {
   #scheduleProbe(): NodeJS.Timeout {
     return setTimeout(() => {
       this.#probeTimer = this.#inFlightCount === 0 ? undefined : this.#scheduleProbe();
-      if (this.#inFlightCount > 0) void this.#send(STATUS);
-    }, PROBE_MS).unref();
+      if (this.#inFlightCount > 0) void this.#send(STATUS_CALL);
+    }, PROBE_INTERVAL_MS).unref();
   }
 
-  async #send({ path, message }: Call<unknown>): ReturnType<typeof call> {
-    const end = await call(
+  async #send({ path, encodeRequest }: Call<unknown>): ReturnType<typeof call> {
+    const outcome = await call(
       this.#http2,
       this.#getHeaders(path),
-      encodeWithPrefix(message),
+      encodeWithPrefix(encodeRequest),
       RESPONSE_BYTES_MAX,
     );
     this.#watchdog.restartTimeout();
-    return end;
+    return outcome;
   }
 }

@@ -33,15 +33,15 @@ import type { NodeResponse } from '../transport.ts';
 /** A unary call of etcd's API, with the decoder of its response. */
 export interface Call<T> {
   readonly path: string;
-  readonly message: (reservedBytes: number) => Uint8Array;
-  readonly read: (answer: Uint8Array) => T;
+  readonly encodeRequest: (reservedBytes: number) => Uint8Array;
+  readonly decodeResponse: (bytes: Uint8Array) => T;
 }
 
 function defineMethod<Q, A>(path: string, request: ProtobufCodec<Q>, response: ProtobufCodec<A>) {
-  return <T>(value: Sparse<Q>, read: (answer: A) => T): Call<T> => ({
+  return <T>(value: Sparse<Q>, convertResponse: (response: A) => T): Call<T> => ({
     path: `/etcdserverpb.${path}`,
-    message: (reservedBytes) => request.encode(value, reservedBytes),
-    read: (answer) => read(response.decode(answer)),
+    encodeRequest: (reservedBytes) => request.encode(value, reservedBytes),
+    decodeResponse: (bytes) => convertResponse(response.decode(bytes)),
   });
 }
 
@@ -50,19 +50,19 @@ const leaseGrant = defineMethod('Lease/LeaseGrant', m.LeaseGrantRequest, m.Lease
 const leaseRevoke = defineMethod('Lease/LeaseRevoke', m.LeaseRequest, m.HeaderOnly);
 const timeToLive = defineMethod('Lease/LeaseTimeToLive', m.LeaseTimeToLiveRequest, m.LeaseTimeToLiveResponse);
 const leases = defineMethod('Lease/LeaseLeases', m.Empty, m.LeaseLeasesResponse);
-export const TOKEN_PATH = '/etcdserverpb.Auth/Authenticate';
+export const AUTHENTICATE_PATH = '/etcdserverpb.Auth/Authenticate';
 const authenticate = defineMethod('Auth/Authenticate', m.AuthenticateRequest, m.AuthenticateResponse);
 
-export const MEMBERS: Call<TypeOf<typeof m.MembersResponse>> = defineMethod(
+export const MEMBER_LIST_CALL: Call<TypeOf<typeof m.MembersResponse>> = defineMethod(
   'Cluster/MemberList',
   m.Empty,
   m.MembersResponse,
-)({}, (answer) => answer);
-export const STATUS: Call<TypeOf<typeof m.StatusResponse>> = defineMethod(
+)({}, (response) => response);
+export const STATUS_CALL: Call<TypeOf<typeof m.StatusResponse>> = defineMethod(
   'Maintenance/Status',
   m.Empty,
   m.StatusResponse,
-)({}, (answer) => answer);
+)({}, (response) => response);
 
 export function buildAuthenticateCall(name: string, password: string): Call<string> {
   return authenticate({ name, password }, ({ token }) => token);
@@ -152,8 +152,12 @@ export function buildReadCall({ query }: ReadRequest, keysMax = Infinity): Call<
         });
       });
     case 'leases':
-      return leases({}, ({ header, leases: found }) =>
-        createReadResponse({ kind: 'leases', revision: getRevision(header), ids: found.map(({ ID }) => ID) }),
+      return leases({}, ({ header, leases: leaseList }) =>
+        createReadResponse({
+          kind: 'leases',
+          revision: getRevision(header),
+          ids: leaseList.map(({ ID }) => ID),
+        }),
       );
     case 'hash':
       return rejectUnsupported(query.kind);
@@ -162,8 +166,8 @@ export function buildReadCall({ query }: ReadRequest, keysMax = Infinity): Call<
   }
 }
 
-function rejectUnsupported(what: Operation['kind'] | Query['kind']): never {
-  throw new OxideError('bad_request', `This client cannot send "${what}" to an etcd: use etcdctl`);
+function rejectUnsupported(kind: Operation['kind'] | Query['kind']): never {
+  throw new OxideError('bad_request', `This client cannot send "${kind}" to an etcd: use etcdctl`);
 }
 
 function buildPageQuery({ range, revision, limit }: PageQuery, keysMax: number): RangeQuery {
@@ -172,16 +176,16 @@ function buildPageQuery({ range, revision, limit }: PageQuery, keysMax: number):
 
 function buildRangeCall(
   query: RangeQuery,
-  read: (result: Extract<TxnStepResult, { kind: 'range' }>) => NodeResponse,
+  convertResult: (result: Extract<TxnStepResult, { kind: 'range' }>) => NodeResponse,
 ): Call<NodeResponse> {
   return buildTxnCall(createTxn([], [query]), ({ responses: [stepResult] }) =>
-    stepResult?.kind === 'range' ? read(stepResult) : throwMalformed(),
+    stepResult?.kind === 'range' ? convertResult(stepResult) : throwMalformed(),
   );
 }
 
-function buildTxnCall(request: Txn, read: (result: TxnResult) => NodeResponse): Call<NodeResponse> {
-  return txn(encodeTxn(request), (answer) =>
-    read(decodeTxnResult(request, answer, getRevision(answer.header))),
+function buildTxnCall(request: Txn, convertResult: (result: TxnResult) => NodeResponse): Call<NodeResponse> {
+  return txn(encodeTxn(request), (response) =>
+    convertResult(decodeTxnResult(request, response, getRevision(response.header))),
   );
 }
 
@@ -205,15 +209,15 @@ export function encodeKeyRange(range: KeyRange): { readonly key: string; readonl
   return { key: start === '' ? '\0' : start, range_end: end };
 }
 
-const ORDERS = { none: 'NONE', ascending: 'ASCEND', descending: 'DESCEND' } as const;
-const TARGETS = {
+const SORT_ORDERS = { none: 'NONE', ascending: 'ASCEND', descending: 'DESCEND' } as const;
+const SORT_TARGETS = {
   key: 'KEY',
   version: 'VERSION',
   createRevision: 'CREATE',
   modRevision: 'MOD',
   value: 'VALUE',
 } as const;
-const RESULTS = { equal: 'EQUAL', greater: 'GREATER', less: 'LESS', notEqual: 'NOT_EQUAL' } as const;
+const COMPARE_RESULTS = { equal: 'EQUAL', greater: 'GREATER', less: 'LESS', notEqual: 'NOT_EQUAL' } as const;
 
 function encodeTxn({ compares, success, failure }: Txn): Sparse<m.TxnRequestMessage> {
   return {
@@ -231,8 +235,8 @@ function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
           ...encodeKeyRange(step.range),
           revision: step.revision,
           limit: step.limit,
-          sort_order: ORDERS[step.sortOrder],
-          sort_target: TARGETS[step.sortTarget],
+          sort_order: SORT_ORDERS[step.sortOrder],
+          sort_target: SORT_TARGETS[step.sortTarget],
           min_mod_revision: step.minModRevision,
           max_mod_revision: step.maxModRevision,
           min_create_revision: step.minCreateRevision,
@@ -259,7 +263,7 @@ function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
 }
 
 function encodeCompare(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
-  const commonFields = { ...encodeKeyRange(compare.range), result: RESULTS[compare.result] };
+  const commonFields = { ...encodeKeyRange(compare.range), result: COMPARE_RESULTS[compare.result] };
   switch (compare.kind) {
     case 'version':
       return { ...commonFields, target: 'VERSION', version: compare.operand };
@@ -299,34 +303,34 @@ function decodeTxnResult(
   return { kind: 'txn', revision, succeeded, responses: results };
 }
 
-function decodeStepResult(step: TxnStep, answer: m.ResponseOpMessage, revision: number): TxnStepResult {
+function decodeStepResult(step: TxnStep, response: m.ResponseOpMessage, revision: number): TxnStepResult {
   const {
-    response_range: read,
-    response_put: put,
-    response_delete_range: deleted,
-    response_txn: inner,
-  } = answer;
-  if (read !== undefined)
+    response_range: rangeResponse,
+    response_put: putResponse,
+    response_delete_range: deleteResponse,
+    response_txn: txnResponse,
+  } = response;
+  if (rangeResponse !== undefined)
     return {
       kind: 'range',
       revision,
-      rows: read.kvs.map(decodeKeyValue),
-      more: read.more,
-      count: read.count,
+      rows: rangeResponse.kvs.map(decodeKeyValue),
+      more: rangeResponse.more,
+      count: rangeResponse.count,
     };
-  if (put !== undefined)
-    return { kind: 'put', revision, previous: put.prev_kv && decodeKeyValue(put.prev_kv) };
-  if (deleted !== undefined)
+  if (putResponse !== undefined)
+    return { kind: 'put', revision, previous: putResponse.prev_kv && decodeKeyValue(putResponse.prev_kv) };
+  if (deleteResponse !== undefined)
     return {
       kind: 'deleteRange',
       revision,
-      deleted: deleted.deleted,
-      previous: deleted.prev_kvs.map(decodeKeyValue),
+      deleted: deleteResponse.deleted,
+      previous: deleteResponse.prev_kvs.map(decodeKeyValue),
     };
-  if (inner === undefined) return throwMalformed();
-  if (step.kind === 'txn') return decodeTxnResult(step, inner, revision);
+  if (txnResponse === undefined) return throwMalformed();
+  if (step.kind === 'txn') return decodeTxnResult(step, txnResponse, revision);
   // A conditional put was sent as a nested transaction.
-  const [stepResult] = inner.responses;
-  if (inner.succeeded && stepResult !== undefined) return decodeStepResult(step, stepResult, revision);
+  const [stepResult] = txnResponse.responses;
+  if (txnResponse.succeeded && stepResult !== undefined) return decodeStepResult(step, stepResult, revision);
   return { kind: 'put', revision, previous: undefined, isUnmet: true };
 }

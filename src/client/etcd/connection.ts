@@ -4,7 +4,7 @@ import { InFlight } from '../../lib/in-flight.ts';
 import { CODES } from '../../net/etcd-errors.ts';
 import type { Failure } from '../../net/grpc-call.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
-import { EtcdCalls, type Login } from './calls.ts';
+import { EtcdCalls, type Credentials } from './calls.ts';
 import { isLoginRejected } from './failures.ts';
 import { EtcdRequests, fetchEtcdStatus } from './requests.ts';
 import { EtcdWatches } from './watches.ts';
@@ -25,26 +25,26 @@ export class EtcdConnection implements NodeConnection {
   readonly #socket: GrpcSocket;
   readonly #watches: EtcdWatches;
   #calls: EtcdCalls | undefined;
-  /** Undefined until the member has identified itself. */
+  /** Undefined until the handshake has completed. */
   #requests: EtcdRequests | undefined;
-  /** The attempts that were made before the member identified itself. */
+  /** The attempts that are waiting for the handshake to complete. */
   #queuedAttempts: Attempt[] = [];
   /** The requests that were sent and have no response yet. */
   readonly #sentRequests: InFlight<true> = new InFlight();
   #failure: Error | undefined;
   #watchError: ErrorReply = NODE_UNREACHABLE;
 
-  /** @param login undefined if etcd has authentication disabled, or if a client certificate names the user */
-  constructor(options: ConnectionOptions, login?: Login) {
+  /** @param credentials undefined if etcd has authentication disabled, or if a client certificate names the user */
+  constructor(options: ConnectionOptions, credentials?: Credentials) {
     this.#options = options;
     this.#watches = new EtcdWatches(() => (this.#requests ? this.#calls : undefined));
     this.#socket = new GrpcSocket(options, {
-      ready: (http2) => {
-        this.#calls = new EtcdCalls(http2, login, this.#socket);
-        void this.#handshake(this.#calls);
+      onReady: (http2) => {
+        this.#calls = new EtcdCalls(http2, credentials, this.#socket);
+        void this.#performHandshake(this.#calls);
       },
       onOtherProtocol: () => undefined,
-      closed: (reason) => this.#handleClose(this.#addLeaderHint(reason)),
+      onClosed: (reason) => this.#handleClose(this.#addLeaderHint(reason)),
     });
   }
 
@@ -55,8 +55,8 @@ export class EtcdConnection implements NodeConnection {
   send(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) {
       if (this.#failure !== undefined)
-        this.#options.ended(attempt.id, { kind: 'unsent', cause: this.#failure });
-      else if (this.#requests !== undefined) void this.#serve(this.#requests, attempt);
+        this.#options.onOutcome(attempt.id, { kind: 'unsent', cause: this.#failure });
+      else if (this.#requests !== undefined) void this.#executeAttempt(this.#requests, attempt);
       else this.#queuedAttempts.push(attempt);
     }
   }
@@ -75,8 +75,8 @@ export class EtcdConnection implements NodeConnection {
     return this.#watches.add(request, onEvent);
   }
 
-  close(reason: Error, why?: ErrorReply): void {
-    if (why !== undefined) this.#watchError = why;
+  close(reason: Error, watchError?: ErrorReply): void {
+    if (watchError !== undefined) this.#watchError = watchError;
     this.#socket.close(reason);
   }
 
@@ -89,46 +89,46 @@ export class EtcdConnection implements NodeConnection {
   #handleClose(reason: Error): void {
     this.#failure = reason;
     this.#calls?.close();
-    this.#options.closed(reason);
-    const [sent, waiting] = [[...this.#sentRequests], this.#queuedAttempts];
+    this.#options.onClosed(reason);
+    const [sentRequests, queuedAttempts] = [[...this.#sentRequests], this.#queuedAttempts];
     this.#queuedAttempts = [];
-    for (const [id] of sent) this.#reportOutcome(id, { kind: 'lost', cause: reason });
-    for (const { id } of waiting) this.#options.ended(id, { kind: 'unsent', cause: reason });
-    this.#watches.end(this.#watchError);
+    for (const [id] of sentRequests) this.#reportOutcome(id, { kind: 'lost', cause: reason });
+    for (const { id } of queuedAttempts) this.#options.onOutcome(id, { kind: 'unsent', cause: reason });
+    this.#watches.endAll(this.#watchError);
   }
 
   /** Authenticates, and checks that the member belongs to the expected cluster. No other request is sent before that. */
-  async #handshake(calls: EtcdCalls): Promise<void> {
-    const token = await calls.renew();
-    if (token.kind === 'failed' && isLoginRejected(token))
+  async #performHandshake(calls: EtcdCalls): Promise<void> {
+    const tokenResult = await calls.renewToken();
+    if (tokenResult.kind === 'failed' && isLoginRejected(tokenResult))
       return this.close(new WrongProtocolError('it does not accept this user and password'));
     const status = await fetchEtcdStatus(calls);
     if (status.kind === 'failed') return this.close(toHandshakeError(status));
-    if (status.kind !== 'answered')
+    if (status.kind !== 'responded')
       return this.close(new Error('it closed the connection without a response'));
-    const { expected } = this.#options;
-    if (expected !== undefined && getClusterName(status.answer) !== expected.cluster)
-      return this.close(new OxideError('other_cluster', expected.mismatch));
+    const { expectedCluster } = this.#options;
+    if (expectedCluster !== undefined && getClusterName(status.response) !== expectedCluster.cluster)
+      return this.close(new OxideError('other_cluster', expectedCluster.mismatchMessage));
     this.#requests = new EtcdRequests(calls);
-    const waiting = this.#queuedAttempts;
+    const queuedAttempts = this.#queuedAttempts;
     this.#queuedAttempts = [];
-    this.send(waiting);
-    this.#watches.begin();
+    this.send(queuedAttempts);
+    this.#watches.openPendingWatches();
   }
 
-  async #serve(requests: EtcdRequests, { id, request }: Attempt): Promise<void> {
+  async #executeAttempt(requests: EtcdRequests, { id, request }: Attempt): Promise<void> {
     this.#sentRequests.set(id, true);
     try {
       this.#reportOutcome(id, await requests.execute(request));
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      this.#reportOutcome(id, { kind: 'answered', answer: createErrorReply(error.code, error.message) });
+      this.#reportOutcome(id, { kind: 'responded', response: createErrorReply(error.code, error.message) });
     }
   }
 
   /** Reports the outcome of a request, unless the request was abandoned. */
   #reportOutcome(id: number, outcome: AttemptOutcome): void {
-    if (this.#sentRequests.delete(id)) this.#options.ended(id, outcome);
+    if (this.#sentRequests.delete(id)) this.#options.onOutcome(id, outcome);
   }
 }
 

@@ -5,7 +5,7 @@ import { CODES, REJECTIONS } from '../../net/etcd-errors.ts';
 import type { Failure } from '../../net/grpc-call.ts';
 import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
 
-const REASONS: ReadonlyMap<string, RejectionReason> = new Map(
+const REASONS_BY_MESSAGE: ReadonlyMap<string, RejectionReason> = new Map(
   Object.keys(REJECTIONS)
     .filter((name): name is RejectionReason => name in REJECTIONS)
     .map((reason) => [REJECTIONS[reason].message, reason]),
@@ -17,7 +17,7 @@ interface KnownError {
   readonly remedy?: string;
 }
 
-/** The errors whose message says more than their gRPC code. After each of them, the call certainly had no effect. */
+/** The errors whose message is more specific than their gRPC code. A call that fails with one of them had no effect. */
 const KNOWN_ERRORS: ReadonlyMap<string, KnownError> = new Map([
   [
     'no leader',
@@ -66,7 +66,7 @@ const PERMANENT_CODES: ReadonlySet<number> = new Set(
 
 /** Translates the error of a call. @param isRead whether the call has no side effects, so that it can always be retried */
 export function translateFailure({ code, text }: Failure, isRead: boolean): RejectionReason | ErrorReply {
-  const reason = REASONS.get(text);
+  const reason = REASONS_BY_MESSAGE.get(text);
   if (reason !== undefined) return reason;
   if (text.startsWith('grpc: received message larger')) return 'rangeTooLarge';
   const { code: knownCode, remedy = text } = KNOWN_ERRORS.get(text.replace(/^etcdserver: /, '')) ?? {};

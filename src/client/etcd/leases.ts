@@ -1,7 +1,7 @@
 /**
- * Keys with a time to live on an etcd, where a lease must be granted before a key can be attached to it. Each key gets its own
- * lease. When the key gets a new lease, the old one is revoked: otherwise it would stay until it expires, and a key that is set
- * often would leave thousands behind.
+ * Implements keys with a time to live on etcd, where a lease must be granted before a key can be attached to it. Each key gets
+ * its own lease. When the key gets a new lease, the old one is revoked. Otherwise it would stay until it expires, and a key that
+ * is set often would leave thousands of leases behind.
  */
 import {
   type LeaseGrant,
@@ -66,9 +66,9 @@ function trackLeaseUse(
   unusedLeases: Set<bigint>,
 ): void {
   if (step.kind === 'txn' && result.kind === 'txn') {
-    for (const [i, each] of (result.succeeded ? step.success : step.failure).entries()) {
+    for (const [i, nestedStep] of (result.succeeded ? step.success : step.failure).entries()) {
       const response = result.responses[i];
-      if (response !== undefined) trackLeaseUse(each, response, unusedLeases);
+      if (response !== undefined) trackLeaseUse(nestedStep, response, unusedLeases);
     }
   } else if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
     unusedLeases.delete(step.lease);

@@ -4,7 +4,13 @@ import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type ReadRequest, type Request, type WriteRequest, createErrorReply } from '../../net/protocol.ts';
 import type { EtcdCalls, CallResult } from './calls.ts';
-import { MEMBERS, STATUS, decodeWriteOperation, buildReadCall, buildWriteCall } from './codec.ts';
+import {
+  MEMBER_LIST_CALL,
+  STATUS_CALL,
+  decodeWriteOperation,
+  buildReadCall,
+  buildWriteCall,
+} from './codec.ts';
 import { translateFailure } from './failures.ts';
 import { findUnusedLeases, assignLeases } from './leases.ts';
 import { convertEtcdStatus } from './status.ts';
@@ -17,10 +23,10 @@ import type { StatusDocument } from '../status-document.ts';
 const PAGE_KEYS_LIMIT = 1024;
 
 export async function fetchEtcdStatus(calls: EtcdCalls): Promise<CallResult<StatusDocument>> {
-  const [members, status] = await Promise.all([calls.invoke(MEMBERS), calls.invoke(STATUS)]);
-  if (members.kind !== 'answered') return members;
-  if (status.kind !== 'answered') return status;
-  return { kind: 'answered', answer: convertEtcdStatus(members.answer, status.answer) };
+  const [members, status] = await Promise.all([calls.invoke(MEMBER_LIST_CALL), calls.invoke(STATUS_CALL)]);
+  if (members.kind !== 'responded') return members;
+  if (status.kind !== 'responded') return status;
+  return { kind: 'responded', response: convertEtcdStatus(members.response, status.response) };
 }
 
 export class EtcdRequests {
@@ -57,10 +63,10 @@ export class EtcdRequests {
 
   async #readStatus(kind: 'status' | 'ready'): Promise<AttemptOutcome> {
     const status = await fetchEtcdStatus(this.#calls);
-    if (status.kind !== 'answered') return toAttemptOutcome(status, 'read');
-    const document = status.answer;
-    if (kind === 'status') return createAnsweredOutcome({ kind: 'document', document });
-    return createAnsweredOutcome(
+    if (status.kind !== 'responded') return toAttemptOutcome(status, 'read');
+    const document = status.response;
+    if (kind === 'status') return toResponseOutcome({ kind: 'document', document });
+    return toResponseOutcome(
       document['leader'] === null
         ? createErrorReply('unavailable', 'No leader is known')
         : { kind: 'ok', index: 0 },
@@ -72,7 +78,7 @@ export class EtcdRequests {
       const keysMax = this.#keysPerPage;
       const outcome = toAttemptOutcome(await this.#calls.invoke(buildReadCall(request, keysMax)), 'read');
       const result =
-        outcome.kind === 'answered' && 'result' in outcome.answer ? outcome.answer.result : undefined;
+        outcome.kind === 'responded' && 'result' in outcome.response ? outcome.response.result : undefined;
       if (result?.kind === 'refused' && result.reason === 'rangeTooLarge' && keysMax > 1) {
         this.#keysPerPage = Math.ceil(keysMax / 8);
         continue;
@@ -87,32 +93,36 @@ export class EtcdRequests {
 
   async #write(request: WriteRequest): Promise<AttemptOutcome> {
     const leasedWrite = assignLeases(decodeWriteOperation(request));
-    const grants = await Promise.all(
+    const grantResults = await Promise.all(
       leasedWrite.grants.map((grant) => this.#calls.invoke(buildWriteCall(grant))),
     );
-    const failedGrant = grants.find(({ kind }) => kind !== 'answered');
-    // Nothing has been written yet, so the failure is as harmless as that of a read.
+    const failedGrant = grantResults.find(({ kind }) => kind !== 'responded');
+    // Nothing has been written yet, so the request can be retried like a read.
     if (failedGrant?.kind === 'failed') return toAttemptOutcome(failedGrant, 'read');
     if (failedGrant !== undefined)
       return { kind: 'unsent', cause: new Error('the etcd has granted no lease') };
     const outcome = toAttemptOutcome(await this.#calls.invoke(buildWriteCall(leasedWrite.operation)), 'done');
-    if (outcome.kind === 'answered' && outcome.answer.kind === 'done')
-      for (const id of findUnusedLeases(leasedWrite, outcome.answer.result))
+    if (outcome.kind === 'responded' && outcome.response.kind === 'done')
+      for (const id of findUnusedLeases(leasedWrite, outcome.response.result))
         void this.#calls.invoke(buildWriteCall({ kind: 'leaseRevoke', id }));
     return outcome;
   }
 }
 
-function createAnsweredOutcome(answer: NodeResponse): AttemptOutcome {
-  return { kind: 'answered', answer };
+function toResponseOutcome(response: NodeResponse): AttemptOutcome {
+  return { kind: 'responded', response };
 }
 
-/** Converts the result of a call to the outcome of an attempt. A `read` has no side effects, so it can always be retried. */
-function toAttemptOutcome(outcome: CallResult<NodeResponse>, kind: 'read' | 'done'): AttemptOutcome {
-  if (outcome.kind === 'answered') return createAnsweredOutcome(outcome.answer);
+/**
+ * Converts the result of a call to the outcome of an attempt.
+ *
+ * @param responseKind `done` for a write, or `read` for a call without side effects, which can always be retried
+ */
+function toAttemptOutcome(outcome: CallResult<NodeResponse>, responseKind: 'read' | 'done'): AttemptOutcome {
+  if (outcome.kind === 'responded') return toResponseOutcome(outcome.response);
   if (outcome.kind !== 'failed') return { kind: outcome.kind, cause: new Error('the etcd has not answered') };
-  const failure = translateFailure(outcome, kind === 'read');
-  if (typeof failure !== 'string') return createAnsweredOutcome(failure);
+  const failure = translateFailure(outcome, responseKind === 'read');
+  if (typeof failure !== 'string') return toResponseOutcome(failure);
   const result = { kind: 'refused', reason: failure, revision: 0, compactedRevision: 0 } as const;
-  return createAnsweredOutcome({ kind, index: 0, result });
+  return toResponseOutcome({ kind: responseKind, index: 0, result });
 }

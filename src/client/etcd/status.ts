@@ -13,8 +13,8 @@ export function convertEtcdStatus(
   const memberEntries = members.map(({ ID, isLearner, peerURLs, clientURLs }) => ({
     id: toNodeId(ID),
     role: isLearner ? 'learner' : 'voter',
-    address: getFirstHost(peerURLs),
-    client: getFirstHost(clientURLs),
+    address: getFirstAddress(peerURLs),
+    client: getFirstAddress(clientURLs),
   }));
   const { header, leader, raftTerm: term, raftIndex: commit, raftAppliedIndex: applied } = status;
   const [id, leaderId] = [toNodeId(header?.member_id), toNodeId(leader)];
@@ -31,6 +31,6 @@ export function convertEtcdStatus(
 }
 
 /** Returns the first URL without its scheme. */
-function getFirstHost([url = '']: readonly string[]): string {
+function getFirstAddress([url = '']: readonly string[]): string {
   return url.replace(/^https?:\/\//, '');
 }

@@ -23,36 +23,39 @@ import { encodeKeyRange, buildReadCall, decodeKeyValue } from './codec.ts';
 import { translateFailure } from './failures.ts';
 import type { TransportWatch } from '../transport.ts';
 
-const PATH = '/etcdserverpb.Watch/Watch';
+const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 const PERMISSION_DENIED_TEXT = 'permission denied';
 /** The size of the buffer for one listener. */
 const BUFFER_BYTES_MAX = 1_048_576;
-/** A fragment of a long response holds 1.5 MB plus one change, unless etcd's limits were raised. */
+/**
+ * The size limit of a response. etcd splits long responses into fragments of 1.5 MB plus one change, unless its limits were
+ * raised.
+ */
 const RESPONSE_BYTES_MAX: number = 4 * LIMITS.resultBytesMax;
 
-type Position = Required<HistoryPosition>;
-type Response = TypeOf<typeof m.WatchResponse>;
+type WatchPosition = Required<HistoryPosition>;
+type WatchResponse = TypeOf<typeof m.WatchResponse>;
 
-class OpenWatch {
+class WatchState {
   readonly request: WatchRequest;
   readonly onEvent: (event: WatchEvent) => void;
   /** The watch id on the stream, or 0 while the watch is not open at the member. */
   id = 0;
   /** The position after the last change received. It is undefined until the member has reported the start revision. */
-  position: Position | undefined;
+  position: WatchPosition | undefined;
   /**
    * The position up to which the member has sent changes since the watch was last opened. A watch can only be opened at the start
-   * of a revision, so the changes up to {@link position} are duplicates.
+   * of a revision, so the member may send changes up to {@link position} again, and those are skipped.
    */
-  sent: Position = { after: 0, skip: 0 };
-  /** Whether the listener has received `begun`. */
-  hasBegun = false;
+  sentPosition: WatchPosition = { after: 0, skip: 0 };
+  /** Whether the listener has received the event that reports the start of the watch. */
+  hasStarted = false;
   /** Whether the listener has received changes and has not asked for more yet. */
-  isBusy = false;
+  isListenerBusy = false;
   /** Whether {@link position} has moved since the last event for the listener. */
   hasProgress = false;
-  changes: Change[] = [];
-  bytes = 0;
+  bufferedChanges: Change[] = [];
+  bufferedBytes = 0;
 
   constructor(request: WatchRequest, onEvent: (event: WatchEvent) => void) {
     this.request = request;
@@ -65,17 +68,17 @@ class OpenWatch {
 type WatchCalls = Pick<EtcdCalls, 'invoke' | 'open' | 'token'>;
 
 export class EtcdWatches {
-  readonly #watches: Set<OpenWatch> = new Set();
-  readonly #watchesById: Map<number, OpenWatch> = new Map();
+  readonly #watches: Set<WatchState> = new Set();
+  readonly #watchesById: Map<number, WatchState> = new Map();
   readonly #getCalls: () => WatchCalls | undefined;
   #stream: Http2Stream | undefined;
   /** The auth token with which the stream was opened. */
   #token = '';
   #nextId = 1;
 
-  /** @param calls returns the calls of the connection, or undefined until the connection is established */
-  constructor(calls: () => WatchCalls | undefined) {
-    this.#getCalls = calls;
+  /** @param getCalls returns the calls of the connection, or undefined until the connection is established */
+  constructor(getCalls: () => WatchCalls | undefined) {
+    this.#getCalls = getCalls;
   }
 
   get size(): number {
@@ -84,12 +87,12 @@ export class EtcdWatches {
 
   /** See `ClientTransport.watch`. */
   add(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
-    const watch = new OpenWatch(request, onEvent);
+    const watch = new WatchState(request, onEvent);
     this.#watches.add(watch);
     this.#open(watch);
     return {
       more: () => {
-        watch.isBusy = false;
+        watch.isListenerBusy = false;
         this.#deliver(watch);
       },
       cancel: () => {
@@ -99,60 +102,60 @@ export class EtcdWatches {
   }
 
   /** Opens the watches that were added before the connection was established. */
-  begin(): void {
+  openPendingWatches(): void {
     for (const watch of this.#watches) this.#open(watch);
   }
 
   /** Ends all watches. Buffered changes are dropped, since the listeners get them again from the next member. */
-  end(why: ErrorReply): void {
+  endAll(error: ErrorReply): void {
     const stream = this.#stream;
     this.#stream = undefined;
     stream?.reset(Http2Code.cancelled);
     this.#watchesById.clear();
     const watches = [...this.#watches];
     this.#watches.clear();
-    for (const { onEvent } of watches) onEvent(why);
+    for (const { onEvent } of watches) onEvent(error);
   }
 
   /** Returns the stream that all watches share, and opens it on first use. */
-  #openStream(): Http2Stream | undefined {
+  #getOrOpenStream(): Http2Stream | undefined {
     if (this.#stream !== undefined) return this.#stream;
     const calls = this.#getCalls();
     if (calls === undefined) return undefined;
-    const responses = new MessageSplitter(RESPONSE_BYTES_MAX, (bytes) =>
+    const splitter = new MessageSplitter(RESPONSE_BYTES_MAX, (bytes) =>
       this.#handleResponse(m.WatchResponse.decode(bytes)),
     );
     let failure: Failure | undefined;
-    const stream = calls.open(PATH, {
+    const stream = calls.open(WATCH_PATH, {
       head: (fields) => (failure ??= parseFailure(fields)),
       data: (chunk) => {
         try {
-          responses.push(chunk);
+          splitter.push(chunk);
         } catch (error) {
           if (!(error instanceof OxideError)) throw error;
-          this.end(createErrorReply('unavailable', error.message));
+          this.endAll(createErrorReply('unavailable', error.message));
         }
       },
       end: () => undefined,
       close: () => {
         if (this.#stream === stream)
-          this.end(createErrorReply('unavailable', failure?.text ?? 'The etcd ended the watches'));
+          this.endAll(createErrorReply('unavailable', failure?.text ?? 'The etcd ended the watches'));
       },
     });
     this.#token = calls.token;
     if (!stream.isClosed) this.#stream = stream;
-    else this.end(createErrorReply('unavailable', 'The etcd accepts no more calls on this connection'));
+    else this.endAll(createErrorReply('unavailable', 'The etcd accepts no more calls on this connection'));
     return this.#stream;
   }
 
-  #open(watch: OpenWatch): void {
-    const stream = watch.id === 0 ? this.#openStream() : undefined;
+  #open(watch: WatchState): void {
+    const stream = watch.id === 0 ? this.#getOrOpenStream() : undefined;
     if (stream === undefined) return;
     watch.id = this.#nextId++;
     this.#watchesById.set(watch.id, watch);
     const { position, request } = watch;
-    if (position !== undefined) watch.sent = { after: position.after, skip: 0 };
-    const create = {
+    if (position !== undefined) watch.sentPosition = { after: position.after, skip: 0 };
+    const createRequest = {
       ...encodeKeyRange(request.range),
       start_revision: position === undefined ? 0 : position.after + 1,
       progress_notify: true,
@@ -161,19 +164,23 @@ export class EtcdWatches {
       fragment: true,
     };
     stream.write(
-      encodeWithPrefix((reservedBytes) => m.WatchRequest.encode({ create_request: create }, reservedBytes)),
+      encodeWithPrefix((reservedBytes) =>
+        m.WatchRequest.encode({ create_request: createRequest }, reservedBytes),
+      ),
     );
   }
 
-  #close(watch: OpenWatch): void {
+  #close(watch: WatchState): void {
     if (watch.id === 0) return;
     this.#watchesById.delete(watch.id);
-    const cancel = { cancel_request: { watch_id: watch.id } };
-    this.#stream?.write(encodeWithPrefix((reservedBytes) => m.WatchRequest.encode(cancel, reservedBytes)));
+    const cancelRequest = { cancel_request: { watch_id: watch.id } };
+    this.#stream?.write(
+      encodeWithPrefix((reservedBytes) => m.WatchRequest.encode(cancelRequest, reservedBytes)),
+    );
     watch.id = 0;
   }
 
-  #handleResponse(response: Response): void {
+  #handleResponse(response: WatchResponse): void {
     const watch = this.#watchesById.get(response.watch_id);
     if (watch === undefined) return;
     const revision = response.header?.revision ?? 0;
@@ -187,9 +194,9 @@ export class EtcdWatches {
       return watch.onEvent(cancelEvent);
     }
     if (!response.created) return this.#bufferChanges(watch, response, revision);
-    if (watch.position === undefined) watch.position = watch.sent = { after: revision, skip: 0 };
-    if (watch.hasBegun) return;
-    watch.hasBegun = true;
+    if (watch.position === undefined) watch.position = watch.sentPosition = { after: revision, skip: 0 };
+    if (watch.hasStarted) return;
+    watch.hasStarted = true;
     watch.onEvent({ kind: 'begun', revision });
   }
 
@@ -197,64 +204,65 @@ export class EtcdWatches {
    * Handles a "permission denied" error. The member checks a new watch against the stream's token, which may merely have expired.
    * Any unary call detects that, and renews the token.
    */
-  async #handlePermissionDenied(watch: OpenWatch, cancelEvent: WatchEvent): Promise<void> {
+  async #handlePermissionDenied(watch: WatchState, cancelEvent: WatchEvent): Promise<void> {
     const calls = this.#getCalls();
     await calls?.invoke(buildReadCall({ kind: 'query', query: NEWEST_REVISION }));
     if (calls?.token !== this.#token)
-      this.end(createErrorReply('unavailable', 'The token of the user has expired'));
+      this.endAll(createErrorReply('unavailable', 'The token of the user has expired'));
     else if (this.#watches.delete(watch)) watch.onEvent(cancelEvent);
   }
 
-  #bufferChanges(watch: OpenWatch, { events, fragment }: Response, revision: number): void {
+  #bufferChanges(watch: WatchState, { events, fragment }: WatchResponse, revision: number): void {
     for (const { kv, prev_kv: previous } of events) {
       if (kv === undefined) continue;
-      watch.sent = advancePosition(watch.sent, kv.mod_revision);
-      if (!isBefore(watch.position, watch.sent)) continue;
-      watch.position = watch.sent;
-      watch.changes.push(
+      watch.sentPosition = advancePosition(watch.sentPosition, kv.mod_revision);
+      if (!isBefore(watch.position, watch.sentPosition)) continue;
+      watch.position = watch.sentPosition;
+      watch.bufferedChanges.push(
         previous === undefined
           ? decodeKeyValue(kv)
           : { ...decodeKeyValue(kv), previous: decodeKeyValue(previous) },
       );
-      watch.bytes += kv.key.length + kv.value.length + (previous?.value.length ?? 0);
+      watch.bufferedBytes += kv.key.length + kv.value.length + (previous?.value.length ?? 0);
     }
     // A fragment may end in the middle of a revision. The revision in the header shows the progress of the watch only if the
     // response has no events.
-    const { after } = watch.sent;
-    if (!fragment) watch.sent = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
-    if (isBefore(watch.position, watch.sent)) watch.position = watch.sent;
+    const { after } = watch.sentPosition;
+    if (!fragment)
+      watch.sentPosition = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
+    if (isBefore(watch.position, watch.sentPosition)) watch.position = watch.sentPosition;
     watch.hasProgress = true;
     this.#deliver(watch);
-    if (watch.bytes > BUFFER_BYTES_MAX) this.#close(watch);
+    if (watch.bufferedBytes > BUFFER_BYTES_MAX) this.#close(watch);
   }
 
   /** Gives the listener the buffered changes, if it has requested more. */
-  #deliver(watch: OpenWatch): void {
-    const { position, changes } = watch;
-    if (watch.isBusy || !watch.hasProgress || position === undefined) return;
-    watch.isBusy = true;
+  #deliver(watch: WatchState): void {
+    const { position, bufferedChanges } = watch;
+    if (watch.isListenerBusy || !watch.hasProgress || position === undefined) return;
+    watch.isListenerBusy = true;
     watch.hasProgress = false;
-    watch.changes = [];
-    watch.bytes = 0;
+    watch.bufferedChanges = [];
+    watch.bufferedBytes = 0;
     if (this.#watches.has(watch)) this.#open(watch);
     const { after: revision, skip } = position;
-    watch.onEvent({ kind: 'changes', revision, ...(skip > 0 ? { skip } : {}), changes });
+    watch.onEvent({ kind: 'changes', revision, ...(skip > 0 ? { skip } : {}), changes: bufferedChanges });
   }
 }
 
 /** Returns the position after one more change. */
-function advancePosition({ after, skip }: Position, revision: number): Position {
+function advancePosition({ after, skip }: WatchPosition, revision: number): WatchPosition {
   return revision === after + 1 ? { after, skip: skip + 1 } : { after: revision - 1, skip: 1 };
 }
 
-function isBefore(one: Position | undefined, other: Position): boolean {
-  if (one === undefined || one.after !== other.after) return one === undefined || one.after < other.after;
-  return one.skip < other.skip;
+function isBefore(a: WatchPosition | undefined, b: WatchPosition): boolean {
+  if (a === undefined || a.after !== b.after) return a === undefined || a.after < b.after;
+  return a.skip < b.skip;
 }
 
 /** Converts etcd's reason for cancelling a watch to an event. */
 function toCancelEvent(
-  { compact_revision: compactedRevision, cancel_reason: text }: Response,
+  { compact_revision: compactedRevision, cancel_reason: text }: WatchResponse,
   revision: number,
 ): WatchEvent {
   if (compactedRevision > 0) return { kind: 'refused', reason: 'compacted', revision, compactedRevision };

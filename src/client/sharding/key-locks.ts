@@ -32,24 +32,27 @@ import {
   createPut,
   createTxn,
 } from '../../kv/operation.ts';
-import { LOCK, LEASE_PREFIX } from './reserved-keys.ts';
+import { LOCK_PREFIX, LEASE_PREFIX } from './reserved-keys.ts';
 import type { ReadWriteSet } from '../transaction.ts';
 
 /** Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators. */
 export interface TransactionId {
   readonly coordinator: string;
-  /** Numbers start at 1, and are never reused. */
+  /** The sequence number among the coordinator's transactions. Numbers start at 1, and are never reused. */
   readonly number: number;
-  /** The shard that stores the coordinator's record. */
+  /** The home shard, which stores the coordinator's record. */
   readonly home: number;
 }
 
-/** The schema of the first line of a lock. The new value follows that line. */
-const LOCK_LINE = expectFields({
+/**
+ * Validates the JSON header in the first line of a lock. The new value follows that line. The field names are stored on the
+ * shards.
+ */
+const validateLockHeader = expectFields({
   coordinator: expectText(),
   number: expectNatural(1),
   home: expectNatural(),
-  /** An `update` is a put that keeps the key's remaining time to live. */
+  /** What the transaction does with the key. An `update` is a put that keeps the key's remaining time to live. */
   does: expectEnum('read', 'put', 'update', 'delete'),
   /** The key's revision when the transaction read it. It is absent if the key was not read. */
   revision: allowMissing(expectNatural()),
@@ -57,16 +60,20 @@ const LOCK_LINE = expectFields({
   isTimed: allowMissing(expectBoolean),
 });
 
-export interface Lock extends ReturnType<typeof LOCK_LINE> {
+export interface Lock extends ReturnType<typeof validateLockHeader> {
   readonly shard: number;
   readonly key: string;
   readonly value: string;
-  readonly lockedAt: number;
+  /** The revision at which the lock was written. */
+  readonly lockRevision: number;
 }
 
 /** Returns the key range that holds the locks on the keys in a range. */
 export function getLockRange({ start, end }: KeyRange): KeyRange {
-  return { start: LOCK + start, end: end === undefined ? getPrefixEnd(LOCK) : LOCK + end };
+  return {
+    start: LOCK_PREFIX + start,
+    end: end === undefined ? getPrefixEnd(LOCK_PREFIX) : LOCK_PREFIX + end,
+  };
 }
 
 /** Builds the condition that no key in a range is locked. */
@@ -94,7 +101,7 @@ export function buildLockPut(id: TransactionId, key: string, { reads, writes }: 
         ? 'update'
         : 'put';
   const hasTtl = put !== undefined && put.lease !== 0n ? true : undefined;
-  const line = JSON.stringify({
+  const header = JSON.stringify({
     coordinator,
     number,
     home,
@@ -102,33 +109,40 @@ export function buildLockPut(id: TransactionId, key: string, { reads, writes }: 
     revision: reads.get(key),
     isTimed: hasTtl,
   });
-  return createPut(LOCK + key, `${line}\n${put?.value ?? ''}`);
+  return createPut(LOCK_PREFIX + key, `${header}\n${put?.value ?? ''}`);
 }
 
 export function parseLock(shard: number, key: string, value: string, lockRevision: number): Lock {
-  const end = value.indexOf('\n');
-  const line =
-    tryValidate(LOCK_LINE, parseJson(value.slice(0, Math.max(0, end)))) ?? throwUnreadableKey({ key });
-  return { ...line, shard, key: key.slice(LOCK.length), value: value.slice(end + 1), lockedAt: lockRevision };
+  const headerEnd = value.indexOf('\n');
+  const header =
+    tryValidate(validateLockHeader, parseJson(value.slice(0, Math.max(0, headerEnd)))) ??
+    throwUnreadableKey({ key });
+  return {
+    ...header,
+    shard,
+    key: key.slice(LOCK_PREFIX.length),
+    value: value.slice(headerEnd + 1),
+    lockRevision: lockRevision,
+  };
 }
 
 /** Parses the locks among these key-values, and ignores all other keys. */
 export function parseLocks(shard: number, keyValues: readonly KeyValue[]): readonly Lock[] {
-  const locks = keyValues.filter(({ key }) => key.startsWith(LOCK));
+  const locks = keyValues.filter(({ key }) => key.startsWith(LOCK_PREFIX));
   return locks.map(({ key, value, modRevision }) => parseLock(shard, key, toLatin1(value), modRevision));
 }
 
 /**
  * Builds the transaction that releases a lock, unless the lock is already gone.
  *
- * @param leaseHolders undefined to roll the write back. To apply the write, pass the keys from {@link buildLeasePuts} that have not expired
+ * @param leaseHolders the unexpired helper keys from {@link buildLeasePuts} to apply the write, or undefined to roll it back
  */
 export function buildReleaseTxn(lock: Lock, leaseHolders: readonly KeyValue[] | undefined): Txn {
   const leaseHolderDeletes = lock.isTimed === true ? [createDelete(LEASE_PREFIX + lock.key)] : [];
   const writes = leaseHolders === undefined ? [] : buildCommittedWrites(lock, leaseHolders);
   return createTxn(
-    [compareModRevision(LOCK + lock.key, lock.lockedAt)],
-    [createDelete(LOCK + lock.key), ...writes, ...leaseHolderDeletes],
+    [compareModRevision(LOCK_PREFIX + lock.key, lock.lockRevision)],
+    [createDelete(LOCK_PREFIX + lock.key), ...writes, ...leaseHolderDeletes],
   );
 }
 
@@ -160,7 +174,7 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
   }
 }
 
-/** Throws for a lock or record that this protocol did not write: its meaning is unknown. */
+/** Throws for a lock or a coordinator record that cannot be parsed, which means that another program wrote it. */
 export function throwUnreadableKey({ key }: Pick<KeyValue, 'key'>): never {
   const message = `Cannot read ${describeValue(key)}, which another program has written: delete it in its cluster`;
   throw new OxideError('unavailable', message);

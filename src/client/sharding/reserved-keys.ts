@@ -5,17 +5,17 @@
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LIMITS } from '../../net/protocol.ts';
 
-/** The prefix of the key that holds a cluster's shard number (see shard-ids.ts). */
-export const MARK_PREFIX = '\0shard\0';
+/** The prefix of the shard mark, which is the key that marks a cluster as a shard and holds its number (see shard-ids.ts). */
+export const SHARD_MARK_PREFIX = '\0shard\0';
 /** The prefix of a lock (see key-locks.ts). */
-export const LOCK = '\0lock\0';
+export const LOCK_PREFIX = '\0lock\0';
 /** The prefix of the helper key that holds the lease of a locked key until its write is applied (see key-locks.ts). */
 export const LEASE_PREFIX = '\0time\0';
 /** The prefix of a coordinator's record (see two-phase.ts). */
 export const RECORD_PREFIX = '\0coordinator\0';
 
 /** A key must leave space for the lock prefix, because its lock is a key too. */
-const KEY_BYTES_MAX = LIMITS.keyBytesMax - LOCK.length;
+const KEY_BYTES_MAX = LIMITS.keyBytesMax - LOCK_PREFIX.length;
 /** Describes the rules of {@link isValidShardedKey} for error messages. */
 export const SHARDED_KEY_RULES = `over shards a key is not empty, does not begin with \\0, and has at most ${KEY_BYTES_MAX} bytes`;
 
@@ -25,7 +25,9 @@ export function isValidShardedKey(key: string): boolean {
 }
 
 export function isReservedKey(key: string): boolean {
-  return [MARK_PREFIX, LOCK, LEASE_PREFIX, RECORD_PREFIX].some((prefix) => key.startsWith(prefix));
+  return [SHARD_MARK_PREFIX, LOCK_PREFIX, LEASE_PREFIX, RECORD_PREFIX].some((prefix) =>
+    key.startsWith(prefix),
+  );
 }
 
 /** Narrows a range so that it excludes the reserved keys. */

@@ -21,8 +21,8 @@ import {
 } from '../../kv/operation.ts';
 import { createRejectionError } from '../../net/rejection.ts';
 import type { Clock } from '../clock.ts';
-import { MARK_PREFIX } from './reserved-keys.ts';
-import type { Attempt, TransactionHost } from '../transaction.ts';
+import { SHARD_MARK_PREFIX } from './reserved-keys.ts';
+import type { TransactionAttempt, TransactionHost } from '../transaction.ts';
 import { TwoPhaseCommit, collectKeyValues } from './two-phase.ts';
 
 export interface ShardHost extends TransactionHost {
@@ -33,17 +33,17 @@ export interface ShardHost extends TransactionHost {
 interface ShardMark {
   readonly number: number;
   /** The numbers of all shards. The text is empty until the clusters have agreed on them. */
-  readonly all: string;
+  readonly shardList: string;
 }
 
-const READ_MARK = createRangeQuery(createPrefixRange(MARK_PREFIX));
+const MARK_QUERY = createRangeQuery(createPrefixRange(SHARD_MARK_PREFIX));
 
 /**
  * Maps shard numbers, in ascending order, to these clusters. An unreachable cluster is represented by its error. New clusters are
  * marked as shards.
  *
- * @throws OxideError `bad_request` unless the clusters belong together, or the error of an unreachable cluster if the marks of
- * the others do not account for it
+ * @throws OxideError `bad_request` unless the clusters belong together. If a cluster is unreachable, and the marks of the other
+ * clusters do not match the given list, that cluster's error is thrown
  */
 export async function discoverShards<T extends ShardHost>(
   clusters: readonly T[],
@@ -59,22 +59,23 @@ export async function discoverShards<T extends ShardHost>(
   if (new Set(numbers).size < numbers.length) rejectClusters('one of them is given twice');
   const sortedNumbers = numbers.toSorted((a, b) => a - b);
   const shards = new Map(sortedNumbers.map((number) => [number, at(clusters, numbers.indexOf(number))]));
-  const protocol = new TwoPhaseCommit(shards, { findShard: parseShardNumber, clock });
+  const twoPhaseCommit = new TwoPhaseCommit(shards, { findShard: parseShardNumber, clock });
   try {
-    await protocol.transact((tx) => agreeOnShards(tx, numbers, sortedNumbers.join(' ')));
+    await twoPhaseCommit.transact((tx) => agreeOnShards(tx, numbers, sortedNumbers.join(' ')));
     return shards;
   } catch (error) {
-    // A client that died with the same wrong list may have left locks, which no client with the right list could resolve.
-    await protocol.sweep().catch(ignoreExpectedError);
+    // A client that crashed with the same wrong list of clusters may have left locks, which no client with the right list could
+    // resolve.
+    await twoPhaseCommit.sweep().catch(ignoreExpectedError);
     throw error;
   } finally {
-    await protocol.close().catch(ignoreExpectedError);
+    await twoPhaseCommit.close().catch(ignoreExpectedError);
   }
 }
 
 /**
- * Maps the shards from the marks of the reachable clusters. If the marks do not match the list, this throws the first failure,
- * because the mismatch cannot be diagnosed without all clusters.
+ * Maps shard numbers to clusters, using only the marks of the reachable clusters. If the marks do not match `clusters`, this
+ * throws the first failure, because the mismatch cannot be diagnosed without all clusters.
  */
 function inferShardsFromMarks<T>(
   clusters: readonly T[],
@@ -82,22 +83,26 @@ function inferShardsFromMarks<T>(
   failures: readonly OxideError[],
 ): ReadonlyMap<number, T | OxideError> {
   const failure = at(failures, 0);
-  const shardList = marks.map((mark) => mark?.all ?? '').find((text) => text !== '') ?? '';
-  const knownNumbers = marks.map((mark) => (mark?.all === shardList ? mark.number : undefined));
+  const shardList = marks.map((mark) => mark?.shardList ?? '').find((text) => text !== '') ?? '';
+  const knownNumbers = marks.map((mark) => (mark?.shardList === shardList ? mark.number : undefined));
   const numbers = shardList.split(' ').map(Number);
   const shards = new Map(
     numbers.map((number) => [number, clusters[knownNumbers.indexOf(number)] ?? failure]),
   );
-  const missing = numbers.filter((number) => !knownNumbers.includes(number));
-  if (numbers.length !== clusters.length || missing.length !== failures.length) throw failure;
+  const missingNumbers = numbers.filter((number) => !knownNumbers.includes(number));
+  if (numbers.length !== clusters.length || missingNumbers.length !== failures.length) throw failure;
   return shards;
 }
 
-async function agreeOnShards(tx: Attempt, numbers: readonly number[], shardList: string): Promise<void> {
-  const marks = await Promise.all(numbers.map((number) => tx.getText(MARK_PREFIX + number)));
+async function agreeOnShards(
+  tx: TransactionAttempt,
+  numbers: readonly number[],
+  shardList: string,
+): Promise<void> {
+  const marks = await Promise.all(numbers.map((number) => tx.getText(SHARD_MARK_PREFIX + number)));
   const [unmarkedIndex, mismatchIndex] = [marks.indexOf(''), marks.findIndex((mark) => mark !== shardList)];
   if (marks.every((mark) => mark === ''))
-    for (const number of numbers) tx.set(MARK_PREFIX + number, shardList);
+    for (const number of numbers) tx.set(SHARD_MARK_PREFIX + number, shardList);
   else if (unmarkedIndex >= 0) rejectClusters(`cluster ${unmarkedIndex + 1} is not a shard, but others are`);
   else if (mismatchIndex >= 0)
     rejectClusters(
@@ -109,25 +114,25 @@ async function agreeOnShards(tx: Attempt, numbers: readonly number[], shardList:
 async function readMark(cluster: ShardHost): Promise<ShardMark | OxideError | undefined> {
   try {
     await cluster.open?.();
-    return parseMark(await cluster.query(createTxn([], [READ_MARK])));
+    return parseMark(await cluster.query(createTxn([], [MARK_QUERY])));
   } catch (error) {
     if (error instanceof OxideError) return error;
     throw error;
   }
 }
 
-/** Assigns a shard number to an empty cluster. @param i the cluster's index in the user's list, for error messages */
-async function assignShardNumber(cluster: ShardHost, i: number): Promise<number> {
-  const mark = createPut(`${MARK_PREFIX}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
+/** Assigns a shard number to an empty cluster. @param clusterIndex the cluster's index in the user's list, for error messages */
+async function assignShardNumber(cluster: ShardHost, clusterIndex: number): Promise<number> {
+  const mark = createPut(`${SHARD_MARK_PREFIX}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
   const txn = {
-    ...createTxn([compareEmpty(createPrefixRange(''))], [mark, READ_MARK]),
-    failure: [READ_MARK],
+    ...createTxn([compareEmpty(createPrefixRange(''))], [mark, MARK_QUERY]),
+    failure: [MARK_QUERY],
   };
-  const found = parseMark(await cluster.operate(txn));
+  const storedMark = parseMark(await cluster.executeOperation(txn));
   return (
-    found?.number ??
+    storedMark?.number ??
     rejectClusters(
-      `cluster ${i + 1} has keys of its own: \`export\` them, and \`import\` them into new shards`,
+      `cluster ${clusterIndex + 1} has keys of its own: \`export\` them, and \`import\` them into new shards`,
     )
   );
 }
@@ -135,13 +140,15 @@ async function assignShardNumber(cluster: ShardHost, i: number): Promise<number>
 function parseMark(result: QueryResult | OperationResult): ShardMark | undefined {
   if (result.kind !== 'txn') throw createRejectionError(result);
   const [keyValue] = collectKeyValues(result);
-  return keyValue && { number: parseShardNumber({ start: keyValue.key }), all: toLatin1(keyValue.value) };
+  return (
+    keyValue && { number: parseShardNumber({ start: keyValue.key }), shardList: toLatin1(keyValue.value) }
+  );
 }
 
 function parseShardNumber({ start }: Pick<KeyRange, 'start'>): number {
-  return Number(start.slice(MARK_PREFIX.length));
+  return Number(start.slice(SHARD_MARK_PREFIX.length));
 }
 
-function rejectClusters(why: string): never {
-  throwBadRequest(`These clusters are not shards of one store: ${why}`);
+function rejectClusters(reason: string): never {
+  throwBadRequest(`These clusters are not shards of one store: ${reason}`);
 }

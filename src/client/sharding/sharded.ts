@@ -29,17 +29,22 @@ import { rethrow } from '../rethrow.ts';
 import { PagedScan, type StoreScan, flattenPages, captureScanArguments } from '../scan.ts';
 import { discoverShards } from './shard-ids.ts';
 import { StoreClient } from '../store-client.ts';
-import { type Attempt, type Committed, type TransactionHost, prepareIncrement } from '../transaction.ts';
+import {
+  type TransactionAttempt,
+  type CommitResult,
+  type TransactionHost,
+  prepareIncrement,
+} from '../transaction.ts';
 import { TwoPhaseCommit } from './two-phase.ts';
-import { checkWatch } from '../watch.ts';
+import { checkWatchOptions } from '../watch.ts';
 
 /** How often each client sweeps the locks and records of dead clients. */
-const SWEEP_MS = 300_000;
+const SWEEP_INTERVAL_MS = 300_000;
 /** How often a client with a watch looks for committed transactions that their clients have not finished. */
-const APPLY_COMMITTED_MS = 1000;
-const CLOSE_MS_MAX = 1000;
-/** The text in the first braces of a key decides its shard. */
-const TAG = /^[^{]*\{([^}]+)\}/;
+const APPLY_INTERVAL_MS = 1000;
+const CLOSE_TIMEOUT_MS = 1000;
+/** The text in the first pair of braces in a key determines its shard, like a hash tag in Redis Cluster. */
+const HASH_TAG_PATTERN = /^[^{]*\{([^}]+)\}/;
 
 /**
  * Combines the clients of several clusters into one sharded client. Closing it closes them too. While some clusters are down, the
@@ -74,30 +79,30 @@ export function checkStoreClients(clients: readonly ClusterClient[]): readonly S
 class Shards {
   readonly clients: readonly StoreClient[];
   readonly clock: Clock;
-  readonly protocol: TwoPhaseCommit;
+  readonly twoPhaseCommit: TwoPhaseCommit;
   /** The shards in order of their numbers; empty before `open`. A shard that has not responded yet has a placeholder. */
   readonly #hosts: Map<number, TransactionHost> = new Map();
   /** The discovery of the shards that is in progress. All concurrent calls share it. */
   #discovery: Promise<ReadonlyMap<number, StoreClient | OxideError>> | undefined;
   /** The number of watches that wait for their next change. */
-  #waitingWatches = 0;
-  /** Whether the timer of {@link settleWhile} is running. */
+  #waitingWatchCount = 0;
+  /** Whether the timer of {@link applyCommittedUntil} is running. */
   #isTimerScheduled = false;
-  /** The shards on which the last {@link TwoPhaseCommit.applyOnAllShards} has not returned yet. */
+  /** The shards on which a call of `#applyCommitted()` is in progress. */
   readonly #applyingShards: Set<number> = new Set();
 
   constructor(clients: readonly StoreClient[]) {
     this.clients = clients;
     this.clock = at(clients, 0).clock;
     const findShard = (range: KeyRange): number => {
-      const [shard, second] = this.listShards(range);
-      return shard !== undefined && second === undefined
+      const [shard, secondShard] = this.listShards(range);
+      return shard !== undefined && secondShard === undefined
         ? shard
         : throwBadRequest(
             'In a transaction over shards, scan() needs a prefix that contains a complete {tag}',
           );
     };
-    this.protocol = new TwoPhaseCommit(this.#hosts, { findShard, clock: this.clock });
+    this.twoPhaseCommit = new TwoPhaseCommit(this.#hosts, { findShard, clock: this.clock });
   }
 
   /** Checks before the first request that the clusters belong together. The shards that hold `range` must be reachable. */
@@ -110,12 +115,12 @@ class Shards {
 
   #discover(): Promise<ReadonlyMap<number, StoreClient | OxideError>> {
     const discover = async (): Promise<ReadonlyMap<number, StoreClient | OxideError>> => {
-      const found = await discoverShards(this.clients, this.clock);
-      for (const [shard, store] of found) {
+      const shards = await discoverShards(this.clients, this.clock);
+      for (const [shard, store] of shards) {
         if (store instanceof StoreClient) this.#hosts.set(shard, store);
         else if (!this.#hosts.has(shard)) this.#hosts.set(shard, this.#createPlaceholder(shard));
       }
-      return found;
+      return shards;
     };
     this.#discovery ??= discover().finally(() => (this.#discovery = undefined));
     return this.#discovery.catch(rethrow);
@@ -128,42 +133,44 @@ class Shards {
   #createPlaceholder(shard: number): TransactionHost {
     return {
       query: async (query) => (await this.#connectShard(shard)).query(query),
-      operate: async (operation) => (await this.#connectShard(shard)).operate(operation),
+      executeOperation: async (operation) => (await this.#connectShard(shard)).executeOperation(operation),
     };
   }
 
   /** @throws OxideError if the shard is unreachable */
   async #connectShard(shard: number): Promise<StoreClient> {
-    const found = defined((await this.#discover()).get(shard), 'shard');
-    return found instanceof StoreClient ? found : rethrow(found);
+    const clientOrError = defined((await this.#discover()).get(shard), 'shard');
+    return clientOrError instanceof StoreClient ? clientOrError : rethrow(clientOrError);
   }
 
   /**
-   * Finishes committed transactions at intervals, as long as a watch waits for `next`. If a client dies after its decision, its writes
-   * stay in their locks until another client applies them, and a watch would not see them. All watches share one timer.
+   * Applies committed transactions at intervals until `nextChange` settles. If a client crashes after its commit decision, its
+   * writes stay in their locks until another client applies them, and a watch would not see them. All watches share one timer.
    */
-  settleWhile<T>(next: Promise<T>): Promise<T> {
-    this.#waitingWatches += 1;
+  applyCommittedUntil<T>(nextChange: Promise<T>): Promise<T> {
+    this.#waitingWatchCount += 1;
     if (!this.#isTimerScheduled) this.#scheduleApplyCommitted();
-    return next.finally(() => (this.#waitingWatches -= 1));
+    return nextChange.finally(() => (this.#waitingWatchCount -= 1));
   }
 
   #scheduleApplyCommitted(): void {
     this.#isTimerScheduled = true;
     const applyOnAllShards = (): void => {
-      stop();
+      stopTimer();
       this.#isTimerScheduled = false;
       for (const [shard, host] of this.#hosts)
         if (host instanceof StoreClient) void this.#applyCommitted(shard);
-      if (this.#waitingWatches > 0) this.#scheduleApplyCommitted();
+      if (this.#waitingWatchCount > 0) this.#scheduleApplyCommitted();
     };
-    const stop = this.clock.every(APPLY_COMMITTED_MS, applyOnAllShards, false);
+    const stopTimer = this.clock.runEvery(APPLY_INTERVAL_MS, applyOnAllShards, false);
   }
 
   async #applyCommitted(shard: number): Promise<void> {
     if (this.#applyingShards.has(shard)) return;
     this.#applyingShards.add(shard);
-    await this.protocol.settle(shard, excludeReservedKeys(createPrefixRange(''))).catch(ignoreExpectedError);
+    await this.twoPhaseCommit
+      .applyCommitted(shard, excludeReservedKeys(createPrefixRange('')))
+      .catch(ignoreExpectedError);
     this.#applyingShards.delete(shard);
   }
 
@@ -178,8 +185,8 @@ class Shards {
   listShards(range: KeyRange): readonly number[] {
     const { start, end } = range;
     const key = getSingleKey(range);
-    if (key === undefined ? start.startsWith('\0') : !isValidShardedKey(key)) rejectKey();
-    const [taggedPrefix = '', tag] = TAG.exec(start) ?? [];
+    if (key === undefined ? start.startsWith('\0') : !isValidShardedKey(key)) throwInvalidKey();
+    const [taggedPrefix = '', tag] = HASH_TAG_PATTERN.exec(start) ?? [];
     const isWithinOneTag = end !== undefined && end <= (getPrefixEnd(taggedPrefix) ?? '');
     const routingKey = isWithinOneTag ? tag : key;
     const shardNumbers = [...this.#hosts.keys()];
@@ -193,11 +200,11 @@ class Shards {
 interface Fence {
   readonly key: string;
   readonly token: number;
-  readonly lose: () => OxideError;
+  readonly markLockLost: () => OxideError;
 }
 
 /** Reads and writes keys. With a fence, writes take effect only while the lock is held. */
-class ShardedKeys implements FencedClient {
+class ShardedKeyClient implements FencedClient {
   readonly #shards: Shards;
   readonly #fence: Fence | undefined;
 
@@ -215,22 +222,22 @@ class ShardedKeys implements FencedClient {
 
   async get(key: Data, options?: NoOptions): Promise<Buffer | undefined> {
     checkNoOptions('get()', options);
-    const name = parseShardedKey(key);
-    return this.#run((tx) => tx.get(name));
+    const parsedKey = parseShardedKey(key);
+    return this.#transactForValue((tx) => tx.get(parsedKey));
   }
 
   async getText(key: Data, options?: NoOptions): Promise<string | undefined> {
     checkNoOptions('getText()', options);
-    const name = parseShardedKey(key);
-    return this.#run((tx) => tx.getText(name));
+    const parsedKey = parseShardedKey(key);
+    return this.#transactForValue((tx) => tx.getText(parsedKey));
   }
 
   async delete(key: Data, options?: NoOptions): Promise<boolean> {
     checkNoOptions('delete()', options);
-    const name = parseShardedKey(key);
-    return this.#run(async (tx) => {
-      const exists = (await tx.get(name)) !== undefined;
-      if (exists) tx.delete(name);
+    const parsedKey = parseShardedKey(key);
+    return this.#transactForValue(async (tx) => {
+      const exists = (await tx.get(parsedKey)) !== undefined;
+      if (exists) tx.delete(parsedKey);
       return exists;
     });
   }
@@ -242,31 +249,31 @@ class ShardedKeys implements FencedClient {
     options?: SetOptions,
   ): Promise<boolean> {
     const put = buildCasOperation(parseShardedKey(key), expected, value, options);
-    return this.#run((tx) => tx.cas(put));
+    return this.#transactForValue((tx) => tx.cas(put));
   }
 
-  async increment(key: Data, by = 1, options?: NoOptions): Promise<number> {
-    return this.#run(prepareIncrement(parseShardedKey(key), by, options));
+  async increment(key: Data, delta = 1, options?: NoOptions): Promise<number> {
+    return this.#transactForValue(prepareIncrement(parseShardedKey(key), delta, options));
   }
 
   async transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: NoOptions): Promise<T> {
     checkNoOptions('transaction()', options);
     checkFunction('transaction()', run);
-    return this.#run(run);
+    return this.#transactForValue(run);
   }
 
-  async #run<T>(run: (tx: Attempt) => T | Promise<T>): Promise<T> {
+  async #transactForValue<T>(run: (tx: TransactionAttempt) => T | Promise<T>): Promise<T> {
     return (await this.#transact(run)).value;
   }
 
-  async #transact<T>(run: (tx: Attempt) => T | Promise<T>): Promise<Committed<T>> {
+  async #transact<T>(run: (tx: TransactionAttempt) => T | Promise<T>): Promise<CommitResult<T>> {
     warnIfLockEnded();
     const fence = this.#fence;
-    const { protocol } = await this.#shards.open();
-    return protocol.transact(async (tx) => {
+    const { twoPhaseCommit } = await this.#shards.open();
+    return twoPhaseCommit.transact(async (tx) => {
       const value = await run(tx);
       if (fence !== undefined && tx.hasWrites && (await tx.readModRevision(fence.key)) !== fence.token)
-        throw fence.lose();
+        throw fence.markLockLost();
       return value;
     });
   }
@@ -278,14 +285,14 @@ class ShardedKeys implements FencedClient {
     if (this.#fence !== undefined)
       throwBadRequest('A sharded client cannot clear() within a lock: delete keys in transactions');
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
-    this.#shards.protocol.checkNoSelfConflict(deletion);
+    this.#shards.twoPhaseCommit.checkNoSelfConflict(deletion);
     const shards = await this.#shards.open();
     const deletedCounts = shards.listShards(range).map((shard) =>
       deleteInBatches(
         range,
         (query) => shards.getClient(shard).query(query),
         async (batch) => {
-          const result = await shards.protocol.write(shard, batch, { ...deletion, range: batch });
+          const result = await shards.twoPhaseCommit.write(shard, batch, { ...deletion, range: batch });
           return result.kind === 'deleteRange' ? result.deleted : 0;
         },
       ),
@@ -296,39 +303,39 @@ class ShardedKeys implements FencedClient {
   scan(prefix: Data, options: ScanOptions = {}): Scan {
     warnIfLockEnded();
     const getArguments = captureScanArguments(prefix, options);
-    const startShardScans = (): ReturnType<ShardedKeys['scans']> =>
-      this.scans(getArguments().range, getArguments().limit);
-    return new PagedScan(async function* merged() {
+    const startShardScans = (): ReturnType<ShardedKeyClient['startScans']> =>
+      this.startScans(getArguments().range, getArguments().limit);
+    return new PagedScan(async function* mergePages() {
       let remainingCount = getArguments().limit ?? Infinity;
       for await (const keyValue of mergeSorted(
         (await startShardScans()).map(({ pages }) => flattenPages(pages)),
         ({ key }) => key,
       )) {
-        yield { revision: 0, rows: [keyValue] };
+        yield { revision: 0, keyValues: [keyValue] };
         if (--remainingCount === 0) return;
       }
     });
   }
 
   /**
-   * Starts one scan per shard (see {@link StoreClient.startShardScans}), after applying the committed transactions that still lock these
-   * keys.
+   * Starts one scan per shard (see {@link StoreClient.startScans}), after applying the committed transactions that still lock
+   * these keys.
    */
-  async scans(requestedRange: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
+  async startScans(requestedRange: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
     const range = excludeReservedKeys(requestedRange);
     const shards = await this.#shards.open(range);
     const scans = shards.listShards(range).map(async (shard) => {
-      await shards.protocol.settle(shard, range);
-      return shards.getClient(shard).scans(range, limit);
+      await shards.twoPhaseCommit.applyCommitted(shard, range);
+      return shards.getClient(shard).startScans(range, limit);
     });
     return (await Promise.all(scans)).flat();
   }
 
   watch(prefix: Data, options: WatchOptions = {}): AsyncIterable<KeyChange> {
-    const begin = async (): Promise<readonly AsyncIterator<KeyChange>[]> => {
-      checkWatch(options);
-      const name = parseData(prefix, 'prefix');
-      const [start, range] = [fromLatin1(name), excludeReservedKeys(createPrefixRange(name))];
+    const startShardWatches = async (): Promise<readonly AsyncIterator<KeyChange>[]> => {
+      checkWatchOptions(options);
+      const parsedPrefix = parseData(prefix, 'prefix');
+      const [start, range] = [fromLatin1(parsedPrefix), excludeReservedKeys(createPrefixRange(parsedPrefix))];
       const shardNumbers = (await this.#shards.open(range)).listShards(range);
       if (shardNumbers.length > 1 && (options.after ?? 0) !== 0)
         throwBadRequest(
@@ -338,17 +345,17 @@ class ShardedKeys implements FencedClient {
         this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator](),
       );
     };
-    const changes = mergeByArrival(begin(), ({ key }) => key[0] !== 0);
+    const changes = mergeByArrival(startShardWatches(), ({ key }) => key[0] !== 0);
     const applyingIterator: AsyncIterableIterator<KeyChange> = {
       ...changes,
-      next: () => this.#shards.settleWhile(changes.next()),
+      next: () => this.#shards.applyCommittedUntil(changes.next()),
     };
     return iterateAbortable(options, applyingIterator);
   }
 }
 
 /** The client that {@link sharded} returns. */
-export class ShardedClient extends ShardedKeys implements ClusterClient {
+export class ShardedClient extends ShardedKeyClient implements ClusterClient {
   readonly #shards: Shards;
   readonly #locks: Locks;
   readonly #stopSweepTimer: () => void;
@@ -356,20 +363,24 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
   constructor(clients: readonly StoreClient[]) {
     const shards = new Shards(clients);
     super(shards);
-    const { protocol, clock } = shards;
+    const { twoPhaseCommit, clock } = shards;
     this.#shards = shards;
     this.#locks = new Locks({
       operate: async (txn) => {
         const { range } = at(txn.compares, 0);
         const shard = at((await shards.open(range)).listShards(range), 0);
-        return protocol.write(shard, range, txn);
+        return twoPhaseCommit.write(shard, range, txn);
       },
       subscribe: (request) => shards.getClient(at(shards.listShards(request.range), 0)).subscribe(request),
       createFencedClient: (key, token, markLockLost) =>
-        new ShardedKeys(shards, { key, token, lose: markLockLost }),
+        new ShardedKeyClient(shards, { key, token, markLockLost: markLockLost }),
       clock,
     });
-    this.#stopSweepTimer = clock.every(SWEEP_MS, () => void this.sweep().catch(ignoreExpectedError), false);
+    this.#stopSweepTimer = clock.runEvery(
+      SWEEP_INTERVAL_MS,
+      () => void this.sweep().catch(ignoreExpectedError),
+      false,
+    );
   }
 
   /** Checks now that the clusters belong together. @throws OxideError `bad_request` if they do not */
@@ -379,18 +390,18 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
 
   /** Resolves the transactions that dead clients left behind. The client also does this every few minutes. */
   async sweep(): Promise<void> {
-    await (await this.#shards.open()).protocol.sweep();
+    await (await this.#shards.open()).twoPhaseCommit.sweep();
   }
 
   lock<T>(name: Data, run: LockCallback<T>, options: LockOptions = {}): Promise<T> {
-    return this.#locks.hold(name, run, options);
+    return this.#locks.runWithLock(name, run, options);
   }
 
   async close(): Promise<void> {
     this.#stopSweepTimer();
     await this.#locks.close();
     // If this times out, other clients resolve the remaining locks.
-    await waitAtMost(CLOSE_MS_MAX, this.#shards.protocol.close());
+    await waitAtMost(CLOSE_TIMEOUT_MS, this.#shards.twoPhaseCommit.close());
     await Promise.all(this.#shards.clients.map((client) => client.close()));
   }
 
@@ -402,9 +413,9 @@ export class ShardedClient extends ShardedKeys implements ClusterClient {
 /** Validates and copies a key. @throws OxideError `bad_request` if a sharded store does not allow the key */
 function parseShardedKey(data: Data): Uint8Array {
   const key = parseData(data, 'key');
-  return isValidShardedKey(key) ? fromLatin1(key) : rejectKey();
+  return isValidShardedKey(key) ? fromLatin1(key) : throwInvalidKey();
 }
 
-function rejectKey(): never {
+function throwInvalidKey(): never {
   throwBadRequest(`Cannot use this key: ${SHARDED_KEY_RULES}`);
 }

@@ -1,13 +1,13 @@
 /**
- * Two-phase commit: transactions over several clusters, called shards. The shards know nothing of it: they only
- * need transactions of their own. The coordinator keeps its log in the store, so that other clients can finish for a dead one.
+ * Two-phase commit: transactions over several clusters, called shards. The shards are unaware of it and only
+ * need local transactions. A coordinator stores its record on its home shard, so other clients can finish if it crashes.
  *
- *   \0coordinator\0carl   7 committed                                     the last transaction that carl has decided
+ *   \0coordinator\0carl   7 committed                                     the last decision of the coordinator "carl"
  *   \0lock\0bob           {"coordinator":"carl","number":8,"home":0,…}    the lock on the key bob, with its new value
  *
- *   prepare   on every other shard, at once: if nothing that was read has changed, lock the keys
+ *   prepare   on every other shard, in parallel: if nothing that was read has changed, lock the keys
  *   decide    on the home shard: if nothing has changed there, and the record still says 7, write the keys and "8 committed"
- *   finish    on every other shard, after the answer: apply the new values and release the locks
+ *   finish    on every other shard, after the caller has its response: apply the new values and release the locks
  *
  * The record says what the locks of transaction 8 mean. "7 …": it is undecided, and the old values are valid. "8 committed": the new
  * values are valid, and must be applied. Anything else, or no record: the locks must be rolled back. A client that
@@ -39,7 +39,7 @@ import {
   createTxn,
 } from '../../kv/operation.ts';
 import { createRejectionError } from '../../net/rejection.ts';
-import { pause } from '../clock.ts';
+import { sleepFor } from '../clock.ts';
 import {
   type Lock,
   type TransactionId,
@@ -52,31 +52,31 @@ import {
   parseLocks,
   buildLeasePuts,
 } from './key-locks.ts';
-import { LOCK, RECORD_PREFIX, LEASE_PREFIX } from './reserved-keys.ts';
+import { LOCK_PREFIX, RECORD_PREFIX, LEASE_PREFIX } from './reserved-keys.ts';
 import {
-  type Attempt,
-  type Committed,
-  Conflict,
+  type TransactionAttempt,
+  type CommitResult,
+  ConflictError,
   type ReadWriteSet,
   type TransactOptions,
   type TransactionHost,
-  type View,
+  type StoreView,
   checkNoSelfConflict,
-  transact,
+  runTransaction,
 } from '../transaction.ts';
 import { KeyQueues } from '../key-queue.ts';
 
 /** How long an undecided transaction may block another, which then aborts it. */
 const ABORT_AFTER_MS = 3000;
-const PAUSE_MS_MAX = 64;
+const BACKOFF_MS_MAX = 64;
 /** The limit on a transaction's keys per shard. Each key needs two compares, and a store accepts 128 in one transaction. */
-const KEYS_MAX = 60;
+const KEYS_PER_SHARD_MAX = 60;
 
 export interface TwoPhaseOptions extends Omit<TransactOptions, 'queues'> {
   /** Returns the shard that holds all keys of a range. */
   readonly findShard: (range: KeyRange) => number;
   /** Returns a coordinator name that was never used before, on any machine. By default, names are random. */
-  readonly newName?: () => string;
+  readonly generateName?: () => string;
 }
 
 /** A coordinator, with the id of its last transaction and the revision at which its record was last written. */
@@ -100,15 +100,15 @@ interface ShardPart {
 type CommitState = 'undecided' | 'committed' | 'aborted' | 'forgotten';
 
 /** A shard rejected a write, because a key that was read has changed or a key is locked. */
-class ShardConflict extends Conflict {
+class ShardConflictError extends ConflictError {
   readonly shard: number;
-  /** The locks that blocked the write. */
-  readonly rows: readonly KeyValue[];
+  /** The locks that blocked the write, and any other keys that were read with them. */
+  readonly keyValues: readonly KeyValue[];
 
-  constructor(shard: number, rows: readonly KeyValue[]) {
+  constructor(shard: number, keyValues: readonly KeyValue[]) {
     super();
     this.shard = shard;
-    this.rows = rows;
+    this.keyValues = keyValues;
   }
 }
 
@@ -117,8 +117,8 @@ export class TwoPhaseCommit {
   readonly #options: TwoPhaseOptions;
   readonly #keyQueues: KeyQueues = new KeyQueues();
   /** The coordinators that are not running a transaction. */
-  readonly #idle: Coordinator[] = [];
-  /** The third phases that are still running after their callers got a response. */
+  readonly #idleCoordinators: Coordinator[] = [];
+  /** The finish phases that are still running in the background after their callers got a response. */
   readonly #pendingFinishes: Set<Promise<void>> = new Set();
   /** The revision of each coordinator record at the last sweep. */
   #revisionsAtLastSweep: ReadonlyMap<string, number> = new Map();
@@ -129,17 +129,19 @@ export class TwoPhaseCommit {
     this.#options = options;
   }
 
-  /** Runs {@link transact} across the shards. The returned revision belongs to the shard of the first key that is written. */
-  transact<T>(run: (transaction: Attempt) => T | Promise<T>): Promise<Committed<T>> {
-    return transact((attempt) => this.#createView(attempt), run, {
+  /**
+   * Runs {@link runTransaction} across the shards. The returned revision belongs to the shard of the first key that is written.
+   */
+  transact<T>(run: (transaction: TransactionAttempt) => T | Promise<T>): Promise<CommitResult<T>> {
+    return runTransaction((attempt) => this.#createView(attempt), run, {
       ...this.#options,
       queues: this.#keyQueues,
     });
   }
 
-  #createView(attempt: number): View {
+  #createView(attempt: number): StoreView {
     return {
-      isFixed: false,
+      isRevisionFixed: false,
       checkRange: (range) => void this.#options.findShard(range),
       read: (range) => this.#readCommitted(this.#options.findShard(range), [range]),
       commit: async (readWriteSet) => {
@@ -147,7 +149,7 @@ export class TwoPhaseCommit {
           return await this.#commit(readWriteSet, attempt);
         } catch (error) {
           // The transaction holds no locks any more, so waiting cannot deadlock.
-          if (error instanceof ShardConflict) await this.#waitForLocks(error);
+          if (error instanceof ShardConflictError) await this.#waitForLocks(error);
           throw error;
         }
       },
@@ -166,7 +168,7 @@ export class TwoPhaseCommit {
       try {
         return at((await this.#write(part)).responses, 0);
       } catch (error) {
-        if (!(error instanceof ShardConflict)) throw error;
+        if (!(error instanceof ShardConflictError)) throw error;
         await this.#waitForLocks(error);
       }
     }
@@ -174,21 +176,22 @@ export class TwoPhaseCommit {
 
   async #commit(readWriteSet: ReadWriteSet, attempt: number): Promise<number> {
     const parts = this.#splitByShard(readWriteSet);
-    const home = parts.at(-1);
-    if (home === undefined) return 0;
+    const homePart = parts.at(-1);
+    if (homePart === undefined) return 0;
     if (readWriteSet.writes.size === 0 && (await this.#validateReads(parts, readWriteSet, attempt))) return 0;
-    if (parts.length === 1) return (await this.#write(home)).revision;
-    const last = await this.#acquireCoordinator(home.shard);
-    const id = { ...last, number: last.number + 1 };
+    if (parts.length === 1) return (await this.#write(homePart)).revision;
+    const coordinator = await this.#acquireCoordinator(homePart.shard);
+    const id = { ...coordinator, number: coordinator.number + 1 };
     const locks = await this.#prepare(parts.slice(0, -1), id, readWriteSet, attempt);
-    const revision = await this.#decide(home, id, locks);
+    const revision = await this.#decide(homePart, id, locks);
     // If the first key is not on the home shard, the revision of its lock is returned, which comes before its write.
-    const [first] = readWriteSet.writes.keys();
-    return locks.find(({ key }) => key === first)?.lockedAt ?? revision;
+    const [firstKey] = readWriteSet.writes.keys();
+    return locks.find(({ key }) => key === firstKey)?.lockRevision ?? revision;
   }
 
   /**
-   * The first phase locks the keys of these parts. If a shard rejects, the other locks are rolled back and its error is thrown.
+   * The first phase locks the keys of these parts. If a shard rejects its locks, the locks on the other shards are rolled back
+   * and that shard's error is thrown.
    */
   async #prepare(
     parts: readonly ShardPart[],
@@ -197,7 +200,7 @@ export class TwoPhaseCommit {
     attempt: number,
   ): Promise<readonly Lock[]> {
     const locks: Lock[] = [];
-    const lock = async (part: ShardPart): Promise<void> => {
+    const lockPart = async (part: ShardPart): Promise<void> => {
       const writes = part.ranges.map(({ start }) => buildLockPut(id, start, readWriteSet));
       const leaseHolders = part.ranges.flatMap(({ start }) => buildLeasePuts(start, readWriteSet));
       const { revision } = await this.#write({ ...part, writes: [...writes, ...leaseHolders] });
@@ -206,37 +209,42 @@ export class TwoPhaseCommit {
     // The first attempt locks all shards in parallel. Retries lock them in order, so that one of two conflicting transactions
     // wins.
     for (const group of attempt === 1 ? [parts] : parts.map((part) => [part])) {
-      const votes = await Promise.allSettled(group.map(lock));
-      const no = votes.find((vote) => vote.status === 'rejected');
-      if (no === undefined) continue;
+      const votes = await Promise.allSettled(group.map(lockPart));
+      const rejectedVote = votes.find((vote) => vote.status === 'rejected');
+      if (rejectedVote === undefined) continue;
       // The transaction number is used up, so that a lock that arrives late is not mistaken for one of the next transaction.
-      this.#idle.push(id);
+      this.#idleCoordinators.push(id);
       await this.#rollBack(locks);
-      rethrowAsUncommitted(no.reason);
+      rethrowAsUncommitted(rejectedVote.reason);
     }
     return locks;
   }
 
   /** The second phase writes the decision together with all writes on the home shard, and returns their revision. */
-  async #decide(home: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
-    const record = RECORD_PREFIX + id.coordinator;
-    const compares = [compareModRevision(record, id.revision), ...home.compares];
-    const writes = [...home.writes, createPut(record, `${id.number} committed`)];
+  async #decide(homePart: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
+    const recordKey = RECORD_PREFIX + id.coordinator;
+    const compares = [compareModRevision(recordKey, id.revision), ...homePart.compares];
+    const writes = [...homePart.writes, createPut(recordKey, `${id.number} committed`)];
     try {
-      const { revision } = await this.#write({ ...home, compares, writes }, [createSingleKeyRange(record)]);
+      const { revision } = await this.#write({ ...homePart, compares, writes }, [
+        createSingleKeyRange(recordKey),
+      ]);
       this.#finish(locks, { ...id, revision });
       return revision;
     } catch (error) {
-      const isLost = error instanceof OxideError && error.code === 'unknown';
-      if (isLost && (await this.#isCommitted(id))) {
+      const isResponseLost = error instanceof OxideError && error.code === 'unknown';
+      if (isResponseLost && (await this.#isCommitted(id))) {
         this.#finish(locks);
         return id.revision;
       }
       await this.#rollBack(locks);
       // Another client may have written "aborted" to the record, or swept it.
-      const row = error instanceof ShardConflict ? error.rows.find(({ key }) => key === record) : undefined;
-      if (row !== undefined) this.#idle.push({ ...id, revision: row.modRevision });
-      throw isLost ? new Conflict() : error;
+      const record =
+        error instanceof ShardConflictError
+          ? error.keyValues.find(({ key }) => key === recordKey)
+          : undefined;
+      if (record !== undefined) this.#idleCoordinators.push({ ...id, revision: record.modRevision });
+      throw isResponseLost ? new ConflictError() : error;
     }
   }
 
@@ -244,34 +252,34 @@ export class TwoPhaseCommit {
    * The third phase applies the locked writes and releases the locks, in the background. If it fails, the clients that find the
    * locks do so, and a sweep deletes the record.
    */
-  #finish(locks: readonly Lock[], next?: Coordinator): void {
+  #finish(locks: readonly Lock[], coordinator?: Coordinator): void {
     const finish = async (): Promise<void> => {
-      await this.#end(locks, true);
+      await this.#releaseLocks(locks, true);
       // The coordinator is reused only when no lock depends on its record any more.
-      if (next !== undefined) this.#idle.push(next);
+      if (coordinator !== undefined) this.#idleCoordinators.push(coordinator);
     };
-    const done = finish()
+    const pendingFinish = finish()
       .catch(ignoreExpectedError)
-      .finally(() => this.#pendingFinishes.delete(done));
-    this.#pendingFinishes.add(done);
+      .finally(() => this.#pendingFinishes.delete(pendingFinish));
+    this.#pendingFinishes.add(pendingFinish);
   }
 
   /** Rolls locks back. If that fails, the clients that find the locks roll them back. */
   async #rollBack(locks: readonly Lock[]): Promise<void> {
-    await this.#end(locks, false).catch(ignoreExpectedError);
+    await this.#releaseLocks(locks, false).catch(ignoreExpectedError);
   }
 
   /** Applies or discards the locked writes and releases the locks that still exist, with one transaction per shard. */
-  async #end(locks: readonly Lock[], isCommitted: boolean): Promise<void> {
-    const end = async (shard: number): Promise<void> => {
+  async #releaseLocks(locks: readonly Lock[], isCommitted: boolean): Promise<void> {
+    const releaseOnShard = async (shard: number): Promise<void> => {
       const shardLocks = locks.filter((lock) => lock.shard === shard);
       const locksWithTtl = shardLocks.filter(({ isTimed }) => isCommitted && isTimed === true);
       const ranges = locksWithTtl.map(({ key }) => createSingleKeyRange(LEASE_PREFIX + key));
       const leaseHolders = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).rows;
       const steps = shardLocks.map((lock) => buildReleaseTxn(lock, isCommitted ? leaseHolders : undefined));
-      await this.#operate(shard, createTxn([], steps));
+      await this.#executeTxn(shard, createTxn([], steps));
     };
-    await Promise.all(Array.from(new Set(locks.map(({ shard }) => shard)), end));
+    await Promise.all(Array.from(new Set(locks.map(({ shard }) => shard)), releaseOnShard));
   }
 
   /**
@@ -279,16 +287,20 @@ export class TwoPhaseCommit {
    */
   async #readCommitted(shard: number, ranges: readonly KeyRange[]): Promise<RangeRead> {
     for (;;) {
-      const { revision, rows: found } = await this.#read(shard, [...ranges, ...ranges.map(getLockRange)]);
-      const rows = found.filter(({ key }) => !key.startsWith(LOCK));
-      const ended = parseLocks(shard, found).map(async (lock) => {
+      const { revision, rows: keyValuesAndLocks } = await this.#read(shard, [
+        ...ranges,
+        ...ranges.map(getLockRange),
+      ]);
+      const keyValues = keyValuesAndLocks.filter(({ key }) => !key.startsWith(LOCK_PREFIX));
+      const lockReleases = parseLocks(shard, keyValuesAndLocks).map(async (lock) => {
         // A locked key can still expire. A reader that sees the expiry is ordered after the transaction that read the key, so
         // that transaction must end first.
-        const isExpired = lock.revision !== undefined && lock.revision !== findModRevision(rows, lock.key);
-        return (lock.does !== 'read' || isExpired) && this.#endIfDecided(lock, isExpired);
+        const isExpired =
+          lock.revision !== undefined && lock.revision !== findModRevision(keyValues, lock.key);
+        return (lock.does !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);
       });
       // A transaction that is undecided now was also undecided at the time of the read.
-      if (!(await Promise.all(ended)).includes(true)) return { revision, rows };
+      if (!(await Promise.all(lockReleases)).includes(true)) return { revision, rows: keyValues };
     }
   }
 
@@ -303,34 +315,36 @@ export class TwoPhaseCommit {
     attempt: number,
   ): Promise<boolean> {
     if (reads.size === 1) return true;
-    const reread = async ({ shard, ranges }: ShardPart): Promise<void> => {
+    const checkUnchanged = async ({ shard, ranges }: ShardPart): Promise<void> => {
       const { rows } = await this.#readCommitted(shard, ranges);
       const keys = [...ranges.map(({ start }) => start), ...rows.map(({ key }) => key)];
-      const isSame = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(rows, key));
-      if (!isSame) throw new Conflict();
+      const isUnchanged = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(rows, key));
+      if (!isUnchanged) throw new ConflictError();
     };
-    // A key with the same revision did not change in between. An absent key may have been created and deleted again, so all
-    // absent keys must be read together.
-    const [first, second] = parts.filter(({ ranges }) => ranges.some(({ start }) => reads.get(start) === 0));
-    if (second !== undefined || attempt > 3) return false;
-    if (first !== undefined) await reread(first);
-    await Promise.all(parts.filter((part) => part !== first).map(reread));
+    // A key that still has the same revision did not change between the two reads. An absent key may have been created and
+    // deleted again, so all absent keys must be read in one request, which requires them to be on one shard.
+    const [partWithAbsentKeys, otherPartWithAbsentKeys] = parts.filter(({ ranges }) =>
+      ranges.some(({ start }) => reads.get(start) === 0),
+    );
+    if (otherPartWithAbsentKeys !== undefined || attempt > 3) return false;
+    if (partWithAbsentKeys !== undefined) await checkUnchanged(partWithAbsentKeys);
+    await Promise.all(parts.filter((part) => part !== partWithAbsentKeys).map(checkUnchanged));
     return true;
   }
 
   /** Waits until the locks that caused a rejection are gone. */
-  async #waitForLocks({ shard, rows }: Pick<ShardConflict, 'shard' | 'rows'>): Promise<void> {
-    await Promise.all(parseLocks(shard, rows).map((lock) => this.#resolveLock(lock)));
+  async #waitForLocks({ shard, keyValues }: Pick<ShardConflictError, 'shard' | 'keyValues'>): Promise<void> {
+    await Promise.all(parseLocks(shard, keyValues).map((lock) => this.#resolveLock(lock)));
   }
 
   /** Resolves a lock once its transaction is decided, and aborts a transaction that stays undecided for too long. */
   async #resolveLock(lock: Lock): Promise<void> {
     const { clock } = this.#options;
-    const untilMs = clock.nowMs() + ABORT_AFTER_MS;
-    let ms = 1;
-    while (!(await this.#endIfDecided(lock, clock.nowMs() >= untilMs))) {
-      await pause(clock, ms);
-      ms = Math.min(PAUSE_MS_MAX, 2 * ms);
+    const deadlineMs = clock.nowMs() + ABORT_AFTER_MS;
+    let delayMs = 1;
+    while (!(await this.#releaseIfDecided(lock, clock.nowMs() >= deadlineMs))) {
+      await sleepFor(clock, delayMs);
+      delayMs = Math.min(BACKOFF_MS_MAX, 2 * delayMs);
     }
   }
 
@@ -339,10 +353,10 @@ export class TwoPhaseCommit {
    *
    * @param shouldAbort whether to abort an undecided transaction
    */
-  async #endIfDecided(lock: Lock, shouldAbort: boolean): Promise<boolean> {
+  async #releaseIfDecided(lock: Lock, shouldAbort: boolean): Promise<boolean> {
     try {
-      const outcome = await this.#readOutcome(lock, shouldAbort);
-      if (outcome !== 'undecided') await this.#end([lock], outcome === 'committed');
+      const outcome = await this.#readCommitState(lock, shouldAbort);
+      if (outcome !== 'undecided') await this.#releaseLocks([lock], outcome === 'committed');
       return outcome !== 'undecided';
     } catch (error) {
       return rethrowAsUncommitted(error);
@@ -350,18 +364,21 @@ export class TwoPhaseCommit {
   }
 
   /** Reads the state of a transaction from its record. @param shouldAbort whether to abort an undecided transaction */
-  async #readOutcome(id: TransactionId, shouldAbort: boolean): Promise<CommitState> {
+  async #readCommitState(id: TransactionId, shouldAbort: boolean): Promise<CommitState> {
     for (;;) {
       const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD_PREFIX + id.coordinator)]))
         .rows;
       if (record === undefined) return 'forgotten';
-      const [, last, outcome] =
+      const [, lastNumber, outcome] =
         /^(\d+)(?: (committed|aborted))?$/.exec(toLatin1(record.value)) ?? throwUnreadableKey(record);
-      if (Number(last) > id.number) return 'forgotten';
-      if (Number(last) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
+      if (Number(lastNumber) > id.number) return 'forgotten';
+      if (Number(lastNumber) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
       if (!shouldAbort) return 'undecided';
-      const abort = createPut(record.key, `${id.number} aborted`);
-      await this.#operate(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abort]));
+      const abortPut = createPut(record.key, `${id.number} aborted`);
+      await this.#executeTxn(
+        id.home,
+        createTxn([compareModRevision(record.key, record.modRevision)], [abortPut]),
+      );
     }
   }
 
@@ -371,7 +388,7 @@ export class TwoPhaseCommit {
    * @throws OxideError `unknown` if the outcome cannot be determined
    */
   async #isCommitted(id: TransactionId): Promise<boolean> {
-    const [settledRead] = await Promise.allSettled([this.#readOutcome(id, true)]);
+    const [settledRead] = await Promise.allSettled([this.#readCommitState(id, true)]);
     const outcome = settledRead.status === 'fulfilled' ? settledRead.value : 'undecided';
     if (outcome === 'committed' || outcome === 'aborted') return outcome === 'committed';
     const message = 'The transaction may or may not have happened: the shard that decides does not answer';
@@ -380,11 +397,11 @@ export class TwoPhaseCommit {
 
   /** Takes an idle coordinator or creates a new one. Its record exists before the first lock that refers to it. */
   async #acquireCoordinator(home: number): Promise<Coordinator> {
-    const idle = this.#idle.findIndex((each) => each.home === home);
-    if (idle >= 0) return at(this.#idle.splice(idle, 1), 0);
-    const coordinator = this.#options.newName?.() ?? crypto.randomUUID().slice(0, 13);
-    const record = createTxn([], [createPut(RECORD_PREFIX + coordinator, '0')]);
-    const { revision } = await this.#operate(home, record).catch(rethrowAsUncommitted);
+    const idleIndex = this.#idleCoordinators.findIndex((each) => each.home === home);
+    if (idleIndex >= 0) return at(this.#idleCoordinators.splice(idleIndex, 1), 0);
+    const coordinator = this.#options.generateName?.() ?? crypto.randomUUID().slice(0, 13);
+    const createRecord = createTxn([], [createPut(RECORD_PREFIX + coordinator, '0')]);
+    const { revision } = await this.#executeTxn(home, createRecord).catch(rethrowAsUncommitted);
     return { coordinator, number: 0, home, revision };
   }
 
@@ -414,19 +431,21 @@ export class TwoPhaseCommit {
     if (prefixes.size > 0 && parts.size > 1)
       throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
     const maxKeyCount = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
-    if (maxKeyCount > KEYS_MAX)
+    if (maxKeyCount > KEYS_PER_SHARD_MAX)
       throw new OxideError(
         'too_large',
-        `A transaction has ${maxKeyCount} keys on one shard, at most ${KEYS_MAX}`,
+        `A transaction has ${maxKeyCount} keys on one shard, at most ${KEYS_PER_SHARD_MAX}`,
       );
     return Array.from(parts, ([shard, part]) => ({ shard, ...part })).toSorted((a, b) => b.shard - a.shard);
   }
 
   /** Applies decided transactions in a range of one shard, for readers that ignore locks. */
-  async settle(shard: number, range: KeyRange): Promise<void> {
+  async applyCommitted(shard: number, range: KeyRange): Promise<void> {
     const { rows } = await this.#read(shard, [getLockRange(range)], true);
     await Promise.all(
-      rows.map(({ key }) => this.#readCommitted(shard, [createSingleKeyRange(key.slice(LOCK.length))])),
+      rows.map(({ key }) =>
+        this.#readCommitted(shard, [createSingleKeyRange(key.slice(LOCK_PREFIX.length))]),
+      ),
     );
   }
 
@@ -435,53 +454,60 @@ export class TwoPhaseCommit {
    * every few minutes. A coordinator that is paused for two sweeps loses its record, and so it cannot commit.
    */
   async sweep(): Promise<void> {
-    const all = async (prefix: string) => {
-      const found = Array.from(this.#shards.keys(), async (shard) => {
+    const readFromAllShards = async (prefix: string) => {
+      const shardReads = Array.from(this.#shards.keys(), async (shard) => {
         const { rows } = await this.#read(shard, [createPrefixRange(prefix)], true);
-        return rows.map((row) => ({ ...row, shard }));
+        return rows.map((keyValue) => ({ ...keyValue, shard }));
       });
-      return (await Promise.all(found)).flat();
+      return (await Promise.all(shardReads)).flat();
     };
-    const records = await all(RECORD_PREFIX);
-    const locks = await all(LOCK);
-    const ended = locks.map(async ({ key, shard }) => {
-      await this.#waitForLocks({ shard, rows: (await this.#read(shard, [createSingleKeyRange(key)])).rows });
+    const records = await readFromAllShards(RECORD_PREFIX);
+    const locks = await readFromAllShards(LOCK_PREFIX);
+    const lockReleases = locks.map(async ({ key, shard }) => {
+      await this.#waitForLocks({
+        shard,
+        keyValues: (await this.#read(shard, [createSingleKeyRange(key)])).rows,
+      });
     });
-    await Promise.all(ended);
-    const last = this.#revisionsAtLastSweep;
+    await Promise.all(lockReleases);
+    const previousRevisions = this.#revisionsAtLastSweep;
     this.#revisionsAtLastSweep = new Map(records.map(({ key, modRevision }) => [key, modRevision]));
-    const unusedRecords = records.filter(({ key, modRevision }) => last.get(key) === modRevision);
+    const unusedRecords = records.filter(
+      ({ key, modRevision }) => previousRevisions.get(key) === modRevision,
+    );
     await Promise.all(
       unusedRecords.map(({ shard, key, modRevision }) => this.#deleteRecord(shard, key, modRevision)),
     );
   }
 
-  /** Waits for the third phases that are still running, and deletes this client's records. */
+  /** Waits for the finish phases that are still running, and deletes this client's coordinator records. */
   async close(): Promise<void> {
     await Promise.all(this.#pendingFinishes);
-    const idle = this.#idle.splice(0);
+    const coordinators = this.#idleCoordinators.splice(0);
     await Promise.all(
-      idle.map((each) => this.#deleteRecord(each.home, RECORD_PREFIX + each.coordinator, each.revision)),
+      coordinators.map((each) =>
+        this.#deleteRecord(each.home, RECORD_PREFIX + each.coordinator, each.revision),
+      ),
     );
   }
 
   /** Deletes a record, unless it has been used again. */
   #deleteRecord(home: number, key: string, revision: number): Promise<TxnResult> {
-    return this.#operate(home, createTxn([compareModRevision(key, revision)], [createDelete(key)]));
+    return this.#executeTxn(home, createTxn([compareModRevision(key, revision)], [createDelete(key)]));
   }
 
   /**
    * Writes one shard's part of a transaction.
    *
    * @param extraRanges the ranges to read besides the locks if the write is rejected
-   * @throws ShardConflict if a key has changed or is locked
+   * @throws ShardConflictError if a key has changed or is locked
    */
   async #write(part: ShardPart, extraRanges: readonly KeyRange[] = []): Promise<TxnResult> {
     const { shard, ranges, writes: success } = part;
     const compares = [...ranges.map(buildUnlockedCompare), ...part.compares];
     const failure = [...ranges.map(getLockRange), ...extraRanges].map(createRangeQuery);
-    const result = await this.#operate(shard, { kind: 'txn', compares, success, failure });
-    if (!result.succeeded) throw new ShardConflict(shard, collectKeyValues(result));
+    const result = await this.#executeTxn(shard, { kind: 'txn', compares, success, failure });
+    if (!result.succeeded) throw new ShardConflictError(shard, collectKeyValues(result));
     return result;
   }
 
@@ -490,8 +516,8 @@ export class TwoPhaseCommit {
     return this.#shards.get(shard) ?? throwBadRequest(message);
   }
 
-  async #operate(shard: number, txn: Txn): Promise<TxnResult> {
-    const result = await this.#getHost(shard).operate(txn);
+  async #executeTxn(shard: number, txn: Txn): Promise<TxnResult> {
+    const result = await this.#getHost(shard).executeOperation(txn);
     return result.kind === 'txn' ? result : Promise.reject(createRejectionError(result, 'write'));
   }
 
@@ -510,11 +536,14 @@ export function collectKeyValues({ responses }: TxnResult): readonly KeyValue[] 
 
 type RangeRead = Pick<RangeResult, 'revision' | 'rows'>;
 
-function findModRevision(rows: readonly KeyValue[], key: string): number {
-  return rows.find((row) => row.key === key)?.modRevision ?? 0;
+function findModRevision(keyValues: readonly KeyValue[], key: string): number {
+  return keyValues.find((keyValue) => keyValue.key === key)?.modRevision ?? 0;
 }
 
-/** Rethrows the error of a request that cannot have committed the transaction, so `unknown` becomes `unavailable`. */
+/**
+ * Rethrows the error of a request that cannot have committed the transaction. Since the outcome is known, the code `unknown` is
+ * changed to `unavailable`.
+ */
 function rethrowAsUncommitted(error: unknown): never {
   const isUnknown = error instanceof OxideError && error.code === 'unknown';
   throw isUnknown ? new OxideError('unavailable', error.message, { cause: error }) : error;

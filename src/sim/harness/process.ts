@@ -93,7 +93,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
       }
       this.isLoading = false;
     };
-    this.soon(() => {
+    this.runSoon(() => {
       this.isLoading = true;
       void begin();
     });
@@ -131,12 +131,12 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     };
   }
 
-  /** This method and `every` implement the `Clock` of the process's clients. Their timers do not count as steps. */
-  soon(run: () => void): void {
+  /** This method and `runEvery` implement the `Clock` of the process's clients. Their timers do not count as steps. */
+  runSoon(run: () => void): void {
     this.#startTimer(0, run, false, false);
   }
 
-  every(ms: number, run: () => void): () => void {
+  runEvery(ms: number, run: () => void): () => void {
     return this.#startTimer(ms, run, true, false);
   }
 

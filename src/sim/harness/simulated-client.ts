@@ -3,7 +3,7 @@ import {
   type ConnectOptions,
   RemoteCluster,
   RemoteShards,
-  simulateConnections,
+  setSimulatedConnect,
 } from '../../client/connect.ts';
 import { TIMEOUT_MS_DEFAULT } from '../../client/dispatcher.ts';
 import { PortTransport } from '../../client/port-transport.ts';
@@ -86,7 +86,7 @@ function createClusterClient(
   });
 }
 
-simulateConnections((count, options) => {
+setSimulatedConnect((count, options) => {
   const caller = CALLER.getStore();
   return caller instanceof SimProcess ? createSimulatedClient(caller, count, options) : undefined;
 });

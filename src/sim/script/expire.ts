@@ -21,7 +21,7 @@ export async function expireLease(word: string, client: StoreClient): Promise<vo
   const remedy = 'name a key that has a lease, or the id of a lease, such as 77 or 0x4d';
   if (found.row?.lease === 0n) throw new OxideError('bad_request', `key "${word}" has no lease: ${remedy}`);
   for (const id of found.row === undefined ? parseLeaseIds(word) : [found.row.lease]) {
-    const result = await client.operate({ kind: 'leaseRevoke', id });
+    const result = await client.executeOperation({ kind: 'leaseRevoke', id });
     if (result.kind === 'leaseRevoke') return;
   }
   throw new OxideError('bad_request', `there is no key or lease "${word}": ${remedy}`);

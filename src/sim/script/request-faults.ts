@@ -120,7 +120,7 @@ export class RequestFaults {
       then();
     };
     const fail = (): void => end(() => done(INJECTED_FAILURE_REPLY));
-    const stop = this.#clock.every(delayMs, () => end(submit), false);
+    const stop = this.#clock.runEvery(delayMs, () => end(submit), false);
     this.#delayed.add(fail);
   }
 }

@@ -1,5 +1,5 @@
 /** Executes the commands of the test server, and undoes all of them in `reset`. */
-import { pause } from '../../client/clock.ts';
+import { sleepFor } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import { compactHistory } from '../../cluster/calls.ts';
 import { NEWEST_REVISION, createDelete, createPut } from '../../kv/operation.ts';
@@ -144,7 +144,7 @@ export class TestExecutor implements TestServerContext {
     if (!(await this.#repairNodes())) await this.#rebuildCluster();
     if (!wasBusy) return;
     // A write that has waited for a leader may be applied after the keys were deleted.
-    for (let ms = 0; ms < DRAIN_TIMEOUT_MS && isBusy(); ms += POLL_MS) await pause(time, POLL_MS);
+    for (let ms = 0; ms < DRAIN_TIMEOUT_MS && isBusy(); ms += POLL_MS) await sleepFor(time, POLL_MS);
     await this.#cluster.reset();
   }
 
@@ -192,9 +192,9 @@ export class TestExecutor implements TestServerContext {
       const { revision } = await this.#client.query(NEWEST_REVISION);
       if (revision > lastRevision) break;
       const length = Math.min(BATCH_WRITES, lastRevision + 1 - revision);
-      await Promise.all(Array.from({ length }, () => this.#client.operate(createPut('', ''))));
+      await Promise.all(Array.from({ length }, () => this.#client.executeOperation(createPut('', ''))));
     }
-    await this.#client.operate(createDelete(''));
+    await this.#client.executeOperation(createDelete(''));
     await this.compact(undefined);
     this.injectWatchFault('release');
   }

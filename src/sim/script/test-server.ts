@@ -109,7 +109,7 @@ export class TestStore {
         noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
         progressMs,
         run: (script, done) => void this.#respond(script, done),
-        every: (ms, run) => this.cluster.time.every(ms, run, false),
+        every: (ms, run) => this.cluster.time.runEvery(ms, run, false),
       },
     });
     for (const address of listen) {

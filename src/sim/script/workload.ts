@@ -87,7 +87,7 @@ export class DemoLoad {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
     };
     // Nobody waits for the load, so it does not move a clock that is stopped.
-    this.#stopTimer = this.#clock.every(1000 / ticksPerSecond, tick, false);
+    this.#stopTimer = this.#clock.runEvery(1000 / ticksPerSecond, tick, false);
   }
 
   /** Resets the count of writes to what it was at `atMs`. */

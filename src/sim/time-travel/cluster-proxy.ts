@@ -166,7 +166,7 @@ export class ClusterProxy implements NodeService {
     if (this.#pending.size + this.#watches.size === 0) return;
     // The event may come from the middle of a turn, in which no request can be sent.
     clock.runClientCode(() =>
-      clock.soon(() => {
+      clock.runSoon(() => {
         this.#retry();
         const leader = this.#leader;
         for (const watch of this.#watches)
@@ -198,7 +198,7 @@ export class ClusterProxy implements NodeService {
     const deadlineMs = clock.nowMs() + Math.min(timeoutMs, TIMEOUT_MS);
     const pending: PendingRequest = { request, done, deadlineMs, attempt: undefined, mayHaveHappened: false };
     this.#pending.add(pending);
-    this.#stopTimer ??= clock.every(RETRY_MS, () => this.#retry());
+    this.#stopTimer ??= clock.runEvery(RETRY_MS, () => this.#retry());
     this.#send(pending, this.#selectNode());
   }
 

@@ -70,12 +70,12 @@ export class TimeTravel implements TimeControl {
     return this.#options.clock.nowMs();
   }
 
-  soon(call: () => void): void {
-    this.#options.clock.soon(call);
+  runSoon(call: () => void): void {
+    this.#options.clock.runSoon(call);
   }
 
-  every(ms: number, call: () => void, holds?: boolean): () => void {
-    return this.#options.clock.every(ms, call, holds);
+  runEvery(ms: number, call: () => void, holds?: boolean): () => void {
+    return this.#options.clock.runEvery(ms, call, holds);
   }
 
   waitForStep(): Promise<void> {

@@ -103,7 +103,7 @@ export class VirtualClients {
   }
 
   handleNodeUp(id: number): void {
-    const watches = this.#openWatches(id, () => this.#time.soon(() => this.afterTurn(id)));
+    const watches = this.#openWatches(id, () => this.#time.runSoon(() => this.afterTurn(id)));
     if (watches !== undefined) this.#watches.set(id, watches);
     this.#updateTransports((transport, program) => transport.attach(id, this.#createPort(id, program)));
   }
@@ -248,9 +248,9 @@ export class VirtualClients {
       submitToNode(request, options, (reply) => deliver(() => done(reply), request, reply));
     const watch: NodeService['watch'] = (request, options, onEvent) => {
       const forward = (event: WatchEvent): void => deliver(() => onEvent(event));
-      // `soon` defers the read until any replay has ended.
+      // `runSoon` defers the read until any replay has ended.
       return this.watch(node, request, forward, (read, done) =>
-        this.#time.soon(() => submitToNode(read, options, done)),
+        this.#time.runSoon(() => submitToNode(read, options, done)),
       );
     };
     const onItems = (): void => {

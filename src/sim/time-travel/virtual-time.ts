@@ -69,7 +69,7 @@ export class VirtualTime implements Clock {
   readonly #blockingTasks: Map<Promise<unknown>, number> = new Map();
   /** The periodic timers, oldest first. */
   readonly #timers: Set<PeriodicTimer> = new Set();
-  /** The callbacks of {@link soon} that wait for the end of a replay. */
+  /** The callbacks of {@link runSoon} that wait for the end of a replay. */
   readonly #deferredCallbacks: (() => void)[] = [];
 
   /**
@@ -111,14 +111,14 @@ export class VirtualTime implements Clock {
   }
 
   /** The callback runs even while time is stopped, so that a request is recorded before the next command. */
-  soon(run: () => void): void {
+  runSoon(run: () => void): void {
     queueMicrotask(() => {
       if (this.#source.isReplaying) this.#deferredCallbacks.push(run);
       else run();
     });
   }
 
-  every(ms: number, run: () => void, keepsProcessAlive = true): () => void {
+  runEvery(ms: number, run: () => void, keepsProcessAlive = true): () => void {
     const timer = {
       run,
       everyMs: ms,
@@ -191,7 +191,7 @@ export class VirtualTime implements Clock {
       hasReached = isDone();
     }
     if (this.#mode === 'toGoal') this.steer(wasRunning ? 'run' : 'stop');
-    this.soon(() => this.#admitRequests());
+    this.runSoon(() => this.#admitRequests());
     this.runWhileAwaited();
     return hasReached;
   }

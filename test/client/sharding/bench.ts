@@ -15,8 +15,8 @@ export class VirtualShards {
 
   readonly clock: Clock = {
     nowMs: () => this.#nowMs,
-    soon: (run) => void setImmediate(run),
-    every: (ms, run, keepsProcessAlive = true) => {
+    runSoon: (run) => void setImmediate(run),
+    runEvery: (ms, run, keepsProcessAlive = true) => {
       if (keepsProcessAlive) this.#timers.push({ dueMs: this.#nowMs + ms, run });
       return () => undefined;
     },
@@ -35,14 +35,14 @@ export class VirtualShards {
       const send = (request: Operation | Query): Promise<ReturnType<ModelShard['run']>> =>
         new Promise((resolve) => {
           if (request.kind !== 'txn') throw new Error(`A shard is asked for ${request.kind}`);
-          this.clock.every(this.#requestMs(), () => {
+          this.clock.runEvery(this.#requestMs(), () => {
             const result = shard.run(request);
             if (writesLeft >= 0) resolve(result);
           });
         });
       return {
         query: send,
-        operate: (operation) => {
+        executeOperation: (operation) => {
           writesLeft -= 1;
           if (writesLeft < 0) return new Promise(() => {});
           this.entries += 1;

@@ -3,7 +3,7 @@
  * others.
  */
 import { describe, expect, test } from 'vitest';
-import type { Attempt } from '../../../src/client/transaction.ts';
+import type { TransactionAttempt } from '../../../src/client/transaction.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
 import { VirtualShards } from './bench.ts';
 
@@ -18,14 +18,14 @@ function createBench(): VirtualShards {
 function client(bench: VirtualShards, name: string, writes?: number): TwoPhaseCommit {
   return new TwoPhaseCommit(new Map(bench.createHosts(writes).entries()), {
     findShard: ({ start }) => Number(start[0]),
-    newName: () => name,
+    generateName: () => name,
     clock: bench.clock,
   });
 }
 
 const write =
   (...keys: readonly string[]) =>
-  (tx: Attempt): void =>
+  (tx: TransactionAttempt): void =>
     keys.forEach((key) => tx.set(key, 'new'));
 
 describe('a transaction over shards', () => {

@@ -80,7 +80,7 @@ test('while one cluster is unreachable, either the others know its shard number 
       const bench = new VirtualShards(3, () => 5);
       await bench.run(() => use(bench, bench.createHosts(writes), [0, 1, 2]));
       const all = bench.createHosts();
-      const some = all.with(missing, { query: away, operate: away });
+      const some = all.with(missing, { query: away, executeOperation: away });
       let found: readonly (readonly [number, unknown])[] | undefined;
       const look = async (): Promise<void> => {
         found = [...(await discoverShards(some, bench.clock))];

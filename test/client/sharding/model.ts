@@ -146,8 +146,8 @@ export class Model {
     const { Protocol = TwoPhaseCommit, attemptsMax } = this.#options;
     const clock: Clock = {
       nowMs: () => (client.ms += attemptsMax === undefined ? 1200 : 3000),
-      soon: (run) => void setImmediate(run),
-      every: (_ms, resolve, holds = true) => {
+      runSoon: (run) => void setImmediate(run),
+      runEvery: (_ms, resolve, holds = true) => {
         if (holds) this.#waiting.push({ kind: 'timer', client, resolve });
         return () => undefined;
       },
@@ -156,7 +156,7 @@ export class Model {
       new Map(this.shards.map((_, shard) => [shard, this.#createHost(client, shard)])),
       {
         findShard: ({ start }) => this.#findShard(start),
-        newName: () => `${name}.${++client.coordinators}`,
+        generateName: () => `${name}.${++client.coordinators}`,
         clock,
         ...(attemptsMax && { attemptsMax }),
       },
@@ -216,7 +216,7 @@ export class Model {
         this.#waiting.push({ kind, client, shard, txn, resolve, reject }),
       );
     };
-    return { operate: (txn) => send('write', txn), query: (txn) => send('read', txn) };
+    return { executeOperation: (txn) => send('write', txn), query: (txn) => send('read', txn) };
   }
 
   async #runSteps(pick: (moves: readonly Move[]) => Move): Promise<void> {

@@ -17,7 +17,7 @@ import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
-const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
+const CLOCK: Clock = { nowMs: () => 0, runSoon: (run) => run(), runEvery: () => () => undefined };
 
 function createHistory(): ClientHistory {
   return new ClientHistory(CLOCK);

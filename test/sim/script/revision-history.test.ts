@@ -7,7 +7,7 @@ import type { Step } from '../../../src/sim/linearizability/history.ts';
 import type { HistoryStatus, ObservedStep } from '../../../src/sim/linearizability/client-history.ts';
 import { RevisionHistory } from '../../../src/sim/script/revision-history.ts';
 
-const CLOCK: Clock = { nowMs: () => 0, soon: (run) => run(), every: () => () => undefined };
+const CLOCK: Clock = { nowMs: () => 0, runSoon: (run) => run(), runEvery: () => () => undefined };
 
 const createPutStep = (key: string, value: string, revision: number): ObservedStep => ({
   kind: 'set',

@@ -95,7 +95,7 @@ test('a renewal that arrives during a jump in time gets its response afterwards'
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   // With a node down, the jump takes long enough for the renewal to arrive.
   await run('transfer n1\ncrash n3');
-  const stop = store.cluster.time.every(1000, () => {
+  const stop = store.cluster.time.runEvery(1000, () => {
     stop();
     stream.send({ ID: '7' });
   });

@@ -73,7 +73,7 @@ test.each(['crash', 'freeze', 'isolate'] as const)(
       const leader = cluster.node(cluster.view().leader);
       const stopListening = cluster.onClientRequest(() => {
         stopListening();
-        const stopTimer = cluster.time.every(delayMs, () => {
+        const stopTimer = cluster.time.runEvery(delayMs, () => {
           stopTimer();
           void (fault === 'isolate' ? cluster.isolate(leader.id) : leader[fault]());
         });
