@@ -2,13 +2,13 @@
 import { decodeUtf8Lossy, fromLatin1 } from '../lib/bytes.ts';
 import { encodeJsonBytes } from '../lib/codec/json-bytes.ts';
 import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from './offline/report.ts';
-import { type Holder, formatHolder } from '../cluster/directory-lock.ts';
+import { type LockHolder, formatHolder } from '../cluster/directory-lock.ts';
 import { formatBytes, formatCount } from '../lib/units.ts';
 
 const KEY_CHARACTERS_MAX = 24;
 
 /** Formats a report as lines. `lockHolder` is the process that currently uses the directory, if there is one. */
-export function formatInspection(report: NodeReport, lockHolder: Holder | undefined): readonly string[] {
+export function formatInspection(report: NodeReport, lockHolder: LockHolder | undefined): readonly string[] {
   const rows: (readonly [string, string])[] = [
     ['owner', formatOwner(report)],
     ['format', `${report.format ?? 'unknown'}, engine ${report.engine ?? 'unknown'}`],
@@ -42,7 +42,7 @@ export function formatInspection(report: NodeReport, lockHolder: Holder | undefi
 }
 
 /** Formats a report as JSON. Keys that are not text are encoded as base64. */
-export function convertInspectionToJson(report: NodeReport, lockHolder: Holder | undefined): object {
+export function convertInspectionToJson(report: NodeReport, lockHolder: LockHolder | undefined): object {
   const { tree, ...rest } = report;
   const levels = tree?.levels.map(({ firstKey, lastKey, ...level }) => ({
     ...level,

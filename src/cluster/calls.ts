@@ -1,4 +1,4 @@
-/** The methods that a cluster on threads shares with a cluster in virtual time. */
+/** Implements the methods that the real cluster (worker threads) and the simulated cluster (virtual time) have in common. */
 import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { NEWEST_REVISION } from '../kv/operation.ts';
@@ -6,48 +6,49 @@ import { OxideError, throwBadRequest } from '../lib/errors.ts';
 import { ALL_KEYS } from '../lib/key-range.ts';
 import { checkOptions } from '../lib/options.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
-import { WAIT_VALIDATORS } from './options.ts';
+import { TIMEOUT_VALIDATORS } from './options.ts';
 
 const LEADER_TIMEOUT_MS = 10_000;
 const LEADER_POLL_MS = 5;
 
-/** Implements `ClusterHandle.leader`. `findLeaderId` returns the id of the current leader, or 0 if there is none. */
+/** Implements `ClusterHandle.leaderId`. `findLeaderId` returns the id of the current leader, or 0 if there is none. */
 export async function awaitLeader(
   cluster: Pick<ClusterHandle, 'node'>,
   options: MemberChangeOptions,
   clock: Clock,
   findLeaderId: () => number,
 ): Promise<ClusterNode> {
-  const { timeoutMs = LEADER_TIMEOUT_MS } = checkOptions('leader()', options, WAIT_VALIDATORS);
-  const untilMs = clock.nowMs() + timeoutMs;
+  const { timeoutMs = LEADER_TIMEOUT_MS } = checkOptions('leader()', options, TIMEOUT_VALIDATORS);
+  const deadlineMs = clock.nowMs() + timeoutMs;
   for (;;) {
-    const leader = findLeaderId();
-    if (leader !== 0) return cluster.node(leader);
-    if (clock.nowMs() > untilMs) throw new OxideError('unavailable', `No leader within ${timeoutMs} ms`);
+    const leaderId = findLeaderId();
+    if (leaderId !== 0) return cluster.node(leaderId);
+    if (clock.nowMs() > deadlineMs) throw new OxideError('unavailable', `No leader within ${timeoutMs} ms`);
     await sleepFor(clock, LEADER_POLL_MS);
   }
 }
 
-/** Implements `ClusterHandle.reset`, using the client `cleaner` to delete the keys and leases. */
+/** Implements `ClusterHandle.reset`, using `client` to delete the keys and leases. */
 export async function resetCluster(
   cluster: Pick<ClusterHandle, 'heal' | 'node' | 'nodes' | 'view' | 'removeNode' | 'addNode'>,
-  cleaner: StoreClient,
+  client: StoreClient,
 ): Promise<void> {
   if (cluster.view().links.length > 0) cluster.heal();
   for (const node of cluster.nodes) if (node.state === 'frozen') node.thaw();
-  const stalledIds = new Set<number>();
+  const diskFaultIds = new Set<number>();
   for (const { id, hardware, status } of cluster.view().nodes) {
     if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
     if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
-    // The status may be too old to show that the disk has failed, or that the node rejects writes.
+    // Nodes with a failing or full disk are restarted too, because their status may be too old to show that their storage has
+    // failed.
     if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed')
-      stalledIds.add(id);
+      diskFaultIds.add(id);
   }
   // If all nodes were wiped, they form a new cluster.
   const wipedNodes = cluster.nodes.filter(({ isWiped }) => isWiped);
   const nodesToReplace = wipedNodes.length < cluster.nodes.length ? wipedNodes : [];
   const nodesToRestart = cluster.nodes.filter(
-    (node) => (node.state === 'crashed' || stalledIds.has(node.id)) && !nodesToReplace.includes(node),
+    (node) => (node.state === 'crashed' || diskFaultIds.has(node.id)) && !nodesToReplace.includes(node),
   );
   await Promise.all(nodesToRestart.map((node) => node.restart()));
   for (const { id } of nodesToReplace) {
@@ -55,8 +56,8 @@ export async function resetCluster(
     await cluster.removeNode(id, { keepData: false });
     await cluster.addNode({ learner: memberRole === 'learner' });
   }
-  // `clear()` would not do, because it keeps the keys that mark a cluster as a shard.
-  await Promise.all([cleaner.deleteRange(ALL_KEYS, { keepsMark: false }), cleaner.revokeAllLeases()]);
+  // `clear()` is not enough here, because it keeps the keys that mark a cluster as a shard.
+  await Promise.all([client.deleteRange(ALL_KEYS, { keepsMark: false }), client.revokeAllLeases()]);
 }
 
 /**

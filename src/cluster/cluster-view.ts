@@ -29,12 +29,15 @@ export function buildClusterView(
 
 /** Returns the status with the newest configuration, preferring the leader's if there are several. */
 export function findNewestConfigStatus(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
-  let best: NodeView['status'];
+  let newestStatus: NodeView['status'];
   for (const { status } of nodes) {
     if (status === undefined || status.members.length === 0) continue;
-    const isLater = best === undefined || status.raft.configIndex > best.raft.configIndex;
-    if (isLater || (status.raft.configIndex === best?.raft.configIndex && status.raft.role === 'leader'))
-      best = status;
+    const isNewer = newestStatus === undefined || status.raft.configIndex > newestStatus.raft.configIndex;
+    if (
+      isNewer ||
+      (status.raft.configIndex === newestStatus?.raft.configIndex && status.raft.role === 'leader')
+    )
+      newestStatus = status;
   }
-  return best;
+  return newestStatus;
 }

@@ -39,15 +39,15 @@ import { NetworkFaults } from './network-faults.ts';
 import { describeRemoval } from './action-texts.ts';
 import { findNewestConfigStatus, buildClusterView } from './cluster-view.ts';
 import { ClientPorts } from './ports.ts';
-import { sweepLeftovers } from './leftovers.ts';
+import { removeAbandonedDirectories } from './leftovers.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 import {
   ADD_VALIDATORS,
   CLIENT_VALIDATORS,
   REMOVE_VALIDATORS,
-  WAIT_VALIDATORS,
+  TIMEOUT_VALIDATORS,
   checkClusterOptions,
-  createNoNodeError,
+  createUnknownNodeError,
   createNodeSettings,
 } from './options.ts';
 import { SupervisedNode } from './supervised-node.ts';
@@ -55,7 +55,7 @@ import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, 
 import { toStartError } from './start-error.ts';
 import type { WorkerPlan } from './worker-handle.ts';
 
-const VIEW_EVERY_MS = 100;
+const VIEW_INTERVAL_MS = 100;
 const STOP_TIMEOUT_MS = 5000;
 const COMPACT_TIMEOUT_MS = 30_000;
 const DENO_UNSUPPORTED_MESSAGE =
@@ -80,7 +80,7 @@ export class Cluster implements ClusterHandle {
   readonly #startedMs: number = performance.now();
   readonly #options: ClusterOptions;
   readonly #random: Random;
-  /** The nodes' threads share this table. */
+  /** The table of link faults, which is shared with the nodes' threads. */
   readonly #links: LinkTable = new LinkTable();
   readonly #network: NetworkFaults = new NetworkFaults(
     (node, detail, text) => this.#logAction(node, detail, text),
@@ -100,11 +100,11 @@ export class Cluster implements ClusterHandle {
   #maintenanceClient: StoreClient | undefined;
   readonly #events: EventStream = new EventStream(performance.timeOrigin + this.#startedMs);
   readonly #viewListeners: Listeners<ClusterView> = new Listeners();
-  #leader = 0;
+  #leaderId = 0;
   #isHoldingWatches = false;
   #compactedRevision = 0;
   #refreshTimer: NodeJS.Timeout | undefined;
-  #stopping: Promise<void> | undefined;
+  #stopPromise: Promise<void> | undefined;
 
   private constructor(dataDir: string, options: ClusterOptions) {
     // In JavaScript the constructor is not private.
@@ -115,10 +115,10 @@ export class Cluster implements ClusterHandle {
     this.#random = new Random(options.seed ?? crypto.getRandomValues(new Uint32Array(1))[0] ?? 1);
     this.#members = new Members({
       startNode: () => this.#startNode(),
-      forgetNode: (id, keepData) => this.#forgetNode(id, keepData),
-      client: (timeoutMs) => this.#createStoreClient({ timeoutMs }),
-      shownIndex: () => findNewestConfigStatus(this.#nodes)?.raft.configIndex ?? 0,
-      baseDelayMs: () => this.baseDelayMs,
+      discardNode: (id, keepData) => this.#discardNode(id, keepData),
+      createClient: (timeoutMs) => this.#createStoreClient({ timeoutMs }),
+      getViewConfigIndex: () => findNewestConfigStatus(this.#nodes)?.raft.configIndex ?? 0,
+      getBaseDelayMs: () => this.baseDelayMs,
       clock: SYSTEM_CLOCK,
       logAction: (node, detail, text) => this.#logAction(node, detail, text),
     });
@@ -136,11 +136,11 @@ export class Cluster implements ClusterHandle {
    *
    * const cluster = await Cluster.start({ nodes: 5, dataDir: './data', clientPorts: { basePort: 9001 } });
    */
-  static async start(given: ClusterOptions = {}): Promise<Cluster> {
+  static async start(rawOptions: ClusterOptions = {}): Promise<Cluster> {
     if ('Deno' in globalThis) throw new OxideError('unavailable', DENO_UNSUPPORTED_MESSAGE);
-    const options = checkClusterOptions(given);
+    const options = checkClusterOptions(rawOptions);
     const { dataDir } = options;
-    void sweepLeftovers();
+    void removeAbandonedDirectories();
     const path = dataDir === undefined ? makeTemporaryDirectory() : absolute(dataDir);
     const cluster = new Cluster(path, options);
     try {
@@ -158,14 +158,14 @@ export class Cluster implements ClusterHandle {
 
   node(id: number): ClusterNode {
     const node = this.#nodes.find((each) => each.id === id);
-    if (node === undefined) throw createNoNodeError(id);
+    if (node === undefined) throw createUnknownNodeError(id);
     return node;
   }
 
   leader(options: MemberChangeOptions = {}): Promise<ClusterNode> {
     return awaitLeader(this, options, SYSTEM_CLOCK, () => {
       this.#checkRunning();
-      return this.#leader;
+      return this.#leaderId;
     });
   }
 
@@ -174,23 +174,25 @@ export class Cluster implements ClusterHandle {
   }
 
   async removeNode(id: number, options: RemoveNodeOptions = {}): Promise<void> {
-    const given = checkOptions('removeNode()', options, REMOVE_VALIDATORS);
-    await this.#members.remove(this.node(id).id, given);
+    const checkedOptions = checkOptions('removeNode()', options, REMOVE_VALIDATORS);
+    await this.#members.remove(this.node(id).id, checkedOptions);
   }
 
   async replaceNode(id: number, options: RemoveNodeOptions = {}): Promise<ClusterNode> {
-    const given = checkOptions('replaceNode()', options, REMOVE_VALIDATORS);
-    return this.node(await this.#members.replace(this.node(id).id, given));
+    const checkedOptions = checkOptions('replaceNode()', options, REMOVE_VALIDATORS);
+    return this.node(await this.#members.replace(this.node(id).id, checkedOptions));
   }
 
   async promoteNode(id: number, options: MemberChangeOptions = {}): Promise<void> {
-    const given = checkOptions('promoteNode()', options, WAIT_VALIDATORS);
-    await this.#members.promote(this.node(id).id, given);
+    const checkedOptions = checkOptions('promoteNode()', options, TIMEOUT_VALIDATORS);
+    await this.#members.promote(this.node(id).id, checkedOptions);
   }
 
   async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
-    const given = checkOptions('transferLeader()', options, WAIT_VALIDATORS);
-    return this.node(await this.#members.transfer(to === undefined ? 0 : this.node(to).id, given));
+    const checkedOptions = checkOptions('transferLeader()', options, TIMEOUT_VALIDATORS);
+    return this.node(
+      await this.#members.transferLeader(to === undefined ? 0 : this.node(to).id, checkedOptions),
+    );
   }
 
   partition(groups: readonly (readonly number[])[]): void {
@@ -219,7 +221,7 @@ export class Cluster implements ClusterHandle {
   }
 
   /**
-   * Keeps events and progress notifications from all watches, also from later ones, until {@link releaseWatches} or `reset()`.
+   * Withholds events and progress notifications from all current and future watches until {@link releaseWatches} or `reset()`.
    *
    * @example
    * await cluster.holdWatches();
@@ -268,20 +270,20 @@ export class Cluster implements ClusterHandle {
     return this.#createStoreClient(options);
   }
 
-  #createStoreClient(given: ClientOptions = {}): StoreClient {
+  #createStoreClient(rawOptions: ClientOptions = {}): StoreClient {
     this.#checkRunning();
-    const options = checkOptions('client()', given, CLIENT_VALIDATORS);
+    const options = checkOptions('client()', rawOptions, CLIENT_VALIDATORS);
     if (options.node !== undefined) this.node(options.node);
     const transport = new PortTransport(options.node);
     const client: StoreClient = new StoreClient(transport, {
       ...options,
-      // Only this process can write, unless there are client ports, which keep it alive themselves.
+      // Without client ports only this process can write, and open client ports keep the process alive anyway.
       watchesHoldProcess: false,
       onClose: () => this.#clients.delete(client),
     });
     this.#clients.set(client, transport);
-    for (const node of this.#nodes) if (node.isUp) this.#attach(transport, node);
-    transport.setLeader(this.#leader);
+    for (const node of this.#nodes) if (node.isUp) this.#attachClient(transport, node);
+    transport.setLeader(this.#leaderId);
     return client;
   }
 
@@ -294,13 +296,13 @@ export class Cluster implements ClusterHandle {
 
   view(): ClusterView {
     const nodes = this.#nodes.map((node) => ({
-      ...node.view(performance.now()),
+      ...node.getView(performance.now()),
       isIsolated: this.#network.isIsolated(node.id),
       group: this.#network.getGroupName(node.id),
     }));
     const view = buildClusterView(nodes, {
       atMs: performance.now() - this.#startedMs,
-      leader: this.#leader,
+      leader: this.#leaderId,
       links: this.#network.faultyLinks,
     });
     return { ...view, transport: this.#options.transport ?? 'channel' };
@@ -320,8 +322,8 @@ export class Cluster implements ClusterHandle {
   }
 
   stop(): Promise<void> {
-    this.#stopping ??= this.#stop();
-    return this.#stopping;
+    this.#stopPromise ??= this.#stop();
+    return this.#stopPromise;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -329,7 +331,7 @@ export class Cluster implements ClusterHandle {
   }
 
   #checkRunning(): void {
-    if (this.#stopping !== undefined) throw new OxideError('closed', 'Cluster has stopped');
+    if (this.#stopPromise !== undefined) throw new OxideError('closed', 'Cluster has stopped');
   }
 
   async #start(): Promise<void> {
@@ -344,19 +346,19 @@ export class Cluster implements ClusterHandle {
       this.#clientPorts = await ClientPorts.reserve(clientPorts, highestId);
     }
     this.#identity = ClusterIdentity.open(fs, this.dataDir, nodes, engine);
-    const note = this.#clientPorts?.note ?? '';
-    if (note !== '') this.#addEvent(0, 0, 'ports', note);
+    const portNotice = this.#clientPorts?.notice ?? '';
+    if (portNotice !== '') this.#addEvent(0, 0, 'ports', portNotice);
     const { initialMembers, ids } = this.#identity;
     this.#nodes = ids.map((id) => this.#createNode(this.#createPlan(id, initialMembers)));
     // All locks are taken before the first thread starts, so that a start fails as a whole.
-    await awaitAll(this.#nodes.map((node) => node.lock()));
+    await awaitAll(this.#nodes.map((node) => node.lockDirectory()));
     await awaitAll(this.#nodes.map((node) => node.start()));
     // Releases the ports of nodes that were removed earlier.
     this.#clientPorts?.close();
     this.#refreshTimer = setInterval(() => {
       this.#events.checkStalls(this.#nodes);
       this.#refresh();
-    }, VIEW_EVERY_MS);
+    }, VIEW_INTERVAL_MS);
     if (this.#clientPorts === undefined) this.#refreshTimer.unref();
     this.#refresh();
     assert(this.#nodes.length >= ids.length, 'A node was lost while starting');
@@ -387,11 +389,11 @@ export class Cluster implements ClusterHandle {
     const node: SupervisedNode = new SupervisedNode({
       plan,
       autoRestart: this.#options.autoRestart ?? false,
-      isServer: this.#clientPorts !== undefined,
+      keepsProcessAlive: this.#clientPorts !== undefined,
       onChange: () => this.#refresh(),
       onEvent: (event) => this.#events.add(id, event),
       onReport: () => this.#emitEvents(),
-      onOpening: () => this.#clientPorts?.release(id),
+      onPortOpening: () => this.#clientPorts?.release(id),
       onUp: () => this.#connect(node),
       onDown: () => {
         if (this.#options.transport === 'tcp') this.#announcePeers();
@@ -405,26 +407,26 @@ export class Cluster implements ClusterHandle {
     return node;
   }
 
-  /** Starts a node on a new directory, where it waits to be added. */
+  /** Starts a node with a new data directory. The node then waits to be added to the cluster. */
   async #startNode(): Promise<SupervisedNode> {
     this.#checkRunning();
-    const id = defined(this.#identity, 'identity of a started cluster').takeId(NODES_MAX);
-    const note = await this.#clientPorts?.add(id);
-    if (note !== undefined) this.#addEvent(0, id, 'ports', note);
+    const id = defined(this.#identity, 'identity of a started cluster').allocateId(NODES_MAX);
+    const portNotice = await this.#clientPorts?.add(id);
+    if (portNotice !== undefined) this.#addEvent(0, id, 'ports', portNotice);
     const node = this.#createNode(this.#createPlan(id, []));
     this.#nodes = [...this.#nodes, node].toSorted((a, b) => a.id - b.id);
     try {
-      await node.lock();
+      await node.lockDirectory();
       await node.start();
     } catch (error) {
-      await this.#forgetNode(id, false);
+      await this.#discardNode(id, false);
       throw error;
     }
     return node;
   }
 
   /** Stops a node that was removed, or could not be added. */
-  async #forgetNode(id: number, keepData: boolean): Promise<void> {
+  async #discardNode(id: number, keepData: boolean): Promise<void> {
     const node = this.#nodes.find((each) => each.id === id);
     if (node === undefined) return;
     // The node is marked first, so that it is not started again even if the process crashes now.
@@ -442,7 +444,7 @@ export class Cluster implements ClusterHandle {
     if (this.#isHoldingWatches) void node.injectWatchFault('hold', 0);
     if (this.#options.transport === 'tcp') this.#announcePeers();
     else this.#openChannels(node);
-    for (const transport of this.#clients.values()) this.#attach(transport, node);
+    for (const transport of this.#clients.values()) this.#attachClient(transport, node);
   }
 
   #openChannels(node: SupervisedNode): void {
@@ -456,12 +458,12 @@ export class Cluster implements ClusterHandle {
 
   /** Tells the running nodes each other's ports. A node that is down is left out, since another program may get its port. */
   #announcePeers(): void {
-    const running = this.#nodes.filter((node) => node.isUp);
-    const peers = running.map(({ id, peerAddress }) => ({ id, address: peerAddress }));
-    for (const node of running) node.setPeers(peers.filter(({ id }) => id !== node.id));
+    const runningNodes = this.#nodes.filter((node) => node.isUp);
+    const peers = runningNodes.map(({ id, peerAddress }) => ({ id, address: peerAddress }));
+    for (const node of runningNodes) node.setPeers(peers.filter(({ id }) => id !== node.id));
   }
 
-  #attach(transport: PortTransport, node: SupervisedNode): void {
+  #attachClient(transport: PortTransport, node: SupervisedNode): void {
     const { port1, port2 } = new MessageChannel();
     transport.attach(node.id, port1);
     // The client's timer keeps the process alive while requests are pending; the port must not.
@@ -473,8 +475,8 @@ export class Cluster implements ClusterHandle {
     // No view is published while the cluster starts, because the first view must contain all nodes.
     if (this.#refreshTimer === undefined) return;
     const leader = this.#findLeader();
-    if (leader !== this.#leader) {
-      this.#leader = leader;
+    if (leader !== this.#leaderId) {
+      this.#leaderId = leader;
       for (const transport of this.#clients.values()) transport.setLeader(leader);
     }
     this.#emitEvents();
@@ -483,15 +485,15 @@ export class Cluster implements ClusterHandle {
 
   /** Returns the running node that reports itself as leader in the highest term, or 0 if there is none. */
   #findLeader(): number {
-    let best = 0;
-    let bestTerm = 0;
+    let leaderId = 0;
+    let leaderTerm = 0;
     for (const node of this.#nodes) {
       const status = node.state === 'running' ? node.status : undefined;
-      if (status?.raft.role !== 'leader' || status.raft.term < bestTerm) continue;
-      best = node.id;
-      bestTerm = status.raft.term;
+      if (status?.raft.role !== 'leader' || status.raft.term < leaderTerm) continue;
+      leaderId = node.id;
+      leaderTerm = status.raft.term;
     }
-    return best;
+    return leaderId;
   }
 
   #logAction(node: number, detail: ActionDetail, text: string): void {
@@ -517,10 +519,10 @@ export class Cluster implements ClusterHandle {
 
   async #stop(): Promise<void> {
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
-    const leader = this.#findLeader();
-    const others = this.#nodes.filter(({ id }) => id !== leader);
-    // The leader stops first, so that the others still receive its last entry for the lease clock.
-    await this.#nodes.find(({ id }) => id === leader)?.stop(STOP_TIMEOUT_MS);
+    const leaderId = this.#findLeader();
+    const others = this.#nodes.filter(({ id }) => id !== leaderId);
+    // The leader stops first, so that the other nodes still receive the entry in which it saves the lease clock on shutdown.
+    await this.#nodes.find(({ id }) => id === leaderId)?.stop(STOP_TIMEOUT_MS);
     await Promise.all(others.map((node) => node.stop(STOP_TIMEOUT_MS)));
     this.#clientPorts?.close();
     clearInterval(this.#refreshTimer);

@@ -1,11 +1,11 @@
-/** Reports when a peer becomes unreachable or reachable again, and why a node reaches no majority. */
+/** Reports when a peer becomes unreachable or reachable again, and explains why a node cannot reach a majority. */
 import type { PeerReachability } from '../net/socket.ts';
 
 /** A shorter disconnection is not reported. */
 const REPORT_AFTER_MS = 1000;
 /** If a majority is reachable, an election ends within this time. */
-const ELECTION_MS = 3000;
-const REPEAT_MS = 60_000;
+const ELECTION_DURATION_MS_MAX = 3000;
+const REPEAT_INTERVAL_MS = 60_000;
 
 interface ReachabilityEvent {
   readonly node: number;
@@ -20,16 +20,16 @@ export function describeUnreachablePeers(peers: readonly PeerReachability[]): re
 }
 
 export class ReachabilityMonitor {
-  readonly #self: number;
+  readonly #ownId: number;
   /** The time since which each unreachable peer has been unreachable. */
   readonly #unreachableSinceMs: Map<number, number> = new Map();
   /** The unreachable peers that have been reported. */
-  readonly #reported: Set<number> = new Set();
+  readonly #reportedPeers: Set<number> = new Set();
   #leaderlessSinceMs: number | undefined;
-  #reportedMs = -Infinity;
+  #noMajorityReportedMs = -Infinity;
 
-  constructor(self: number) {
-    this.#self = self;
+  constructor(ownId: number) {
+    this.#ownId = ownId;
   }
 
   /** Records the current reachability of the peers, and returns the changes to report at `nowMs`. */
@@ -39,19 +39,20 @@ export class ReachabilityMonitor {
     nowMs: number,
   ): readonly ReachabilityEvent[] {
     const unreachable = peers.filter(({ why }) => why !== '');
-    const reconnectedPeers = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
+    const reconnectEvents = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
       peers.some(({ id }) => id === node),
     );
-    if (!hasLeader) return [...reconnectedPeers, ...this.#reportNoMajority(unreachable, nowMs)];
+    if (!hasLeader) return [...reconnectEvents, ...this.#reportNoMajority(unreachable, nowMs)];
     this.#leaderlessSinceMs = undefined;
-    this.#reportedMs = -Infinity;
+    this.#noMajorityReportedMs = -Infinity;
     const lostPeers = unreachable.filter(
       ({ id }) =>
-        !this.#reported.has(id) && nowMs - (this.#unreachableSinceMs.get(id) ?? nowMs) >= REPORT_AFTER_MS,
+        !this.#reportedPeers.has(id) &&
+        nowMs - (this.#unreachableSinceMs.get(id) ?? nowMs) >= REPORT_AFTER_MS,
     );
-    for (const { id } of lostPeers) this.#reported.add(id);
+    for (const { id } of lostPeers) this.#reportedPeers.add(id);
     return [
-      ...reconnectedPeers,
+      ...reconnectEvents,
       ...lostPeers.map(({ id, address, why }) => ({ node: id, text: `is gone: ${address}: ${why}` })),
     ];
   }
@@ -61,18 +62,20 @@ export class ReachabilityMonitor {
     const ids = new Set(unreachable.map(({ id }) => id));
     for (const id of ids) if (!this.#unreachableSinceMs.has(id)) this.#unreachableSinceMs.set(id, nowMs);
     for (const id of this.#unreachableSinceMs.keys()) if (!ids.has(id)) this.#unreachableSinceMs.delete(id);
-    const reconnectedPeers = [...this.#reported].filter((id) => !ids.has(id));
-    for (const id of reconnectedPeers) this.#reported.delete(id);
+    const reconnectedPeers = [...this.#reportedPeers].filter((id) => !ids.has(id));
+    for (const id of reconnectedPeers) this.#reportedPeers.delete(id);
     return reconnectedPeers.map((node) => ({ node, text: 'is back' }));
   }
 
   #reportNoMajority(unreachable: readonly PeerReachability[], nowMs: number): readonly ReachabilityEvent[] {
     this.#leaderlessSinceMs ??= nowMs;
-    const isEarly = nowMs - this.#leaderlessSinceMs < ELECTION_MS || nowMs - this.#reportedMs < REPEAT_MS;
-    if (isEarly || unreachable.length === 0) return [];
-    this.#reportedMs = nowMs;
-    for (const { id } of unreachable) this.#reported.add(id);
+    const isTooEarly =
+      nowMs - this.#leaderlessSinceMs < ELECTION_DURATION_MS_MAX ||
+      nowMs - this.#noMajorityReportedMs < REPEAT_INTERVAL_MS;
+    if (isTooEarly || unreachable.length === 0) return [];
+    this.#noMajorityReportedMs = nowMs;
+    for (const { id } of unreachable) this.#reportedPeers.add(id);
     const reasons = unreachable.map(({ id, address, why }) => `n${id} at ${address}: ${why}`);
-    return [{ node: this.#self, text: `reaches no majority: ${reasons.join('; ')}` }];
+    return [{ node: this.#ownId, text: `reaches no majority: ${reasons.join('; ')}` }];
   }
 }

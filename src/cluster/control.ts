@@ -9,7 +9,7 @@ import type { ServerSettings } from '../server/node-server.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
 /** The settings of a node's client port. */
-export interface ClientPort extends Omit<ServerSettings, 'service' | 'limits'> {
+export interface ClientPortSettings extends Omit<ServerSettings, 'service' | 'limits'> {
   /** The address that is advertised to clients. */
   readonly client: string;
 }
@@ -30,7 +30,7 @@ export interface WorkerConfig {
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
   readonly historyRevisions?: number;
-  readonly server: ClientPort | undefined;
+  readonly server: ClientPortSettings | undefined;
   /** Threads use `channels` or `loopback` sockets, and share the table of link faults. Processes use `sockets`. */
   readonly network:
     | { readonly kind: 'channels'; readonly links: SharedArrayBuffer }
@@ -46,11 +46,11 @@ export interface WorkerConfig {
         readonly peers: readonly { readonly id: number; readonly address: Address }[];
       };
   /** Holds one Int32. The thread is frozen while it is not 0. */
-  readonly freeze: SharedArrayBuffer;
+  readonly freezeFlag: SharedArrayBuffer;
   /** The memory of the node's `SharedHardware`. */
   readonly hardware: SharedArrayBuffer;
-  readonly control: MessagePort;
-  readonly reports: MessagePort;
+  readonly controlPort: MessagePort;
+  readonly reportPort: MessagePort;
 }
 
 /** The addresses at which a running thread listens. */
@@ -67,7 +67,7 @@ export type StartMessage =
   | ({ readonly kind: 'started' } & NodeAddresses)
   | { readonly kind: 'failed'; readonly message: string; readonly code: string };
 
-export interface Control {
+export interface WorkerControl {
   /** Connects this node to a peer. The port is transferred. */
   connect(peer: number, port: MessagePort): void;
   /** Tells a node in a `loopback` network where its running peers listen. It stops dialling all others. */
@@ -79,7 +79,7 @@ export interface Control {
   /** See `WatchFaults.inject`. The node may not have applied the compaction to `compactedRevision` yet. */
   injectWatchFault(fault: WatchFault, compactedRevision: number): void;
   /** Wakes the thread, so that it sees the freeze flag and the rate of its clock. */
-  poke(): void;
+  applySharedState(): void;
   /** Stops the node cleanly, which ends pending requests and closes ports and files. */
   stop(): Promise<void>;
 }

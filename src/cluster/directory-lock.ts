@@ -30,11 +30,13 @@ import { type ProbeResult, listenAt, probe, withShortPath } from './lock-socket.
 /** How long to retry while a process listens without confirming the lock. It may be exiting, or about to withdraw. */
 const RETRY_TIMEOUT_MS = 3000;
 /** The interval at which the holder checks that its lock file still exists. */
-const CHECK_MS = 100;
-const PAUSE_MS_MIN = 10;
-const PAUSE_MS_MAX = 40;
-/** The mount id of a holder on a disk without sockets. It matches no other, so that the holder is never considered dead. */
-const NO_MOUNT = 'file';
+const CHECK_INTERVAL_MS = 100;
+const RETRY_DELAY_MS_MIN = 10;
+const RETRY_DELAY_MS_MAX = 40;
+/**
+ * The mount id of a holder whose disk does not support sockets. It matches no other, so that the holder is never considered dead.
+ */
+const NO_SOCKET_MOUNT_ID = 'file';
 const NO_SOCKET_ERROR_CODES: ReadonlySet<unknown> = new Set([
   'EPERM',
   'EOPNOTSUPP',
@@ -46,15 +48,15 @@ const LOCK_NAME_PATTERN = /^LOCK\.(\d{1,15})\.([a-z0-9-]{1,64})\.[0-9a-f]{8}\.([
 const HOST_CHARACTERS_MAX = 40;
 
 /** A process that uses a data directory. */
-export interface Holder {
+export interface LockHolder {
   /** The process id, as seen in the holder's own container. */
   readonly pid: number;
   readonly host: string;
 }
 
-interface LockFile extends Holder {
+interface LockFile extends LockHolder {
   readonly name: string;
-  readonly mount: string;
+  readonly mountId: string;
 }
 
 interface Contender extends LockFile {
@@ -63,9 +65,9 @@ interface Contender extends LockFile {
 
 /** The lock file of this process. */
 interface Claim {
-  /** Undefined on Windows, whose pipes are in no directory. */
+  /** The file name. It is undefined on Windows, where the lock is a named pipe instead of a file. */
   readonly name: string | undefined;
-  /** Undefined on a disk without sockets. */
+  /** The server that listens on the lock's socket. It is undefined if the disk does not support sockets. */
   readonly server: Server | undefined;
   /** Whether this process holds the lock, which its socket then confirms to contenders. */
   readonly state: { isHeld: boolean };
@@ -79,7 +81,7 @@ const fs = new NodeFileSystem();
  */
 export class DirectoryLock {
   readonly #directory: string;
-  /** Identifies the directory, in case another one replaces it. */
+  /** The inode of the directory, which shows whether another directory has replaced it. */
   readonly #inode: number;
   readonly #onRestored: () => void;
   #claim: Claim;
@@ -90,7 +92,7 @@ export class DirectoryLock {
     this.#inode = statSync(directory).ino;
     this.#onRestored = onRestored;
     this.#claim = claim;
-    this.#checkLater();
+    this.#scheduleCheck();
   }
 
   /**
@@ -101,7 +103,7 @@ export class DirectoryLock {
    */
   static async take(directory: string, onRestored: () => void = () => undefined): Promise<DirectoryLock> {
     fs.makeDirectory(directory);
-    return new DirectoryLock(directory, await contend(directory), onRestored);
+    return new DirectoryLock(directory, await contendForLock(directory), onRestored);
   }
 
   /** Locks the directory of a node, like {@link take}. It also throws if the directory contains unrelated files. */
@@ -111,7 +113,7 @@ export class DirectoryLock {
   }
 
   /** Whether the lock file still exists. Users sometimes delete the directory of a running process. */
-  get isInPlace(): boolean {
+  get hasLockFile(): boolean {
     const { name } = this.#claim;
     return name === undefined || fs.exists(`${this.#directory}/${name}`);
   }
@@ -119,24 +121,24 @@ export class DirectoryLock {
   /** Releases the lock. Further calls have no effect. */
   release(): void {
     this.#isReleased = true;
-    withdraw(this.#directory, this.#claim);
+    withdrawClaim(this.#directory, this.#claim);
   }
 
-  #checkLater(): void {
+  #scheduleCheck(): void {
     const check = async (): Promise<void> => {
       if (this.#isReleased) return;
       // Restoring fails if another process has locked the directory meanwhile. The node in this process detects that by itself.
-      if (!this.isInPlace) await this.#restore().catch(() => undefined);
-      this.#checkLater();
+      if (!this.hasLockFile) await this.#restore().catch(() => undefined);
+      this.#scheduleCheck();
     };
-    setTimeout(() => void check(), CHECK_MS).unref();
+    setTimeout(() => void check(), CHECK_INTERVAL_MS).unref();
   }
 
   /** Restores the lock file, unless the directory was replaced or emptied. A node must not restart without its data. */
   async #restore(): Promise<void> {
     if (statSync(this.#directory).ino !== this.#inode || fs.list(this.#directory).length === 0) return;
-    const claim = await contend(this.#directory);
-    if (this.#isReleased) return withdraw(this.#directory, claim);
+    const claim = await contendForLock(this.#directory);
+    if (this.#isReleased) return withdrawClaim(this.#directory, claim);
     this.#claim.server?.close();
     this.#claim = claim;
     this.#onRestored();
@@ -144,50 +146,52 @@ export class DirectoryLock {
 }
 
 /** Locks an existing directory. @throws StorageError */
-async function contend(directory: string): Promise<Claim> {
-  const contendHere = process.platform === 'win32' ? contendForPipe : contendInDirectory;
-  const claim = await contendHere(directory, performance.now() + RETRY_TIMEOUT_MS);
+async function contendForLock(directory: string): Promise<Claim> {
+  const contendOnPlatform = process.platform === 'win32' ? contendForPipe : contendInDirectory;
+  const claim = await contendOnPlatform(directory, performance.now() + RETRY_TIMEOUT_MS);
   claim.state.isHeld = true;
   return claim;
 }
 
 /** Finds the process that uses a directory, as far as this machine can detect it. The directory is not modified. */
-export async function findLockHolder(directory: string): Promise<Holder | undefined> {
+export async function findLockHolder(directory: string): Promise<LockHolder | undefined> {
   const contenders = await probeAll(directory, listLockFiles(directory));
   return contenders.find(({ probeResult }) => probeResult === 'held' || probeResult === 'silent');
 }
 
 /** Returns whether the directory has lock files whose owners are all certainly dead. The directory is not modified. */
 export async function isAbandoned(directory: string): Promise<boolean> {
-  const mount = readMountId(directory);
+  const mountId = readMountId(directory);
   const owners = await probeAll(directory, listLockFiles(directory));
-  return owners.length > 0 && owners.every((owner) => owner.probeResult === 'dead' && owner.mount === mount);
+  return (
+    owners.length > 0 && owners.every((owner) => owner.probeResult === 'dead' && owner.mountId === mountId)
+  );
 }
 
-async function contendInDirectory(directory: string, untilMs: number): Promise<Claim> {
-  const mount = readMountId(directory);
+async function contendInDirectory(directory: string, deadlineMs: number): Promise<Claim> {
+  const mountId = readMountId(directory);
   let claim: Claim | undefined;
   try {
     for (;;) {
-      claim ??= await makeClaim(directory, mount);
+      claim ??= await makeClaim(directory, mountId);
       const ownName = claim?.name ?? '';
-      const contenders = await findContenders(directory, mount, ownName);
-      const [first] = contenders;
-      if (claim !== undefined && first === undefined) {
+      const contenders = await findContenders(directory, mountId, ownName);
+      const [firstContender] = contenders;
+      if (claim !== undefined && firstContender === undefined) {
         removeTemporarySockets(directory);
         return claim;
       }
       const holder = contenders.find(({ probeResult }) => probeResult !== 'silent');
-      if (holder !== undefined || performance.now() > untilMs)
-        throw createInUseError(directory, holder ?? first);
-      if (claim !== undefined && first !== undefined && first.name < ownName) {
-        withdraw(directory, claim);
+      if (holder !== undefined || performance.now() > deadlineMs)
+        throw createInUseError(directory, holder ?? firstContender);
+      if (claim !== undefined && firstContender !== undefined && firstContender.name < ownName) {
+        withdrawClaim(directory, claim);
         claim = undefined;
       }
-      await pause();
+      await waitBeforeRetry();
     }
   } catch (error) {
-    if (claim !== undefined) withdraw(directory, claim);
+    if (claim !== undefined) withdrawClaim(directory, claim);
     throw error;
   }
 }
@@ -207,10 +211,10 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
   } catch (error) {
     if (!NO_SOCKET_ERROR_CODES.has(getErrorCode(error))) {
       // Node.js appends the socket's path, which may lead through a temporary symlink: "listen EACCES: permission denied /…".
-      const why = getErrorMessage(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
-      throw new StorageError(`Cannot lock data directory "${directory}": ${why}`, { cause: error });
+      const reason = getErrorMessage(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
+      throw new StorageError(`Cannot lock data directory "${directory}": ${reason}`, { cause: error });
     }
-    const name = formatLockName(NO_MOUNT);
+    const name = formatLockName(NO_SOCKET_MOUNT_ID);
     fs.open(`${directory}/${name}`, 'create').close();
     return { name, server: undefined, state };
   }
@@ -225,7 +229,7 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
   }
 }
 
-function withdraw(directory: string, { name, server }: Claim): void {
+function withdrawClaim(directory: string, { name, server }: Claim): void {
   // The name is removed first, so that a contender never finds a name without a listener.
   if (name !== undefined) removeQuietly(fs, `${directory}/${name}`);
   server?.close();
@@ -234,13 +238,13 @@ function withdraw(directory: string, { name, server }: Claim): void {
 /** Returns the other contenders and holders, sorted by name, and removes the lock files of dead ones. */
 async function findContenders(
   directory: string,
-  mount: string,
+  mountId: string,
   ownName: string,
 ): Promise<readonly Contender[]> {
   const others = listLockFiles(directory).filter(({ name }) => name !== ownName);
   const contenders = await probeAll(directory, others);
   return contenders.filter((contender) => {
-    const isDead = contender.probeResult === 'dead' && contender.mount === mount;
+    const isDead = contender.probeResult === 'dead' && contender.mountId === mountId;
     if (isDead) removeQuietly(fs, `${directory}/${contender.name}`);
     return !isDead && contender.probeResult !== 'gone';
   });
@@ -257,10 +261,10 @@ async function probeAll(directory: string, lockFiles: readonly LockFile[]): Prom
 
 function listLockFiles(directory: string): readonly LockFile[] {
   return fs.list(directory).flatMap((name) => {
-    const [, pid, mount, host] = LOCK_NAME_PATTERN.exec(name) ?? [];
-    return pid === undefined || mount === undefined || host === undefined
+    const [, pid, mountId, host] = LOCK_NAME_PATTERN.exec(name) ?? [];
+    return pid === undefined || mountId === undefined || host === undefined
       ? []
-      : [{ name, pid: Number(pid), mount, host }];
+      : [{ name, pid: Number(pid), mountId, host }];
   });
 }
 
@@ -276,7 +280,7 @@ function removeTemporarySockets(directory: string): void {
 }
 
 /** On Windows the lock is a named pipe, which has one owner and ends with it. Other machines do not see the pipe. */
-async function contendForPipe(directory: string, untilMs: number): Promise<Claim> {
+async function contendForPipe(directory: string, deadlineMs: number): Promise<Claim> {
   const path = realpathSync.native(directory);
   if (path.startsWith('\\\\'))
     throw new StorageError(
@@ -289,8 +293,8 @@ async function contendForPipe(directory: string, untilMs: number): Promise<Claim
       return { name: undefined, server: await listenAt(pipe, () => state.isHeld), state };
     } catch (error) {
       if (getErrorCode(error) !== 'EADDRINUSE') throw error;
-      if (performance.now() > untilMs) throw createInUseError(directory, undefined);
-      await pause();
+      if (performance.now() > deadlineMs) throw createInUseError(directory, undefined);
+      await waitBeforeRetry();
     }
   }
 }
@@ -312,7 +316,7 @@ function createInUseError(directory: string, contender: Contender | undefined): 
 }
 
 /** Describes a process for messages. The host is named only if it is another machine. */
-export function formatHolder({ pid, host }: Holder): string {
+export function formatHolder({ pid, host }: LockHolder): string {
   return `process ${pid}${host === getOwnHost() ? '' : ` on "${host}"`}`;
 }
 
@@ -325,9 +329,9 @@ function getOwnHost(): string {
   );
 }
 
-async function pause(): Promise<void> {
-  const ms = PAUSE_MS_MIN + Math.random() * (PAUSE_MS_MAX - PAUSE_MS_MIN);
-  await new Promise((done) => void setTimeout(done, ms));
+async function waitBeforeRetry(): Promise<void> {
+  const ms = RETRY_DELAY_MS_MIN + Math.random() * (RETRY_DELAY_MS_MAX - RETRY_DELAY_MS_MIN);
+  await new Promise((resolve) => void setTimeout(resolve, ms));
 }
 
 /** Deletes the contents of a data directory, except its lock. */

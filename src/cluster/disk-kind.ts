@@ -8,7 +8,7 @@ import { syncDirectory } from '../storage/fs.ts';
 const LOCAL_MOUNT_ID = 'local';
 
 /** The statfs(2) types of file systems that only one Linux kernel mounts at a time. Others, such as NFS, may be shared. */
-const LOCAL_TYPES: ReadonlySet<number> = new Set([
+const LOCAL_FILE_SYSTEM_TYPES: ReadonlySet<number> = new Set([
   0xef53, // ext2, ext3, ext4
   0x5846_5342, // XFS
   0x9123_683e, // Btrfs
@@ -45,12 +45,12 @@ export function checkDirectorySync(path: string): string | undefined {
 }
 
 function isLocal(path: string, device: number): boolean {
-  if (process.platform === 'linux') return LOCAL_TYPES.has(statfsSync(path).type >>> 0);
+  if (process.platform === 'linux') return LOCAL_FILE_SYSTEM_TYPES.has(statfsSync(path).type >>> 0);
   // On other systems the type numbers have no fixed meaning, but the disk of the temporary directory is known to be local.
   return device === statSync(tmpdir()).dev;
 }
 
-/** Returns an id of this boot of this machine, which is the same in all its containers. */
+/** Returns an id of the machine's current boot, which is the same in all its containers. */
 function readKernelId(): string {
   try {
     return process.platform === 'linux'

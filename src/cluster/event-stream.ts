@@ -4,10 +4,10 @@ import { Listeners } from './listeners.ts';
 import type { ClusterEvent, EventDetail } from './view.ts';
 
 /**
- * After this many checks without a report, a thread counts as stalled and no longer delays the events of others. Checks are
- * counted instead of time, because the reports may simply be unread if this thread was busy.
+ * After this many checks without a report, a thread counts as stalled and no longer delays the events of others. The limit is a
+ * number of checks rather than a duration, because the reports may simply be unread if this thread was busy.
  */
-const SILENT_CHECKS_MAX = 10;
+const STALL_CHECKS_MAX = 10;
 /** The number of events that are kept for listeners that subscribe later. */
 const HISTORY_MAX = 200;
 /** The kinds of events that a node without a majority repeats. */
@@ -33,9 +33,9 @@ export class EventStream {
   readonly #startedMs: number;
   readonly #listeners: Listeners<ClusterEvent> = new Listeners();
   /** The number of repetitions by node and text, and the nodes that have reported them. */
-  readonly #repetitions: Map<string, { times: number; readonly nodes: Set<number> }> = new Map();
+  readonly #repetitions: Map<string, { count: number; readonly nodes: Set<number> }> = new Map();
   /** The number of checks since the last report of each reporter. */
-  readonly #silence: WeakMap<EventReporter, { readonly untilMs: number; readonly checks: number }> =
+  readonly #stallChecks: WeakMap<EventReporter, { readonly untilMs: number; readonly checkCount: number }> =
     new WeakMap();
   #pendingEvents: ClusterEvent[] = [];
   #history: ClusterEvent[] = [];
@@ -53,16 +53,16 @@ export class EventStream {
   checkStalls(reporters: readonly EventReporter[]): void {
     for (const reporter of reporters) {
       const untilMs = reporter.reportedUntilMs;
-      const before = this.#silence.get(reporter);
-      const checks = before?.untilMs === untilMs ? before.checks + 1 : 0;
-      this.#silence.set(reporter, { untilMs, checks });
+      const previous = this.#stallChecks.get(reporter);
+      const checkCount = previous?.untilMs === untilMs ? previous.checkCount + 1 : 0;
+      this.#stallChecks.set(reporter, { untilMs, checkCount });
     }
   }
 
   /** Emits the events that precede any event that the reporters may still send. */
   emit(reporters: readonly EventReporter[], nowMs: number): void {
     const reportedTimesMs = reporters
-      .filter((reporter) => !this.#isSilent(reporter))
+      .filter((reporter) => !this.#isStalled(reporter))
       .map(({ reportedUntilMs }) => reportedUntilMs);
     this.#emitUntil(Math.min(nowMs, ...reportedTimesMs) - this.#startedMs);
   }
@@ -73,7 +73,7 @@ export class EventStream {
   }
 
   /** Drops the events after `atMs`, because the run was rewound to that time. */
-  forgetAfter(atMs: number): void {
+  discardAfter(atMs: number): void {
     this.#history = this.#history.filter((event) => event.atMs <= atMs);
     this.#repetitions.clear();
   }
@@ -83,9 +83,9 @@ export class EventStream {
     return this.#listeners.add('onEvent()', listener, this.#history);
   }
 
-  #isSilent(reporter: EventReporter): boolean {
-    const silence = this.#silence.get(reporter);
-    return silence?.untilMs === reporter.reportedUntilMs && silence.checks >= SILENT_CHECKS_MAX;
+  #isStalled(reporter: EventReporter): boolean {
+    const stallCheck = this.#stallChecks.get(reporter);
+    return stallCheck?.untilMs === reporter.reportedUntilMs && stallCheck.checkCount >= STALL_CHECKS_MAX;
   }
 
   #emitUntil(untilMs: number): void {
@@ -111,15 +111,15 @@ export class EventStream {
     // The nodes of a minority partition report `noQuorum` in turn, so it is counted for the whole group.
     const attributedEvent = kind === 'noQuorum' ? { ...event, node: 0 } : event;
     const key = `${attributedEvent.node} ${text}`;
-    const earlier = this.#repetitions.get(key);
-    if (earlier === undefined) {
+    const repetition = this.#repetitions.get(key);
+    if (repetition === undefined) {
       if (this.#repetitions.size >= COUNTED_TEXTS_MAX) this.#repetitions.clear();
-      this.#repetitions.set(key, { times: 1, nodes: new Set([node]) });
+      this.#repetitions.set(key, { count: 1, nodes: new Set([node]) });
       return attributedEvent;
     }
-    earlier.times += 1;
-    earlier.nodes.add(node);
-    return { ...attributedEvent, times: earlier.times };
+    repetition.count += 1;
+    repetition.nodes.add(node);
+    return { ...attributedEvent, times: repetition.count };
   }
 }
 

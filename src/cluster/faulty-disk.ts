@@ -3,7 +3,7 @@ import { StorageError } from '../lib/errors.ts';
 import { type File, NodeFileSystem } from '../storage/fs.ts';
 import type { SharedHardware } from './hardware.ts';
 
-/** While the disk is healthy, a call costs one or two more accesses to shared memory. */
+/** The overhead while the disk is healthy is one or two accesses to shared memory per call. */
 export class FaultyFileSystem extends NodeFileSystem {
   readonly #hardware: SharedHardware;
 
@@ -64,7 +64,7 @@ class FaultyFile implements File {
 
   sync(): void {
     this.#hardware.waitIfSlow();
-    if (this.#hardware.takeFailure()) this.#fail('sync', 'EIO', 'i/o error');
+    if (this.#hardware.consumeSyncFailure()) this.#fail('sync', 'EIO', 'i/o error');
     this.#file.sync();
   }
 

@@ -7,7 +7,7 @@ import type { Hardware } from './view.ts';
 /** A slow disk delays each sync for more than two heartbeats. */
 export const SLOW_SYNC_MS = 120;
 
-/** The rates of clocks, relative to true time. Leases and locks tolerate the last two. */
+/** The rates of clocks, relative to true time. Leases and locks tolerate `gaining` and `losing`, but not `fast` and `slow`. */
 export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
   normal: 1,
   fast: 10,
@@ -35,10 +35,13 @@ const CLOCK_CELL = 1;
 const HEALTHY = DISK_STATES.indexOf('healthy');
 const SLOW = DISK_STATES.indexOf('slow');
 const FAILING = DISK_STATES.indexOf('failing');
-/** A failing disk has failed its one sync, but the supervisor has not yet seen the effect. */
+/** An internal state in which a failing disk has failed its one sync, but the supervisor has not yet seen the effect. */
 const FAILED = DISK_STATES.length;
 
-/** The hardware of a real node in shared memory. The supervisor sets it, and the node's threads read it. It outlives the threads. */
+/**
+ * The state of a real node's disk and clock, in shared memory. The supervisor sets it, and the node's threads read it. It
+ * survives restarts of the threads.
+ */
 export class SharedHardware implements Hardware {
   readonly buffer: SharedArrayBuffer;
   readonly #cells: Int32Array;
@@ -73,12 +76,12 @@ export class SharedHardware implements Hardware {
   }
 
   /** Returns whether this sync must fail. A failing disk fails exactly one sync, whichever thread makes it. */
-  takeFailure(): boolean {
+  consumeSyncFailure(): boolean {
     return Atomics.compareExchange(this.#cells, DISK_CELL, FAILING, FAILED) === FAILING;
   }
 
   /** Makes a failing disk healthy again if it has failed its sync. */
-  endFailure(): void {
+  recoverFromFailure(): void {
     Atomics.compareExchange(this.#cells, DISK_CELL, FAILED, HEALTHY);
   }
 }

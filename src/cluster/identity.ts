@@ -1,6 +1,6 @@
 /**
- * `cluster.json` in the data directory records the name of the cluster, which its nodes compare, the number of initial members,
- * the used ids, the storage engine, and the number of runs in virtual time. The current members are in the logs of the nodes.
+ * `cluster.json` in the data directory records the cluster's name (which nodes check on their peers), the number of initial members,
+ * the used ids, the storage engine, and the number of simulated runs. The current members are in the logs of the nodes.
  *
  *   {"format":2,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
  */
@@ -22,11 +22,11 @@ import type { FileSystem } from '../storage/fs.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
 const FILE_NAME = 'cluster.json';
-const FORMAT = 2;
-const NODE_DIRECTORY = /^node-([1-9][0-9]{0,5})$/;
+const FORMAT_VERSION = 2;
+const NODE_DIRECTORY_PATTERN = /^node-([1-9][0-9]{0,5})$/;
 export const NODES_DEFAULT = 3;
 
-const validateContents = expectFields({
+const validateRecord = expectFields({
   cluster: expectText(),
   /** The initial members have the ids from 1 to this number. */
   nodes: expectNatural(1),
@@ -37,7 +37,7 @@ const validateContents = expectFields({
   engine: expectEnum('memory', 'lsm'),
   runs: expectNatural(),
 });
-type Contents = ReturnType<typeof validateContents>;
+type ClusterRecord = ReturnType<typeof validateRecord>;
 
 /** The `cluster.json` of one data directory. Every change is durable when its method returns. */
 export class ClusterIdentity {
@@ -45,9 +45,9 @@ export class ClusterIdentity {
   readonly #dataDir: string;
   /** Whether the directory was empty before. */
   readonly isNew: boolean;
-  #record: Contents;
+  #record: ClusterRecord;
 
-  private constructor(fs: FileSystem, dataDir: string, record: Contents, isNew: boolean) {
+  private constructor(fs: FileSystem, dataDir: string, record: ClusterRecord, isNew: boolean) {
     this.isNew = isNew;
     this.#fs = fs;
     this.#dataDir = dataDir;
@@ -77,11 +77,13 @@ export class ClusterIdentity {
         throw new StorageError(
           `Cannot open "${dataDir}": it is the directory of a single node, not of a cluster; start it with "oxide-kv node"`,
         );
-      const leftover = fs.list(dataDir).find((entry) => isNodeDirectory(fs, `${dataDir}/${entry}`));
-      if (leftover !== undefined)
-        throw new CorruptionError(`Cannot open "${dataDir}": it contains ${leftover} but no ${FILE_NAME}`);
+      const nodeDirectory = fs.list(dataDir).find((entry) => isNodeDirectory(fs, `${dataDir}/${entry}`));
+      if (nodeDirectory !== undefined)
+        throw new CorruptionError(
+          `Cannot open "${dataDir}": it contains ${nodeDirectory} but no ${FILE_NAME}`,
+        );
       const nodes = nodeCount ?? NODES_DEFAULT;
-      const record: Contents = {
+      const record: ClusterRecord = {
         cluster: name,
         nodes,
         nextId: nodes + 1,
@@ -89,9 +91,9 @@ export class ClusterIdentity {
         engine: engine ?? 'memory',
         runs: 0,
       };
-      const created = new ClusterIdentity(fs, dataDir, record, true);
-      created.#write(record);
-      return created;
+      const identity = new ClusterIdentity(fs, dataDir, record, true);
+      identity.#write(record);
+      return identity;
     }
     const record = parseRecord(readTextFile(fs, path), dataDir);
     const existing = new ClusterIdentity(fs, dataDir, record, false);
@@ -129,7 +131,7 @@ export class ClusterIdentity {
     return undefined;
   }
 
-  /** The name of the cluster, which the nodes compare. */
+  /** The name of the cluster. Nodes reject peers that have a different name. */
   get cluster(): string {
     return this.#record.cluster;
   }
@@ -143,12 +145,12 @@ export class ClusterIdentity {
     return Array.from({ length: this.#record.nodes }, (_, i) => i + 1);
   }
 
-  /** The nodes to start are the initial members and later nodes with a directory here, unless they were removed. */
+  /** The ids of the nodes to start: the initial members and all later nodes that have a directory here, except removed ones. */
   get ids(): readonly number[] {
     const { removed } = this.#record;
     const ids = new Set(this.initialMembers);
     for (const entry of this.#fs.list(this.#dataDir)) {
-      const id = NODE_DIRECTORY.exec(entry)?.[1];
+      const id = NODE_DIRECTORY_PATTERN.exec(entry)?.[1];
       if (id !== undefined) ids.add(Number(id));
     }
     return [...ids].filter((id) => !removed.includes(id)).toSorted((a, b) => a - b);
@@ -158,8 +160,8 @@ export class ClusterIdentity {
     return `${this.#dataDir}/node-${id}`;
   }
 
-  /** Takes an unused id, or that of a removed node without data. @throws OxideError `too_many_members` */
-  takeId(idMax: number): number {
+  /** Allocates an unused id, or else the id of a removed node whose directory is gone. @throws OxideError `too_many_members` */
+  allocateId(idMax: number): number {
     const { nextId, removed } = this.#record;
     if (nextId <= idMax) {
       this.#write({ ...this.#record, nextId: nextId + 1 });
@@ -175,7 +177,7 @@ export class ClusterIdentity {
     return id;
   }
 
-  /** Marks an id as used although it did not come from {@link takeId}. */
+  /** Marks an id as used although it did not come from {@link allocateId}. */
   markUsed(id: number): void {
     this.#write({ ...this.#record, nextId: Math.max(this.#record.nextId, id + 1) });
   }
@@ -188,17 +190,17 @@ export class ClusterIdentity {
     this.#write({ ...this.#record, nextId, removed: removed.filter((id) => id < nextId) });
   }
 
-  /** Counts a new run in virtual time, and returns its number. */
-  countRun(): number {
+  /** Counts a new simulated run, and returns its number. */
+  incrementRunCount(): number {
     const runs = this.#record.runs + 1;
     this.#write({ ...this.#record, runs });
     return runs;
   }
 
-  /** Marks all other nodes as removed. */
+  /** Marks all nodes except those in `ids` as removed. */
   keepOnly(ids: readonly number[]): void {
-    const all = Array.from({ length: this.#record.nextId - 1 }, (_, i) => i + 1);
-    this.#write({ ...this.#record, removed: all.filter((id) => !ids.includes(id)) });
+    const usedIds = Array.from({ length: this.#record.nextId - 1 }, (_, i) => i + 1);
+    this.#write({ ...this.#record, removed: usedIds.filter((id) => !ids.includes(id)) });
   }
 
   /** Marks a node as removed, so that it is not started again. */
@@ -207,8 +209,8 @@ export class ClusterIdentity {
     this.#write({ ...this.#record, removed });
   }
 
-  #write(record: Contents): void {
-    const json = JSON.stringify({ format: FORMAT, ...record });
+  #write(record: ClusterRecord): void {
+    const json = JSON.stringify({ format: FORMAT_VERSION, ...record });
     replaceFile(this.#fs, this.#dataDir, FILE_NAME, [encodeUtf8(`${json}\n`)]);
     this.#record = record;
   }
@@ -222,11 +224,13 @@ function isNodeDirectory(fs: FileSystem, path: string): boolean {
   }
 }
 
-function parseRecord(json: string, dataDir: string): Contents {
+function parseRecord(json: string, dataDir: string): ClusterRecord {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
-  if (typeof format === 'number' && format > FORMAT)
-    throw new StorageError(`Cannot read "${dataDir}/${FILE_NAME}": ${describeNewerFormat(format, FORMAT)}`);
-  const contents = format === FORMAT ? tryValidate(validateContents, fields) : undefined;
+  if (typeof format === 'number' && format > FORMAT_VERSION)
+    throw new StorageError(
+      `Cannot read "${dataDir}/${FILE_NAME}": ${describeNewerFormat(format, FORMAT_VERSION)}`,
+    );
+  const contents = format === FORMAT_VERSION ? tryValidate(validateRecord, fields) : undefined;
   if (contents === undefined || contents.nextId <= contents.nodes)
     throw new CorruptionError(`Cannot read "${dataDir}/${FILE_NAME}": it does not describe a cluster`);
   return contents;

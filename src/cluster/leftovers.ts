@@ -6,10 +6,10 @@ import { isAbandoned } from './directory-lock.ts';
 import { TEMPORARY_PREFIX } from './temporary-directory.ts';
 
 /** Removes the temporary directories whose locks show that their owner is dead. The promise never rejects. */
-export async function sweepLeftovers(): Promise<void> {
+export async function removeAbandonedDirectories(): Promise<void> {
   try {
     const names = readdirSync(tmpdir()).filter((name) => name.startsWith(TEMPORARY_PREFIX));
-    // This fails for directories of other users.
+    // Failures are ignored, because the directories of other users cannot be removed.
     await Promise.allSettled(names.map((name) => removeIfAbandoned(join(tmpdir(), name))));
   } catch {
     // The temporary directory is missing or unreadable, so there is nothing to remove.

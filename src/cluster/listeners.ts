@@ -11,22 +11,22 @@ export class Listeners<T> {
   }
 
   /**
-   * Adds a listener, passes it the `pastEvents` events at once, and returns a function that removes it. `call` names the public method,
-   * such as `onView()`, for error messages.
+   * Adds a listener, calls it at once with each of `pastEvents`, and returns a function that removes it. `methodName` is the
+   * public method, such as `onView()`, that error messages mention.
    */
-  add(call: string, listener: (event: T) => void, pastEvents: readonly T[] = []): () => void {
-    checkFunction(call, listener);
-    for (const event of pastEvents) notify(listener, event);
+  add(methodName: string, listener: (event: T) => void, pastEvents: readonly T[] = []): () => void {
+    checkFunction(methodName, listener);
+    for (const event of pastEvents) callListener(listener, event);
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
   notify(event: T): void {
-    for (const listener of this.#listeners) notify(listener, event);
+    for (const listener of this.#listeners) callListener(listener, event);
   }
 }
 
-function notify<T>(listener: (event: T) => void, event: T): void {
+function callListener<T>(listener: (event: T) => void, event: T): void {
   try {
     listener(event);
   } catch (error) {

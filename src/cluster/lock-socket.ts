@@ -11,15 +11,15 @@ const PATH_BYTES_MAX = 103;
  * How long a live process may take to respond. Retrying instead would fill the backlog of a stopped process, and macOS then
  * refuses connections.
  */
-const PROBE_MS_MAX = 3000;
+const PROBE_TIMEOUT_MS = 3000;
 
 /**
  * The result of connecting to a holder:
  * - `held`: the process has confirmed that it holds the lock.
- * - `silent`: it listens. The kernel accepts for a process that is busy, stopped or dying.
- * - `dead`: no process of this kernel listens.
+ * - `silent`: the kernel accepted the connection, but the process did not confirm. It may be busy, stopped or exiting.
+ * - `dead`: no process on this machine listens on the socket.
  * - `gone`: the file no longer exists.
- * - `unknown`: the system refused the attempt.
+ * - `unknown`: the connection failed for another reason, such as missing permission.
  */
 export type ProbeResult = 'held' | 'silent' | 'dead' | 'gone' | 'unknown';
 
@@ -41,21 +41,21 @@ export async function listenAt(path: string, isHeld: () => boolean): Promise<Ser
     socket.on('error', () => undefined);
     socket.unref().end(isHeld() ? '1' : '');
   });
-  await new Promise<void>((done, fail) => {
-    server.once('error', fail);
+  await new Promise<void>((resolveListening, reject) => {
+    server.once('error', reject);
     // Without `exclusive`, the primary process of node:cluster would listen on behalf of its worker, and outlive it.
-    server.listen({ path, exclusive: true }, done);
+    server.listen({ path, exclusive: true }, resolveListening);
   });
   return server.unref();
 }
 
 /** Connects to the socket at `path` to see whether a process listens. */
 export async function probe(path: string): Promise<ProbeResult> {
-  const attempt = (address: string): Promise<ProbeResult> =>
-    new Promise((done) => {
+  const tryConnect = (address: string): Promise<ProbeResult> =>
+    new Promise((resolveProbe) => {
       let result: ProbeResult = 'silent';
       const socket = connect(address);
-      const timer = setTimeout(() => socket.destroy(), PROBE_MS_MAX);
+      const timer = setTimeout(() => socket.destroy(), PROBE_TIMEOUT_MS);
       socket.on('data', () => {
         result = 'held';
         socket.destroy();
@@ -65,26 +65,26 @@ export async function probe(path: string): Promise<ProbeResult> {
       });
       socket.on('close', () => {
         clearTimeout(timer);
-        done(result);
+        resolveProbe(result);
       });
     });
-  return await withShortPath(path, 0, attempt);
+  return await withShortPath(path, 0, tryConnect);
 }
 
 /**
- * Runs `use` with a path to `target` that is short enough for a socket, even with `spareBytes` appended. If necessary, the path
- * leads through a temporary symbolic link.
+ * Calls `run` with a path to `target` that is short enough for a socket, even with `suffixBytes` more bytes appended. If
+ * necessary, the path leads through a temporary symbolic link.
  */
 export async function withShortPath<T>(
   target: string,
-  spareBytes: number,
-  use: (path: string) => Promise<T>,
+  suffixBytes: number,
+  run: (path: string) => Promise<T>,
 ): Promise<T> {
-  if (Buffer.byteLength(target) + spareBytes <= PATH_BYTES_MAX) return await use(target);
+  if (Buffer.byteLength(target) + suffixBytes <= PATH_BYTES_MAX) return await run(target);
   const linkDirectory = makeTemporaryDirectory();
   try {
     symlinkSync(resolve(target), `${linkDirectory}/to`);
-    return await use(`${linkDirectory}/to`);
+    return await run(`${linkDirectory}/to`);
   } finally {
     removeTemporaryDirectory(linkDirectory);
   }

@@ -1,4 +1,4 @@
-/** Changes the membership of a cluster, one change at a time. After a lost reply it finds out whether the change was made. */
+/** Changes the membership of a cluster, one change at a time. If a response is lost, it checks whether the change took effect. */
 import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
@@ -8,7 +8,7 @@ import type { AddNodeOptions, MemberChangeOptions, ClusterNode, RemoveNodeOption
 import type { LogAction } from './network-faults.ts';
 
 const TIMEOUT_MS = 30_000;
-const POLL_MS = 20;
+const POLL_INTERVAL_MS = 20;
 /** Errors after which the change may have been made, by this attempt or an earlier one. */
 const AMBIGUOUS_ERROR_CODES: readonly ErrorCode[] = [
   'unknown',
@@ -19,20 +19,20 @@ const AMBIGUOUS_ERROR_CODES: readonly ErrorCode[] = [
 /** How long to wait for the view to show a change. */
 const VIEW_WAIT_MS = 500;
 /** The timeout for removing a node that could not catch up. */
-const UNDO_MS = 2000;
-/** On slow links, `UNDO_MS` is extended by the delay of this many messages. */
-const UNDO_MESSAGES = 12;
+const UNDO_TIMEOUT_MS = 2000;
+/** On slow links, `UNDO_TIMEOUT_MS` is extended by the delay of this many messages. */
+const UNDO_MESSAGE_COUNT = 12;
 
 export interface MembersHost {
   /** Starts a new node on an empty directory and connects it. Cleans up and rejects when it cannot start. */
   startNode(): Promise<Pick<ClusterNode, 'id'>>;
-  forgetNode(id: number, keepData: boolean): Promise<void>;
+  discardNode(id: number, keepData: boolean): Promise<void>;
   /** Creates a client of the cluster, which the caller must close. */
-  client(timeoutMs: number): StoreClient;
+  createClient(timeoutMs: number): StoreClient;
   /** Returns the index of the newest configuration that the view shows. */
-  shownIndex(): number;
+  getViewConfigIndex(): number;
   /** Returns the delay of a healthy link, which is 0 by default. */
-  baseDelayMs?(): number;
+  getBaseDelayMs?(): number;
   readonly clock: Clock;
   readonly logAction: LogAction;
 }
@@ -50,7 +50,7 @@ export class Members {
       const id = await this.#startNode();
       const kind = learner ? 'addLearner' : 'add';
       try {
-        await change.make(
+        await change.commit(
           [{ kind, node: id, address: '' }],
           (status) => findMemberRole(status, id) !== undefined,
         );
@@ -67,47 +67,50 @@ export class Members {
   remove(id: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<void> {
     return this.#enqueue(timeoutMs, async (change) => {
       this.#host.logAction(id, { kind: 'remove' }, 'is being removed from the cluster');
-      await change.handOverFrom(id);
-      await change.make([{ kind: 'remove', node: id }], (status) => findMemberRole(status, id) === undefined);
-      await this.#host.forgetNode(id, keepData);
+      await change.transferLeaderAwayFrom(id);
+      await change.commit(
+        [{ kind: 'remove', node: id }],
+        (status) => findMemberRole(status, id) === undefined,
+      );
+      await this.#host.discardNode(id, keepData);
     });
   }
 
   /** Implements `ClusterHandle.replaceNode`, and returns the id of the new node. */
-  replace(old: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
+  replace(oldId: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
     return this.#enqueue(timeoutMs, async (change) => {
       const id = await this.#startNode();
-      this.#host.logAction(id, { kind: 'replace', old }, `will replace n${old}`);
+      this.#host.logAction(id, { kind: 'replace', old: oldId }, `will replace n${oldId}`);
       try {
-        await change.make(
+        await change.commit(
           [{ kind: 'addLearner', node: id, address: '' }],
           (status) => findMemberRole(status, id) !== undefined,
         );
         await change.awaitCatchUp(id);
-        await change.handOverFrom(old);
-        const isMember = findMemberRole(await change.fetchStatus(), old) !== undefined;
-        await change.make(
-          [{ kind: 'promote', node: id }, ...(isMember ? [{ kind: 'remove', node: old } as const] : [])],
-          (status) => findMemberRole(status, id) === 'voter' && findMemberRole(status, old) === undefined,
+        await change.transferLeaderAwayFrom(oldId);
+        const isMember = findMemberRole(await change.fetchStatus(), oldId) !== undefined;
+        await change.commit(
+          [{ kind: 'promote', node: id }, ...(isMember ? [{ kind: 'remove', node: oldId } as const] : [])],
+          (status) => findMemberRole(status, id) === 'voter' && findMemberRole(status, oldId) === undefined,
         );
       } catch (error) {
         await this.#undoAdd(id);
         throw error;
       }
-      await this.#host.forgetNode(old, keepData);
+      await this.#host.discardNode(oldId, keepData);
       return id;
     });
   }
 
   promote(id: number, { timeoutMs }: MemberChangeOptions = {}): Promise<void> {
     return this.#enqueue(timeoutMs, (change) =>
-      change.make([{ kind: 'promote', node: id }], (status) => findMemberRole(status, id) === 'voter'),
+      change.commit([{ kind: 'promote', node: id }], (status) => findMemberRole(status, id) === 'voter'),
     );
   }
 
   /** Implements `ClusterHandle.transferLeader`, and returns the id of the new leader. */
-  transfer(to: number, { timeoutMs }: MemberChangeOptions = {}): Promise<number> {
-    return this.#enqueue(timeoutMs, (change) => change.transfer(to));
+  transferLeader(to: number, { timeoutMs }: MemberChangeOptions = {}): Promise<number> {
+    return this.#enqueue(timeoutMs, (change) => change.transferLeader(to));
   }
 
   async #startNode(): Promise<number> {
@@ -116,13 +119,16 @@ export class Members {
     return id;
   }
 
-  /** Removes a new node again. If the cluster cannot do that now, the node stays, since it may be a voter already. */
+  /**
+   * Removes a node whose addition has failed. If the cluster cannot do that now, the node keeps running, since it may be a voter
+   * already.
+   */
   async #undoAdd(id: number): Promise<void> {
-    const timeoutMs = UNDO_MS + UNDO_MESSAGES * (this.#host.baseDelayMs?.() ?? 0);
-    const client = this.#host.client(timeoutMs);
+    const timeoutMs = UNDO_TIMEOUT_MS + UNDO_MESSAGE_COUNT * (this.#host.getBaseDelayMs?.() ?? 0);
+    const client = this.#host.createClient(timeoutMs);
     try {
       const isGone = (status: NodeStatus): boolean => findMemberRole(status, id) === undefined;
-      await new MembershipChange(client, timeoutMs, this.#host.clock).make(
+      await new MembershipChange(client, timeoutMs, this.#host.clock).commit(
         [{ kind: 'remove', node: id }],
         isGone,
       );
@@ -135,7 +141,7 @@ export class Members {
     } finally {
       await client.close();
     }
-    await this.#host.forgetNode(id, false);
+    await this.#host.discardNode(id, false);
   }
 
   /** Runs changes one after another, because the leader accepts only one at a time. */
@@ -146,7 +152,7 @@ export class Members {
     const previousChange = this.#lastChange;
     const thisChange = (async () => {
       await previousChange.catch(() => undefined);
-      const client = this.#host.client(timeoutMs ?? TIMEOUT_MS);
+      const client = this.#host.createClient(timeoutMs ?? TIMEOUT_MS);
       try {
         const change = new MembershipChange(client, timeoutMs ?? TIMEOUT_MS, this.#host.clock);
         const result = await run(change);
@@ -154,10 +160,10 @@ export class Members {
         const { configIndex } = (await change.fetchStatus()).raft;
         for (
           let waitedMs = 0;
-          this.#host.shownIndex() < configIndex && waitedMs < VIEW_WAIT_MS;
-          waitedMs += POLL_MS
+          this.#host.getViewConfigIndex() < configIndex && waitedMs < VIEW_WAIT_MS;
+          waitedMs += POLL_INTERVAL_MS
         )
-          await sleepFor(this.#host.clock, POLL_MS);
+          await sleepFor(this.#host.clock, POLL_INTERVAL_MS);
         return result;
       } finally {
         await client.close();
@@ -173,17 +179,20 @@ class MembershipChange {
   readonly #client: StoreClient;
   readonly #clock: Clock;
   readonly #timeoutMs: number;
-  readonly #untilMs: number;
+  readonly #deadlineMs: number;
 
   constructor(client: StoreClient, timeoutMs: number, clock: Clock) {
     this.#client = client;
     this.#clock = clock;
     this.#timeoutMs = timeoutMs;
-    this.#untilMs = clock.nowMs() + timeoutMs;
+    this.#deadlineMs = clock.nowMs() + timeoutMs;
   }
 
-  /** Makes a change. After an error with an unknown outcome, `isDone` tells whether the change was made. */
-  async make(changes: readonly MemberChange[], isDone: (status: NodeStatus) => boolean): Promise<void> {
+  /**
+   * Proposes a change and waits until it is committed. After an error with an unknown outcome, `isDone` tells whether the change
+   * took effect.
+   */
+  async commit(changes: readonly MemberChange[], isDone: (status: NodeStatus) => boolean): Promise<void> {
     const isRemoval = changes.some(({ kind }) => kind === 'remove');
     for (;;) {
       try {
@@ -194,9 +203,9 @@ class MembershipChange {
         if (await this.#isCommitted(isDone)) return;
         // A removal is retried, because the addition that it undoes may only now take effect.
         const isFinal = error.code === 'already_member' || (error.code === 'not_member' && !isRemoval);
-        if (isFinal || this.#clock.nowMs() > this.#untilMs) throw error;
+        if (isFinal || this.#clock.nowMs() > this.#deadlineMs) throw error;
       }
-      await sleepFor(this.#clock, POLL_MS);
+      await sleepFor(this.#clock, POLL_INTERVAL_MS);
     }
   }
 
@@ -205,17 +214,20 @@ class MembershipChange {
   }
 
   /** Waits until the leader's status meets a condition, and returns that status. */
-  async waitUntil(what: string, isMet: (status: NodeStatus) => boolean): Promise<NodeStatus> {
+  async waitUntil(conditionText: string, isMet: (status: NodeStatus) => boolean): Promise<NodeStatus> {
     for (;;) {
       const reply = await this.#client.fetchStatus();
       if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isMet(reply.status))
         return reply.status;
-      this.#checkDeadline(what);
-      await sleepFor(this.#clock, POLL_MS);
+      this.#checkDeadline(conditionText);
+      await sleepFor(this.#clock, POLL_INTERVAL_MS);
     }
   }
 
-  /** Waits for two rounds, in each of which the learner must reach the leader's last index at its start (thesis §4.2.1). */
+  /**
+   * Waits for two catch-up rounds. In each round, the learner must reach the last index that the leader had when the round began
+   * (thesis §4.2.1).
+   */
   async awaitCatchUp(id: number): Promise<void> {
     for (let round = 0; round < 2; round++) {
       const { last } = (await this.fetchStatus()).raft;
@@ -227,18 +239,18 @@ class MembershipChange {
   }
 
   /** Transfers leadership away from the node, if it is the leader, to avoid an election. */
-  async handOverFrom(id: number): Promise<void> {
+  async transferLeaderAwayFrom(id: number): Promise<void> {
     const { raft } = await this.fetchStatus();
     if (raft.id !== id || raft.config.voters.length < 2) return;
     try {
-      await this.transfer(0);
+      await this.transferLeader(0);
     } catch {
       // The other nodes will elect a leader after this one is removed.
     }
   }
 
-  async transfer(to: number): Promise<number> {
-    const { raft: before } = await this.fetchStatus();
+  async transferLeader(to: number): Promise<number> {
+    const { raft: raftBefore } = await this.fetchStatus();
     let isOutcomeUnknown = false;
     for (;;) {
       try {
@@ -250,11 +262,11 @@ class MembershipChange {
       }
       const { raft } = await this.fetchStatus();
       // A transfer that timed out may have succeeded late.
-      if (to === 0 ? isOutcomeUnknown && raft.id !== before.id : raft.id === to) return raft.id;
+      if (to === 0 ? isOutcomeUnknown && raft.id !== raftBefore.id : raft.id === to) return raft.id;
       if (isOutcomeUnknown)
         this.#checkDeadline('leadership was transferred, which may still happen', 'unknown');
       else this.#checkDeadline('leadership was transferred');
-      await sleepFor(this.#clock, POLL_MS);
+      await sleepFor(this.#clock, POLL_INTERVAL_MS);
     }
   }
 
@@ -268,9 +280,9 @@ class MembershipChange {
     return isDone(await this.fetchStatus());
   }
 
-  #checkDeadline(what: string, code: ErrorCode = 'unavailable'): void {
-    if (this.#clock.nowMs() < this.#untilMs) return;
-    throw new OxideError(code, `Timed out after ${this.#timeoutMs} ms, before ${what}`);
+  #checkDeadline(conditionText: string, code: ErrorCode = 'unavailable'): void {
+    if (this.#clock.nowMs() < this.#deadlineMs) return;
+    throw new OxideError(code, `Timed out after ${this.#timeoutMs} ms, before ${conditionText}`);
   }
 }
 

@@ -1,8 +1,8 @@
-/** The network faults that users inject, which are partitions, isolated nodes and link faults. */
+/** Tracks the network faults that users inject: partitions, isolated nodes and link faults. */
 import { checkOptions } from '../lib/options.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { LinkTable } from '../net/faults.ts';
-import { LINK_VALIDATORS, createNoNodeError } from './options.ts';
+import { LINK_VALIDATORS, createUnknownNodeError } from './options.ts';
 import type { ActionDetail, LinkView, LinkFaults } from './view.ts';
 
 /** Records a user's action as an event. Node 0 stands for the whole cluster. */
@@ -11,12 +11,12 @@ export type LogAction = (node: number, detail: ActionDetail, text: string) => vo
 export class NetworkFaults {
   readonly #logAction: LogAction;
   readonly #table: LinkTable | undefined;
-  readonly #nodes: Set<number> = new Set();
+  readonly #nodeIds: Set<number> = new Set();
   /** The group of each node in a partition. The other nodes form one more group. */
-  #groups: ReadonlyMap<number, number> = new Map();
+  #groupByNode: ReadonlyMap<number, number> = new Map();
   #groupCount = 0;
-  readonly #isolated: Set<number> = new Set();
-  readonly #links: Map<string, LinkFaults> = new Map();
+  readonly #isolatedIds: Set<number> = new Set();
+  readonly #faultsByLink: Map<string, LinkFaults> = new Map();
   #faultyLinks: readonly LinkView[] = [];
   #baseDelayMs = 0;
 
@@ -43,18 +43,18 @@ export class NetworkFaults {
 
   /** Adds a node. In a partition it joins the nodes without a group. */
   add(id: number): void {
-    this.#nodes.add(id);
+    this.#nodeIds.add(id);
     this.#applyFaults();
   }
 
   remove(id: number): void {
-    this.#isolated.delete(id);
-    for (const other of this.#nodes) {
-      this.#links.delete(`${id}>${other}`);
-      this.#links.delete(`${other}>${id}`);
+    this.#isolatedIds.delete(id);
+    for (const other of this.#nodeIds) {
+      this.#faultsByLink.delete(`${id}>${other}`);
+      this.#faultsByLink.delete(`${other}>${id}`);
     }
-    this.#groups = new Map([...this.#groups].filter(([each]) => each !== id));
-    this.#nodes.delete(id);
+    this.#groupByNode = new Map([...this.#groupByNode].filter(([each]) => each !== id));
+    this.#nodeIds.delete(id);
     this.#applyFaults();
   }
 
@@ -65,30 +65,30 @@ export class NetworkFaults {
     const groupByNode = new Map<number, number>();
     for (const [group, ids] of groups.entries()) {
       for (const id of ids) {
-        if (!this.#nodes.has(id)) throw createNoNodeError(id);
+        if (!this.#nodeIds.has(id)) throw createUnknownNodeError(id);
         if (groupByNode.has(id)) throw new OxideError('bad_request', `Node ${id} is in two groups`);
         groupByNode.set(id, group);
       }
     }
-    this.#groups = groupByNode;
+    this.#groupByNode = groupByNode;
     this.#groupCount = groups.length;
     this.#applyFaults();
-    const names = groups.map((group) => group.map((id) => `n${id}`).join(' '));
+    const groupTexts = groups.map((group) => group.map((id) => `n${id}`).join(' '));
     this.#logAction(
       0,
       { kind: 'partition', groups: groups.map((group) => [...group]) },
-      `partition ${names.join(' | ')}`,
+      `partition ${groupTexts.join(' | ')}`,
     );
   }
 
   isolate(id: number): void {
-    this.#isolated.add(id);
+    this.#isolatedIds.add(id);
     this.#applyFaults();
     this.#logAction(id, { kind: 'isolate' }, 'is cut off from every other node');
   }
 
   rejoin(id: number): void {
-    this.#isolated.delete(id);
+    this.#isolatedIds.delete(id);
     this.#applyFaults();
     this.#logAction(id, { kind: 'rejoin' }, 'is connected again');
   }
@@ -96,45 +96,45 @@ export class NetworkFaults {
   link(from: number, to: number, faults: LinkFaults): void {
     const checkedFaults = checkOptions('link()', faults, LINK_VALIDATORS);
     if (from === to) throw new OxideError('bad_request', `Node ${from} has no link to itself`);
-    this.#links.set(`${from}>${to}`, checkedFaults);
+    this.#faultsByLink.set(`${from}>${to}`, checkedFaults);
     this.#applyFaults();
     this.#logAction(from, { kind: 'link', to, faults: checkedFaults }, describeLinkFaults(to, checkedFaults));
   }
 
   heal(): void {
-    this.#groups = new Map();
+    this.#groupByNode = new Map();
     this.#groupCount = 0;
-    this.#isolated.clear();
-    this.#links.clear();
+    this.#isolatedIds.clear();
+    this.#faultsByLink.clear();
     this.#applyFaults();
     this.#logAction(0, { kind: 'heal' }, 'every link is healthy again');
   }
 
   isIsolated(id: number): boolean {
-    return this.#isolated.has(id);
+    return this.#isolatedIds.has(id);
   }
 
   /** Returns the letter of a node's partition group. Groups are named `A`, `B`, … in the order of their lowest node ids. */
   getGroupName(id: number): string {
-    const ids = [...this.#nodes].toSorted((a, b) => a - b);
-    const seen = [...new Set(ids.map((each) => this.#getGroupIndex(each)))];
-    return String.fromCharCode(65 + seen.indexOf(this.#getGroupIndex(id)));
+    const ids = [...this.#nodeIds].toSorted((a, b) => a - b);
+    const groupIndexes = [...new Set(ids.map((each) => this.#getGroupIndex(each)))];
+    return String.fromCharCode(65 + groupIndexes.indexOf(this.#getGroupIndex(id)));
   }
 
   #getGroupIndex(id: number): number {
-    return this.#groups.get(id) ?? this.#groupCount;
+    return this.#groupByNode.get(id) ?? this.#groupCount;
   }
 
   #applyFaults(): void {
     const faultyLinks: LinkView[] = [];
-    for (const from of this.#nodes) {
-      for (const to of this.#nodes) {
+    for (const from of this.#nodeIds) {
+      for (const to of this.#nodeIds) {
         if (from === to) continue;
-        const { blocked = false, loss = 0, delayMs = 0 } = this.#links.get(`${from}>${to}`) ?? {};
+        const { blocked = false, loss = 0, delayMs = 0 } = this.#faultsByLink.get(`${from}>${to}`) ?? {};
         const isSeparated =
           this.#getGroupIndex(from) !== this.#getGroupIndex(to) ||
-          this.#isolated.has(from) ||
-          this.#isolated.has(to);
+          this.#isolatedIds.has(from) ||
+          this.#isolatedIds.has(to);
         const faults = { blocked: isSeparated || blocked, loss, delayMs };
         this.#table?.set(from, to, { ...faults, delayMs: this.#baseDelayMs + delayMs });
         if (faults.blocked || loss > 0 || delayMs > 0) faultyLinks.push({ from, to, ...faults });
@@ -146,8 +146,8 @@ export class NetworkFaults {
 
 function describeLinkFaults(to: number, { blocked = false, loss = 0, delayMs = 0 }: LinkFaults): string {
   if (blocked) return `does not reach n${to} any more`;
-  const lossy = loss > 0 ? [`loses ${Math.round(100 * loss)} % of its messages`] : [];
-  const slow = delayMs > 0 ? [`is ${delayMs} ms slower`] : [];
-  const faults = [...lossy, ...slow].join(' and ');
+  const lossTexts = loss > 0 ? [`loses ${Math.round(100 * loss)} % of its messages`] : [];
+  const delayTexts = delayMs > 0 ? [`is ${delayMs} ms slower`] : [];
+  const faults = [...lossTexts, ...delayTexts].join(' and ');
   return faults === '' ? `has a healthy link to n${to} again` : `has a link to n${to} that ${faults}`;
 }

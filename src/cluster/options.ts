@@ -29,11 +29,11 @@ export type NodeSettings = Pick<
   'electionMs' | 'heartbeatMs' | 'leaseReads' | 'snapshotEntries' | 'historyRevisions'
 >;
 
-const ELECTION_MS = 250;
+const ELECTION_MS_DEFAULT = 250;
 const HEARTBEAT_MS_MAX = 50;
 /** The longest delay of a timer. A timer with a longer delay fires at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
-const nonEmptyText = expectText(/[^]/);
+const validateNonEmptyText = expectText(/[^]/);
 const validateTimeout = expectNumber(1, TIMER_MS_MAX);
 
 const validatePorts = (value: unknown, name: string): boolean | ClientPortOptions =>
@@ -43,7 +43,7 @@ const validatePorts = (value: unknown, name: string): boolean | ClientPortOption
 
 const CLUSTER_VALIDATORS: OptionValidators<ClusterOptions> = {
   nodes: expectNatural(1, 9),
-  dataDir: nonEmptyText,
+  dataDir: validateNonEmptyText,
   seed: expectNatural(0),
   engine: expectEnum('memory', 'lsm'),
   transport: expectEnum('channel', 'tcp'),
@@ -64,7 +64,7 @@ const CERTIFICATE_VALIDATORS: OptionValidators<Certificates> = {
 
 const CLIENT_PORT_VALIDATORS: OptionValidators<ClientPortOptions> = {
   basePort: expectNatural(0, 65_535),
-  host: nonEmptyText,
+  host: validateNonEmptyText,
   strict: expectBoolean,
   forward: expectBoolean,
   connectionsPerAddress: expectNatural(1, 1024),
@@ -85,15 +85,15 @@ export const CLIENT_VALIDATORS: OptionValidators<ClientOptions> = {
 };
 
 /** The validators for methods whose only option is a timeout. */
-export const WAIT_VALIDATORS: OptionValidators<MemberChangeOptions> = { timeoutMs: validateTimeout };
+export const TIMEOUT_VALIDATORS: OptionValidators<MemberChangeOptions> = { timeoutMs: validateTimeout };
 
 export const ADD_VALIDATORS: OptionValidators<AddNodeOptions> = {
-  ...WAIT_VALIDATORS,
+  ...TIMEOUT_VALIDATORS,
   learner: expectBoolean,
 };
 
 export const REMOVE_VALIDATORS: OptionValidators<RemoveNodeOptions> = {
-  ...WAIT_VALIDATORS,
+  ...TIMEOUT_VALIDATORS,
   keepData: expectBoolean,
 };
 
@@ -103,8 +103,7 @@ export const LINK_VALIDATORS: OptionValidators<LinkFaults> = {
   blocked: expectBoolean,
 };
 
-/** Creates the error for an id that belongs to no node. */
-export function createNoNodeError(id: unknown): OxideError {
+export function createUnknownNodeError(id: unknown): OxideError {
   const isId = typeof id === 'number';
   return new OxideError(
     'bad_request',
@@ -136,10 +135,10 @@ export function createNodeSettings({
   leaseReads = false,
   snapshotEntries = 100_000,
   historyRevisions,
-  ...times
+  ...timeouts
 }: NodeSettings): Pick<WorkerConfig, 'raft' | 'requestTimeoutMs' | 'snapshotEntries' | 'historyRevisions'> {
   return {
-    raft: { ...resolveTimeouts(times), leaseReads },
+    raft: { ...resolveTimeouts(timeouts), leaseReads },
     requestTimeoutMs: 10_000,
     snapshotEntries,
     ...omitUndefined({ historyRevisions }),
@@ -147,7 +146,7 @@ export function createNodeSettings({
 }
 
 function resolveTimeouts({
-  electionMs = ELECTION_MS,
+  electionMs = ELECTION_MS_DEFAULT,
   heartbeatMs = Math.min(HEARTBEAT_MS_MAX, electionMs / 5),
 }: Pick<ClusterOptions, 'electionMs' | 'heartbeatMs'>): {
   readonly electionMs: number;

@@ -17,37 +17,37 @@ const LOOPBACK = '127.0.0.1';
 export class PeerNetwork {
   /** The node's transport, which drops all messages until {@link open} has resolved. */
   readonly transport: Transport;
-  readonly #start: WorkerConfig;
+  readonly #config: WorkerConfig;
   readonly #faultyTransport: FaultyTransport | undefined;
   #node: Node | undefined;
   #channels: ChannelTransport | undefined;
   #sockets: SocketTransport | undefined;
 
-  constructor(start: WorkerConfig) {
+  constructor(config: WorkerConfig) {
     const getOpenTransport = (): Transport | undefined => this.#channels ?? this.#sockets;
-    const inner: Transport = {
+    const innerTransport: Transport = {
       send: (to, envelopes) => getOpenTransport()?.send(to, envelopes),
       get traffic() {
         return getOpenTransport()?.traffic;
       },
     };
-    this.#start = start;
-    this.#faultyTransport = addLinkFaults(start, inner);
-    this.transport = this.#faultyTransport ?? inner;
+    this.#config = config;
+    this.#faultyTransport = addLinkFaults(config, innerTransport);
+    this.transport = this.#faultyTransport ?? innerTransport;
   }
 
   /** The state of the connections to other processes. It is empty for threads, whose state the supervisor knows. */
-  get reach(): readonly PeerReachability[] {
-    return this.#start.network.kind === 'sockets' ? (this.#sockets?.reach ?? []) : [];
+  get reachability(): readonly PeerReachability[] {
+    return this.#config.network.kind === 'sockets' ? (this.#sockets?.reach ?? []) : [];
   }
 
   /**
    * Begins to deliver messages to the node.
    *
-   * @returns the address in a `loopback` network. The system chooses the port as it binds it, so no other program can take it first.
+   * @returns the node's address in a `loopback` network, and otherwise undefined. The system chooses a free port as it binds.
    */
   async open(node: Node): Promise<Address | undefined> {
-    const { id, network } = this.#start;
+    const { id, network } = this.#config;
     this.#node = node;
     const receive = (from: number, envelopes: readonly Envelope[]): void => {
       if (this.#faultyTransport?.canReceive(from) !== false) node.receive(from, envelopes);
@@ -57,37 +57,37 @@ export class PeerNetwork {
       this.#channels = new ChannelTransport({ receive, disconnected });
       return undefined;
     }
-    const { SocketTransport: Sockets } = await import('../net/socket.ts');
-    this.#sockets = await Sockets.listen({
+    const { SocketTransport: SocketTransportClass } = await import('../net/socket.ts');
+    this.#sockets = await SocketTransportClass.listen({
       self: id,
       run: node.run,
       ...(network.kind === 'sockets' ? network.listen : { host: LOOPBACK, port: 0 }),
       secret: network.secret,
-      peers: listPeers(this.#start, node.contacts),
+      peers: listPeers(this.#config, node.contacts),
       receive,
       connected: (peer) => this.#handleConnected(peer),
       disconnected,
       isKnown: (peer) => node.isKnown(peer),
       rejectDuplicate: (peer, run) => node.rejectDuplicate(peer, run),
-      unauthenticated: (host, what) => node.rejectConnection(host, what),
+      unauthenticated: (host, description) => node.rejectConnection(host, description),
     });
     return network.kind === 'loopback' ? { host: LOOPBACK, port: this.#sockets.port } : undefined;
   }
 
-  /** See `Control.connect`. */
+  /** See `WorkerControl.connect`. */
   connect(peer: number, port: MessagePort): void {
     this.#channels?.connect(peer, port);
     this.#handleConnected(peer);
   }
 
-  /** See `Control.setPeers`. */
+  /** See `WorkerControl.setPeers`. */
   setPeers(peers: readonly SocketPeer[]): void {
     this.#sockets?.setPeers(peers);
   }
 
   /** Dials the members of a new configuration, if they are other processes. Threads learn their peers from the supervisor. */
-  followContacts(contacts: readonly Contact[] | undefined): void {
-    if (this.#start.network.kind === 'sockets') this.setPeers(listPeers(this.#start, contacts));
+  dialContacts(contacts: readonly Contact[] | undefined): void {
+    if (this.#config.network.kind === 'sockets') this.setPeers(listPeers(this.#config, contacts));
   }
 
   async close(): Promise<void> {

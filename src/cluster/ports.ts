@@ -4,14 +4,14 @@ import { omitUndefined } from '../lib/options.ts';
 import { ListenError, tryParseAddress, formatAddress } from '../net/address.ts';
 import { type Reservation, reservePort } from '../net/listen.ts';
 import type { ClientPortOptions } from './api.ts';
-import type { ClientPort } from './control.ts';
+import type { ClientPortSettings } from './control.ts';
 
-const HOST = '127.0.0.1';
+const DEFAULT_HOST = '127.0.0.1';
 const PORT_MAX = 65_535;
 const BLOCKS_TRIED_MAX = 100;
 
 /** How long a node's thread waits for its port, because the supervisor may release the reservation late. */
-const HANDOVER_MS_MAX = 10_000;
+const PORT_HANDOVER_TIMEOUT_MS = 10_000;
 
 /** The options with the defaults of this file applied. The server supplies the remaining defaults. */
 type ResolvedOptions = ClientPortOptions &
@@ -20,26 +20,27 @@ type ResolvedOptions = ClientPortOptions &
 /** The client ports of one cluster. Each is reserved until its server starts, so that no other cluster takes it. */
 export class ClientPorts {
   /** Explains why the ports differ from those requested. It is empty if they do not. */
-  readonly note: string;
+  readonly notice: string;
   readonly #options: ResolvedOptions;
-  readonly #ports: Map<number, ClientPort> = new Map();
+  readonly #ports: Map<number, ClientPortSettings> = new Map();
   readonly #reservations: Map<number, Reservation> = new Map();
 
-  private constructor(options: ResolvedOptions, note: string) {
+  private constructor(options: ResolvedOptions, notice: string) {
     this.#options = options;
-    this.note = note;
+    this.notice = notice;
   }
 
   /** Reserves a port for each id up to `nodeCount`. Throws `unavailable` if it cannot or, with `strict`, if one is taken. */
   static async reserve(clientPorts: true | ClientPortOptions, nodeCount: number): Promise<ClientPorts> {
     const options = clientPorts === true ? {} : clientPorts;
-    const { basePort = 0, host = HOST, strict = false, forward = true } = options;
+    const { basePort = 0, host = DEFAULT_HOST, strict = false, forward = true } = options;
     for (let block = 0; block < BLOCKS_TRIED_MAX; block++) {
-      const first = basePort + block * nodeCount;
-      const last = first + nodeCount - 1;
-      if (last > PORT_MAX) break;
-      const note = block === 0 ? '' : `port ${basePort} or one after it is taken: using ${first}–${last}`;
-      const ports = new ClientPorts({ ...options, basePort: first, host, strict, forward }, note);
+      const firstPort = basePort + block * nodeCount;
+      const lastPort = firstPort + nodeCount - 1;
+      if (lastPort > PORT_MAX) break;
+      const notice =
+        block === 0 ? '' : `port ${basePort} or one after it is taken: using ${firstPort}–${lastPort}`;
+      const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, notice);
       let failure: ListenError | undefined;
       // The ports are reserved in order, so that of two competing clusters the one that gets the first port gets the others too.
       for (let id = 1; id <= nodeCount && failure === undefined; id++)
@@ -51,11 +52,11 @@ export class ClientPorts {
     throw new OxideError('unavailable', `Cannot find ${nodeCount} free ports from ${basePort} on`);
   }
 
-  get(id: number): ClientPort | undefined {
+  get(id: number): ClientPortSettings | undefined {
     return this.#ports.get(id);
   }
 
-  /** Reserves the port of an added node. If that port is taken, it reserves any port and returns a note. */
+  /** Reserves the port of an added node. If that port is taken, it reserves any free port and returns a notice for the user. */
   async add(id: number): Promise<string | undefined> {
     const failure = await this.#reservePort(id, this.#getPreferredPort(id));
     if (failure === undefined) return undefined;
@@ -92,9 +93,9 @@ export class ClientPorts {
     this.#reservations.set(id, reservation);
     const { port } = reservation;
     const client = formatAddress({ host, port });
-    const settings = { host, port, forward, patienceMs: HANDOVER_MS_MAX, client };
-    const first = tryParseAddress(this.#options.probes ?? '');
-    const probes = first && { ...first, port: first.port + id - 1 };
+    const settings = { host, port, forward, portWaitMs: PORT_HANDOVER_TIMEOUT_MS, client };
+    const firstProbeAddress = tryParseAddress(this.#options.probes ?? '');
+    const probes = firstProbeAddress && { ...firstProbeAddress, port: firstProbeAddress.port + id - 1 };
     this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, tls, probes }) });
     return undefined;
   }

@@ -7,7 +7,7 @@ import { type Address, tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { ClusterOptions } from './api.ts';
 import { checkDirectorySync } from './disk-kind.ts';
-import type { Report } from './driver.ts';
+import type { WorkerReport } from './driver.ts';
 import { EventStream } from './event-stream.ts';
 import { type NodeSettings, createNodeSettings } from './options.ts';
 import { ReachabilityMonitor } from './connectivity.ts';
@@ -17,7 +17,7 @@ import { toStartError } from './start-error.ts';
 import type { WorkerPlan } from './worker-handle.ts';
 
 /** `leaseReads` must be the same on all nodes. */
-export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'engine'> {
+export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions, 'engine'> {
   readonly id: number;
   /** The `host:port` that is advertised to peers. */
   readonly addr: string;
@@ -38,8 +38,8 @@ export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'e
   readonly clusterName?: string | undefined;
   /** Whether a node with a new data directory waits to be added to a cluster, instead of being an initial member. */
   readonly join?: boolean;
-  /** With `join`, tells that this node was an initial member, was removed, and is now returning. */
-  readonly wasFounder?: boolean;
+  /** With `join`, whether this node was an initial member, was removed, and is now returning. */
+  readonly wasInitialMember?: boolean;
   /** Whether the node forwards requests to the leader. */
   readonly forward: boolean;
   /** As in {@link ClientPortOptions}. */
@@ -49,7 +49,7 @@ export interface SingleNodeOptions extends NodeSettings, Pick<ClusterOptions, 'e
   readonly probes?: string;
 }
 
-export interface SingleNode {
+export interface StandaloneNode {
   /** Stops the node cleanly. Further calls have no effect. */
   stop(): Promise<void>;
   /** Resolves with a description of the reason if the node dies or its disk fails permanently. */
@@ -61,29 +61,30 @@ export interface SingleNode {
 const STOP_TIMEOUT_MS = 5000;
 
 /** Starts one node. Rejects when it cannot start. */
-export async function startSingleNode(options: SingleNodeOptions): Promise<SingleNode> {
+export async function startStandaloneNode(options: StandaloneNodeOptions): Promise<StandaloneNode> {
   const startedMs = performance.timeOrigin + performance.now();
   const events = new EventStream(startedMs);
-  const emit = (): void => events.emit([node], performance.timeOrigin + performance.now());
-  const exit: { report?: (reason: string) => void } = {};
-  const exited = new Promise<string>((settle) => {
-    exit.report = settle;
+  const emitEvents = (): void => events.emit([node], performance.timeOrigin + performance.now());
+  const exit: { resolve?: (reason: string) => void } = {};
+  const exited = new Promise<string>((resolve) => {
+    exit.resolve = resolve;
   });
   const reportReachability = createPeerReporter(options.id, events);
   const node = new SupervisedNode({
     plan: createPlan(options),
     autoRestart: false,
-    isServer: true,
-    onChange: emit,
+    keepsProcessAlive: true,
+    onChange: emitEvents,
     onReport: (report) => {
       reportReachability(report);
-      emit();
+      emitEvents();
       const { failure } = report.status.local;
-      if (failure !== undefined && !report.mustRestart) exit.report?.(failure);
+      if (failure !== undefined && !report.mustRestart) exit.resolve?.(failure);
     },
     // Membership changes get a higher level here, since this process does not see the leader's events.
     onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
-    onDown: (willRestart) => (willRestart ? undefined : exit.report?.(node.view(performance.now()).reason)),
+    onDown: (willRestart) =>
+      willRestart ? undefined : exit.resolve?.(node.getView(performance.now()).reason),
     compact: () => Promise.reject(new OxideError('unavailable', 'Send this to the client port of the node')),
   });
   events.add(options.id, {
@@ -93,7 +94,7 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
     text: `runs Oxide-KV ${VERSION}`,
   });
   try {
-    await node.lock();
+    await node.lockDirectory();
     const warning = checkDirectorySync(options.dataDir);
     if (warning !== undefined) events.add(0, { epochMs: startedMs, level: 1, kind: 'disk', text: warning });
     await node.start();
@@ -111,17 +112,17 @@ export async function startSingleNode(options: SingleNodeOptions): Promise<Singl
   };
 }
 
-function createPlan(options: SingleNodeOptions): WorkerPlan {
+function createPlan(options: StandaloneNodeOptions): WorkerPlan {
   const { id, addr, clientAddr, peers } = options;
   const settings = createNodeSettings(options);
-  const isInitialMember = options.join !== true || options.wasFounder === true;
+  const isInitialMember = options.join !== true || options.wasInitialMember === true;
   const initialMembers = [...(isInitialMember ? [{ id, addr }] : []), ...peers].toSorted(
     (a, b) => a.id - b.id,
   );
   return {
     id,
     voters: options.join === true ? [] : initialMembers.map((member) => member.id),
-    // Nodes compare this name and store it. One that a user has chosen contains no "=".
+    // Nodes compare this name and store it. A name that a user has chosen contains no "=", so it cannot equal a derived name.
     cluster: options.clusterName ?? initialMembers.map((member) => `${member.id}=${member.addr}`).join(','),
     engine: options.engine,
     directory: options.dataDir,
@@ -148,9 +149,9 @@ function createPlan(options: SingleNodeOptions): WorkerPlan {
 }
 
 /** Returns a function that turns the reachability of peers in each report into events. */
-function createPeerReporter(self: number, events: EventStream): (report: Report) => void {
-  const monitor = new ReachabilityMonitor(self);
-  return ({ reach: peers, status }) => {
+function createPeerReporter(ownId: number, events: EventStream): (report: WorkerReport) => void {
+  const monitor = new ReachabilityMonitor(ownId);
+  return ({ reachability: peers, status }) => {
     const nowMs = performance.now();
     for (const { node, text } of monitor.update(peers, status.raft.leader !== 0, nowMs))
       events.add(node, { epochMs: performance.timeOrigin + nowMs, level: 1, kind: 'reach', text });

@@ -10,15 +10,15 @@ import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
 import type { ClusterNode } from './api.ts';
 import type { NodeAddresses } from './control.ts';
 import { DirectoryLock, emptyDirectory } from './directory-lock.ts';
-import type { Report } from './driver.ts';
+import type { WorkerReport } from './driver.ts';
 import type { EventReporter, PendingEvent } from './event-stream.ts';
 import { SharedHardware, checkClockState, checkDiskState } from './hardware.ts';
 import { HARDWARE_ACTION_TEXTS, NODE_ACTION_TEXTS, type NodeActionKind } from './action-texts.ts';
 import type { EventDetail, EventLevel, Hardware, NodeState, NodeView } from './view.ts';
 import { WorkerHandle, type WorkerPlan } from './worker-handle.ts';
 
-const RESTART_MS_MIN = 200;
-const RESTART_MS_MAX = 10_000;
+const RESTART_DELAY_MS_MIN = 200;
+const RESTART_DELAY_MS_MAX = 10_000;
 /** A node that repeatedly crashes within this time after its start stays down, since it would only crash again. */
 const EARLY_CRASH_MS = 10_000;
 const EARLY_CRASHES_MAX = 3;
@@ -26,23 +26,25 @@ const EARLY_CRASHES_MAX = 3;
 /** The user interface waits no longer than this for a thread that has stalled, or was frozen during the call. */
 const READ_TIMEOUT_MS = 500;
 /** How long a thread may take to stop before it is terminated. */
-const REPAIR_STOP_MS = 2000;
-/** A node that must restart more often than this within `REPAIRS_WITHIN_MS` stays down, since its disk is most likely broken. */
+const REPAIR_STOP_TIMEOUT_MS = 2000;
+/**
+ * A repair is a restart that the node itself requests. A node that needs more repairs than this within `REPAIR_WINDOW_MS` stays
+ * down, since its disk is most likely broken.
+ */
 const REPAIRS_MAX = 3;
-const REPAIRS_WITHIN_MS = 600_000;
+const REPAIR_WINDOW_MS = 600_000;
 
 export interface SupervisedNodeOptions {
   readonly plan: WorkerPlan;
   readonly autoRestart: boolean;
-  /** Whether the node keeps the process alive. */
-  readonly isServer: boolean;
+  readonly keepsProcessAlive: boolean;
   /** Called when the state has changed, so that the view can be refreshed at once. */
   readonly onChange: () => void;
   readonly onEvent: (event: PendingEvent) => void;
-  /** Called with each report, after all events up to `reportedUntilMs`. */
-  readonly onReport: (report: Report) => void;
+  /** Called with each report, after `onEvent` has been called for all its events. */
+  readonly onReport: (report: WorkerReport) => void;
   /** Called when the server is about to listen, so that the reservation of the client port can be released. */
-  readonly onOpening?: () => void;
+  readonly onPortOpening?: () => void;
   /** Called when the thread is running and can be connected. */
   readonly onUp?: () => void;
   /** Called when the thread has ended. `willRestart` tells whether it restarts at once, without its damaged data. */
@@ -63,12 +65,12 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   #addresses: NodeAddresses = { client: '', peer: undefined };
   #reportedUntilMs = Infinity;
   #status: NodeView['status'];
-  #earlyCrashes = 0;
+  #earlyCrashCount = 0;
   #restartTimer: NodeJS.Timeout | undefined;
   /**
    * Settles when a restart that the node has requested is complete, that is, when the old thread has ended and the new one runs.
    */
-  #repairing: Promise<void> | undefined;
+  #pendingRepair: Promise<void> | undefined;
   /** The times of the recent restarts that the node has requested. */
   #repairTimesMs: readonly number[] = [];
   /** Whether the node should run. It is false after the node was stopped on purpose. */
@@ -119,7 +121,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   /** Locks the data directory, before the first start. @throws StorageError when it is in use, or contains other files */
-  async lock(): Promise<void> {
+  async lockDirectory(): Promise<void> {
     this.#lock = await DirectoryLock.takeNodeDirectory(this.directory, () =>
       this.#emitEvent(
         1,
@@ -135,7 +137,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
    */
   async start(): Promise<void> {
     if (this.#worker !== undefined) return void (await this.#worker.started);
-    if (!this.#requireLock().isInPlace)
+    if (!this.#requireLock().hasLockFile)
       throw new StorageError(
         `Cannot open data directory "${this.directory}": its lock was removed while it was in use, so another process may be using it; restart this process`,
       );
@@ -146,14 +148,14 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#reportedUntilMs = performance.timeOrigin + startedMs;
     const plan = { ...this.#options.plan, hardware: this.#hardware.buffer };
     const worker = new WorkerHandle(plan, {
-      opening: () => this.#options.onOpening?.(),
-      reported: (report) => this.#handleReport(worker, report),
+      onPortOpening: () => this.#options.onPortOpening?.(),
+      onReport: (report) => this.#handleReport(worker, report),
     });
     this.#worker = worker;
     void worker.exited.then((reason) => this.#handleExit(worker, reason, performance.now() - startedMs));
     this.#addresses = await worker.started;
     if (this.#worker !== worker) return;
-    if (!this.#options.isServer) worker.unref();
+    if (!this.#options.keepsProcessAlive) worker.unref();
     this.#setState('running', '');
     this.#options.onUp?.();
   }
@@ -211,7 +213,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#requireLock();
     this.#shouldRun = false;
     clearTimeout(this.#restartTimer);
-    await this.#repairing;
+    await this.#pendingRepair;
     // Another call may start a new thread just as this one ends.
     while (this.#worker !== undefined) await this.#worker.terminate('wiped on purpose');
     this.#requireLock();
@@ -233,7 +235,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   setClock(state: Hardware['clock']): void {
     this.#requireLock();
     this.#hardware.clock = checkClockState(state);
-    this.#worker?.poke();
+    this.#worker?.notifySharedState();
     this.#emitEvent(0, 'clock', HARDWARE_ACTION_TEXTS.clock[state], { kind: 'clock', clock: state });
   }
 
@@ -243,7 +245,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#options.compact();
   }
 
-  /** Rejects calls after the cluster has stopped, since another process may be using the data by then. */
+  /** Returns the directory lock. It throws after the node has stopped, since another process may be using the data by then. */
   #requireLock(): DirectoryLock {
     if (this.#lock !== undefined) return this.#lock;
     throw new OxideError('closed', `Node ${this.id} was stopped permanently, or removed`);
@@ -256,7 +258,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#lock = undefined;
     this.#shouldRun = false;
     clearTimeout(this.#restartTimer);
-    await this.#repairing;
+    await this.#pendingRepair;
     await this.#worker?.stop(timeoutMs);
     lock?.release();
     this.#setState('stopped', '');
@@ -265,7 +267,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   /** Connects the thread to a peer. If the thread dies meanwhile, it gets a new channel after its restart. */
   connect(peer: number, port: MessagePort): void {
     this.#worker
-      ?.transfer(port, (control, transferredPort) => control.connect(peer, transferredPort))
+      ?.callWithPort(port, (control, transferredPort) => control.connect(peer, transferredPort))
       .catch(() => undefined);
   }
 
@@ -276,15 +278,18 @@ export class SupervisedNode implements ClusterNode, EventReporter {
 
   attachClient(port: MessagePort): void {
     this.#worker
-      ?.transfer(port, (control, transferredPort) => control.attachClient(transferredPort))
+      ?.callWithPort(port, (control, transferredPort) => control.attachClient(transferredPort))
       .catch(() => undefined);
   }
 
-  /** Never rejects, since a stopping node has no watches. A frozen node gets the fault when it thaws, and is not awaited. */
+  /**
+   * The promise never rejects, since a stopping node has no watches. A frozen node gets the fault when it thaws, and this method
+   * does not wait for that.
+   */
   async injectWatchFault(fault: WatchFault, compactedRevision: number): Promise<void> {
-    const call = this.#worker?.call((control) => control.injectWatchFault(fault, compactedRevision));
-    const settled = call?.catch(() => undefined);
-    if (this.#state === 'running') await settled;
+    const pendingCall = this.#worker?.call((control) => control.injectWatchFault(fault, compactedRevision));
+    const settledCall = pendingCall?.catch(() => undefined);
+    if (this.#state === 'running') await settledCall;
   }
 
   /** See `ShownCluster.readKeyspace`. */
@@ -294,7 +299,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   /** Returns the view of the node, without the fields that the cluster adds from the network and the configuration. */
-  view(nowMs: number): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
+  getView(nowMs: number): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     return {
       id: this.id,
       state: this.#state,
@@ -307,33 +312,33 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     };
   }
 
-  #handleReport(worker: WorkerHandle, report: Report): void {
+  #handleReport(worker: WorkerHandle, report: WorkerReport): void {
     if (worker !== this.#worker) return;
     for (const { atMs, level, kind, text, detail } of report.events) {
       this.#options.onEvent({ epochMs: report.clockOriginMs + atMs, level, kind, text, detail });
     }
-    const [before, { raft }] = [this.#status?.raft, report.status];
-    const isNewRole = raft.role !== before?.role || raft.leader !== before.leader;
+    const [previousRaft, { raft }] = [this.#status?.raft, report.status];
+    const hasLeadershipChanged = raft.role !== previousRaft?.role || raft.leader !== previousRaft.leader;
     this.#status = report.status;
-    if (report.status.storage === 'failed') this.#hardware.endFailure();
-    // A frozen node reports nothing more.
+    if (report.status.storage === 'failed') this.#hardware.recoverFromFailure();
+    // A frozen node sends no further reports, so the event stream must not wait for it.
     const untilMs = report.clockOriginMs + report.untilMs;
     const isPaused = this.#state === 'frozen' && untilMs >= performance.timeOrigin + this.#stateSinceMs;
     this.#reportedUntilMs = isPaused ? Infinity : untilMs;
     this.#options.onReport(report);
-    if (isNewRole) this.#options.onChange();
-    if (report.mustRestart) this.#repairing = this.#repair(worker);
+    if (hasLeadershipChanged) this.#options.onChange();
+    if (report.mustRestart) this.#pendingRepair = this.#repair(worker);
   }
 
   /** Restarts the thread, so that the node recovers from its disk without the damaged data. This does not count as a crash. */
   async #repair(worker: WorkerHandle): Promise<void> {
     const nowMs = performance.now();
-    this.#repairTimesMs = [...this.#repairTimesMs.filter((atMs) => atMs > nowMs - REPAIRS_WITHIN_MS), nowMs];
+    this.#repairTimesMs = [...this.#repairTimesMs.filter((atMs) => atMs > nowMs - REPAIR_WINDOW_MS), nowMs];
     this.#worker = undefined;
     this.#setState('starting', 'it must restart; see its events for the reason');
     this.#options.onDown(true);
     try {
-      await worker.stop(REPAIR_STOP_MS);
+      await worker.stop(REPAIR_STOP_TIMEOUT_MS);
       if (this.#repairTimesMs.length > REPAIRS_MAX)
         throw new StorageError(
           `It had to restart ${this.#repairTimesMs.length} times in a row: see its events for the reason`,
@@ -350,7 +355,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   #handleExit(worker: WorkerHandle, reason: string, uptimeMs: number): void {
     if (worker !== this.#worker) return;
     this.#worker = undefined;
-    this.#hardware.endFailure();
+    this.#hardware.recoverFromFailure();
     if (this.#state === 'stopped') return;
     const wasUp = this.isUp;
     this.#setState('crashed', reason);
@@ -362,16 +367,16 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (wasUp) this.#options.onDown(false);
     this.#options.onChange();
     if (!this.#shouldRun || !this.#options.autoRestart || !wasUp) return;
-    this.#earlyCrashes = uptimeMs < EARLY_CRASH_MS ? this.#earlyCrashes + 1 : 1;
-    if (this.#earlyCrashes > EARLY_CRASHES_MAX)
-      return this.#emitEvent(1, 'down', `stays down: it crashed ${this.#earlyCrashes} times in a row`);
-    const delayMs = Math.min(RESTART_MS_MIN * 2 ** (this.#earlyCrashes - 1), RESTART_MS_MAX);
+    this.#earlyCrashCount = uptimeMs < EARLY_CRASH_MS ? this.#earlyCrashCount + 1 : 1;
+    if (this.#earlyCrashCount > EARLY_CRASHES_MAX)
+      return this.#emitEvent(1, 'down', `stays down: it crashed ${this.#earlyCrashCount} times in a row`);
+    const delayMs = Math.min(RESTART_DELAY_MS_MIN * 2 ** (this.#earlyCrashCount - 1), RESTART_DELAY_MS_MAX);
     this.#restartTimer = setTimeout(() => {
       this.start().catch((error: unknown) =>
         this.#emitEvent(1, 'down', `cannot start again: ${getErrorMessage(error)}`),
       );
     }, delayMs);
-    if (!this.#options.isServer) this.#restartTimer.unref();
+    if (!this.#options.keepsProcessAlive) this.#restartTimer.unref();
   }
 
   #setState(state: NodeState, reason: string): void {

@@ -1,4 +1,4 @@
-/** Creates temporary directories that are removed at exit. After a kill or a power cut, leftovers.ts removes them. */
+/** Creates temporary directories that are removed at exit. After a kill or a power cut, abandoned-directories.ts removes them. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -6,7 +6,7 @@ import { StorageError, getErrorMessage } from '../lib/errors.ts';
 
 /** Any temporary directory whose name has this prefix may be deleted. */
 export const TEMPORARY_PREFIX = 'oxide-kv-tmp-';
-/** A running thread may create a file while its directory is being removed. */
+/** Removal is retried, because a running thread may create a file while its directory is being removed. */
 const RETRIES_MAX = 3;
 const SIGNALS: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 

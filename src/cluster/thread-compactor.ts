@@ -8,7 +8,7 @@ import type { CompactionJob, CompactionResult, Compactor } from '../storage/lsm/
 import { openPool } from './thread-pool.ts';
 
 /** An idle thread ends after this long. */
-const IDLE_MS = 30_000;
+const IDLE_TIMEOUT_MS = 30_000;
 
 /** `hardware` is the memory of the node's `SharedHardware`, or undefined for a disk without faults. */
 export interface CompactionTask {
@@ -27,15 +27,15 @@ export class ThreadCompactor implements Compactor {
     this.#onResult = onResult;
   }
 
-  run(job: CompactionJob, done: (result: CompactionResult) => void): void {
-    const merge = async (): Promise<void> => {
-      done(await this.#merge(job));
+  run(job: CompactionJob, onDone: (result: CompactionResult) => void): void {
+    const mergeAndReport = async (): Promise<void> => {
+      onDone(await this.#merge(job));
       this.#onResult();
     };
-    void merge();
+    void mergeAndReport();
   }
 
-  /** Aborts the present compaction, and ends the thread. */
+  /** Aborts the running compaction, and ends the thread. */
   async close(): Promise<void> {
     await (await this.#pool)?.destroy();
   }
@@ -43,7 +43,7 @@ export class ThreadCompactor implements Compactor {
   /** The promise never rejects, because a failure is returned as a result. */
   async #merge(job: CompactionJob): Promise<CompactionResult> {
     try {
-      this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_MS });
+      this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_TIMEOUT_MS });
       return await (await this.#pool).run({ job, hardware: this.#hardware });
     } catch (error) {
       const message = `Cannot merge tables: ${getErrorMessage(error)}`;

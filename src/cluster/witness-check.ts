@@ -46,27 +46,34 @@ function findWitness(fs: FileSystem, path: string): string | undefined {
 
 /** Reads the first line of the newest checkpoint of either engine. The result is empty if there is no checkpoint. */
 function readCheckpointHeader(fs: FileSystem, path: string): string {
-  const newest = [`${path}/snapshots`, `${path}/lsm`]
+  const newestPath = [`${path}/snapshots`, `${path}/lsm`]
     .flatMap((folder) => (fs.exists(folder) ? fs.list(folder).map((name) => `${folder}/${name}`) : []))
     .filter((file) => /\/(snapshot-\d+\.jsonl|\d+\.state)$/.test(file))
     .toSorted()
     .at(-1);
-  if (newest === undefined) return '';
-  const length = Math.min(readFileSize(fs, newest), SNAPSHOT_SLICE_BYTES);
-  return toLatin1(withFile(fs, newest, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
+  if (newestPath === undefined) return '';
+  const length = Math.min(readFileSize(fs, newestPath), SNAPSHOT_SLICE_BYTES);
+  return toLatin1(withFile(fs, newestPath, 'read', (file) => file.read(0, length))).split('\n', 1)[0] ?? '';
 }
 
-/** Finds the last configuration in the log before any damage. Unless `mustDecode`, a log without a witness is not decoded. */
-function findNewestConfig(fs: FileSystem, wal: string, mustDecode: boolean): Entry | undefined {
-  const numbers = fs.exists(wal) ? listSegmentNumbers(fs, wal) : [];
-  const read = (number: number): Uint8Array => readFile(fs, `${wal}/${formatSegmentName(number)}`);
-  if (!mustDecode && !numbers.some((number) => Buffer.from(read(number)).includes('"witnesses":')))
+/**
+ * Finds the last configuration entry in the undamaged part of the log. If the log mentions no witness, decoding is skipped and
+ * the result is undefined, unless `mustDecode` is set.
+ */
+function findNewestConfig(fs: FileSystem, walDirectory: string, mustDecode: boolean): Entry | undefined {
+  const segmentNumbers = fs.exists(walDirectory) ? listSegmentNumbers(fs, walDirectory) : [];
+  const readSegmentFile = (number: number): Uint8Array =>
+    readFile(fs, `${walDirectory}/${formatSegmentName(number)}`);
+  if (
+    !mustDecode &&
+    !segmentNumbers.some((number) => Buffer.from(readSegmentFile(number)).includes('"witnesses":'))
+  )
     return undefined;
   const replay = createEmptyReplay();
-  for (const number of numbers) {
-    const segment = readSegment(read(number), number, {
+  for (const number of segmentNumbers) {
+    const segment = readSegment(readSegmentFile(number), number, {
       previous: undefined,
-      isLast: number === numbers.at(-1),
+      isLast: number === segmentNumbers.at(-1),
     });
     const isReplayed = segment.records.every(({ type, payload }) => {
       const record = decodeLogRecord(type, payload);

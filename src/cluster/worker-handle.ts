@@ -3,8 +3,8 @@ import * as comlink from 'comlink';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from 'node:worker_threads';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
-import type { Control, NodeAddresses, StartMessage, WorkerConfig } from './control.ts';
-import type { Report } from './driver.ts';
+import type { WorkerControl, NodeAddresses, StartMessage, WorkerConfig } from './control.ts';
+import type { WorkerReport } from './driver.ts';
 import { resolvePackageFile } from './package-files.ts';
 import { StartError } from './start-error.ts';
 
@@ -14,27 +14,30 @@ const CALL_TIMEOUT_MS = 10_000;
 const STDERR_CHARACTERS_MAX = 4000;
 
 /** The configuration of a thread, without the parts that the handle adds. */
-export type WorkerPlan = Omit<WorkerConfig, 'freeze' | 'hardware' | 'control' | 'reports'>;
+export type WorkerPlan = Omit<WorkerConfig, 'freezeFlag' | 'hardware' | 'controlPort' | 'reportPort'>;
 
 interface WorkerListener {
   /** See {@link StartMessage}. */
-  readonly opening: () => void;
-  readonly reported: (report: Report) => void;
+  readonly onPortOpening: () => void;
+  readonly onReport: (report: WorkerReport) => void;
 }
 
 /** A running thread. It is never started twice. */
 export class WorkerHandle {
   readonly #worker: Worker;
-  readonly #freeze: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
-  readonly #control: comlink.Remote<Control>;
+  readonly #freezeFlag: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
+  readonly #control: comlink.Remote<WorkerControl>;
   readonly #ports: readonly MessagePort[];
-  /** These functions reject the pending calls. A race with {@link exited} would retain every result until the thread ends. */
+  /**
+   * The functions that reject the pending calls when the thread exits. Racing each call against {@link exited} instead would keep
+   * every result in memory until the thread ends.
+   */
   readonly #pendingCalls = new Set<(error: OxideError) => void>();
   #exitReason = '';
   #hasExited = false;
   #isTerminated = false;
   /** Handles the messages on the reports port. */
-  #onMessage: (message: StartMessage | Report) => void = () => undefined;
+  #onMessage: (message: StartMessage | WorkerReport) => void = () => undefined;
   /** The id of the thread, which is unique in this process. */
   readonly threadId: number;
   /** Resolves with a description of the reason once the thread and its compaction thread have ended. */
@@ -43,14 +46,19 @@ export class WorkerHandle {
   readonly started: Promise<NodeAddresses>;
 
   constructor(plan: WorkerPlan & Pick<WorkerConfig, 'hardware'>, listener: WorkerListener) {
-    const control = new MessageChannel();
-    const reports = new MessageChannel();
-    const freeze = this.#freeze.buffer;
-    const start: WorkerConfig = { ...plan, control: control.port2, reports: reports.port2, freeze };
+    const controlChannel = new MessageChannel();
+    const reportChannel = new MessageChannel();
+    const freezeFlag = this.#freezeFlag.buffer;
+    const config: WorkerConfig = {
+      ...plan,
+      controlPort: controlChannel.port2,
+      reportPort: reportChannel.port2,
+      freezeFlag,
+    };
     const isDebug = process.env['OXIDE_KV_DEBUG'] === '1';
     this.#worker = new Worker(resolvePackageFile('#workers/node'), {
-      workerData: start,
-      transferList: [control.port2, reports.port2],
+      workerData: config,
+      transferList: [controlChannel.port2, reportChannel.port2],
       name: `node ${plan.id}`,
       // A thread runs compiled code and needs none of the process's flags. Some, such as `--input-type`, would keep it from
       // starting.
@@ -68,20 +76,22 @@ export class WorkerHandle {
       this.#worker.once('exit', (code) => {
         this.#hasExited = true;
         // The thread's last message may still be unread, and may contain the reason.
-        let last: { readonly message: StartMessage | Report } | undefined;
-        while ((last = receiveMessageOnPort(reports.port1)) !== undefined) this.#onMessage(last.message);
-        control.port1.close();
-        reports.port1.close();
+        let received: { readonly message: StartMessage | WorkerReport } | undefined;
+        while ((received = receiveMessageOnPort(reportChannel.port1)) !== undefined)
+          this.#onMessage(received.message);
+        controlChannel.port1.close();
+        reportChannel.port1.close();
         const stderrTail = String(this.#worker.stderr.read() ?? '').slice(-STDERR_CHARACTERS_MAX);
         const reason =
           this.#exitReason !== '' ? this.#exitReason : `thread ended with code ${code} ${stderrTail}`.trim();
         resolve(reason);
-        for (const fail of this.#pendingCalls) fail(new OxideError('closed', `Node has stopped: ${reason}`));
+        for (const rejectCall of this.#pendingCalls)
+          rejectCall(new OxideError('closed', `Node has stopped: ${reason}`));
       });
     });
-    this.#ports = [control.port1, reports.port1];
-    this.#control = comlink.wrap<Control>(control.port1);
-    this.started = this.#listen(reports.port1, listener);
+    this.#ports = [controlChannel.port1, reportChannel.port1];
+    this.#control = comlink.wrap<WorkerControl>(controlChannel.port1);
+    this.started = this.#listenForStart(reportChannel.port1, listener);
     // The caller may await `started` later.
     this.started.catch(() => undefined);
   }
@@ -99,24 +109,24 @@ export class WorkerHandle {
 
   /** Pauses the thread until it is thawed or terminated. */
   freeze(): void {
-    Atomics.store(this.#freeze, 0, 1);
-    this.poke();
+    Atomics.store(this.#freezeFlag, 0, 1);
+    this.notifySharedState();
   }
 
-  /** Makes the thread look at the shared memory, even if it is frozen. */
-  poke(): void {
-    Atomics.notify(this.#freeze, 0);
-    this.call((control) => control.poke()).catch(() => undefined);
+  /** Makes the thread read the freeze flag and the hardware state from shared memory, even if it is frozen. */
+  notifySharedState(): void {
+    Atomics.notify(this.#freezeFlag, 0);
+    this.call((control) => control.applySharedState()).catch(() => undefined);
   }
 
   thaw(): void {
-    Atomics.store(this.#freeze, 0, 0);
-    Atomics.notify(this.#freeze, 0);
+    Atomics.store(this.#freezeFlag, 0, 0);
+    Atomics.notify(this.#freezeFlag, 0);
   }
 
   /** Calls the thread. Rejects with `closed` if the thread exits first, and with `unavailable` after the timeout. */
   async call<T>(
-    run: (control: comlink.Remote<Control>) => Promise<T>,
+    run: (control: comlink.Remote<WorkerControl>) => Promise<T>,
     timeoutMs: number = CALL_TIMEOUT_MS,
   ): Promise<T> {
     if (this.#hasExited) throw new OxideError('closed', 'Node has stopped');
@@ -139,9 +149,9 @@ export class WorkerHandle {
     });
   }
 
-  async transfer(
+  async callWithPort(
     port: MessagePort,
-    run: (control: comlink.Remote<Control>, port: MessagePort) => Promise<void>,
+    run: (control: comlink.Remote<WorkerControl>, port: MessagePort) => Promise<void>,
   ): Promise<void> {
     await this.call((control) => run(control, comlink.transfer(port, [port])));
   }
@@ -166,11 +176,11 @@ export class WorkerHandle {
     await this.terminate('stopped');
   }
 
-  async #listen(port: MessagePort, listener: WorkerListener): Promise<NodeAddresses> {
+  async #listenForStart(port: MessagePort, listener: WorkerListener): Promise<NodeAddresses> {
     const startResult = new Promise<NodeAddresses>((resolve, reject) => {
       this.#onMessage = (message) => {
-        if (message.kind === 'report') return listener.reported(message);
-        if (message.kind === 'opening') return listener.opening();
+        if (message.kind === 'report') return listener.onReport(message);
+        if (message.kind === 'opening') return listener.onPortOpening();
         if (message.kind === 'started') return resolve(message);
         this.#exitReason = message.message;
         reject(new StartError(message.code, message.message));

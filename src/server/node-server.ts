@@ -24,7 +24,7 @@ export interface ServerSettings {
   /** Whether to forward requests to the leader. Otherwise the server responds "Not a leader" with the leader's address. */
   readonly forward: boolean;
   /** How long to wait for a port that is about to be released. Default 0. */
-  readonly patienceMs?: number;
+  readonly portWaitMs?: number;
   /** The limit on connections from one remote address. It overrides {@link SERVER_LIMITS}. */
   readonly connectionsPerAddress?: number;
   /** Accepts TLS only, with this certificate; with `ca`, clients must present a certificate, too. Default: plain text. */
@@ -59,7 +59,7 @@ export class NodeServer {
 
   /** Opens the port. @throws ListenError when the system refuses it; OxideError `bad_request` for certificates that cannot be used */
   static async listen(options: ServerSettings): Promise<NodeServer> {
-    const { tls, probes = [], patienceMs = 0 } = options;
+    const { tls, probes = [], portWaitMs = 0 } = options;
     const handshaker = tls === undefined ? undefined : new Handshaker(tls);
     const listener = createServer({
       allowHalfOpen: true, // `nc` half-closes first and still expects its responses.
@@ -67,14 +67,14 @@ export class NodeServer {
       keepAlive: true,
       keepAliveInitialDelay: KEEP_ALIVE_MS,
     });
-    const port = await retryWhilePortInUse(patienceMs, () =>
+    const port = await retryWhilePortInUse(portWaitMs, () =>
       listenOn(listener, options, { backlog: BACKLOG }),
     );
     const server = new NodeServer(listener, port, options, handshaker);
     try {
       for (const address of [probes].flat())
         server.#probes.push(
-          await retryWhilePortInUse(patienceMs, () => ProbePort.listen(address, server.#host)),
+          await retryWhilePortInUse(portWaitMs, () => ProbePort.listen(address, server.#host)),
         );
       return server;
     } catch (error) {

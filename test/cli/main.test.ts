@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import type { Args } from '../../src/cli/args.ts';
 import { readArgs } from '../../src/cli/args.ts';
 import { createJsonField, readKey, readValue, formatForOutput } from '../../src/cli/data.ts';
-import type { SingleNodeOptions } from '../../src/cluster/standalone-node.ts';
+import type { StandaloneNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { parseNodeOptions } from '../../src/cli/commands/node.ts';
 import { command as node } from '../../src/cli/commands/node.ts';
 import { command as set } from '../../src/cli/commands/set.ts';
@@ -262,12 +262,12 @@ describe('data', () => {
   });
 });
 
-function parseNodeLine(line: string): SingleNodeOptions {
+function parseNodeLine(line: string): StandaloneNodeOptions {
   return parseNodeOptions(readArgs(node, `--addr a:1 --insecure-listen ${line}`.split(' ')));
 }
 
 /** Parses the options of a node on this machine. */
-function read(...more: readonly string[]): SingleNodeOptions {
+function read(...more: readonly string[]): StandaloneNodeOptions {
   return parseNodeOptions(readArgs(node, ['--addr', 'localhost:1', ...more]));
 }
 
@@ -341,9 +341,9 @@ describe('node: parseNodeOptions()', () => {
         { id: 3, addr: 'c:1' },
       ],
       join: true,
-      wasFounder: true,
+      wasInitialMember: true,
     });
-    expect(parseNodeLine('--join --id 4 --peers b:1 c:1 d:1').wasFounder).toBeUndefined();
+    expect(parseNodeLine('--join --id 4 --peers b:1 c:1 d:1').wasInitialMember).toBeUndefined();
   });
 
   test.each([
@@ -356,7 +356,7 @@ describe('node: parseNodeOptions()', () => {
   ])('an initial member that lost its disk rejoins with its original options: %s', (line) => {
     const { join, ...before } = parseNodeLine(line);
     expect(join).toBe(false);
-    expect(parseNodeLine(`${line} --join`)).toEqual({ ...before, join: true, wasFounder: true });
+    expect(parseNodeLine(`${line} --join`)).toEqual({ ...before, join: true, wasInitialMember: true });
   });
 
   test('listens on the advertised address, unless another one is given', () => {

@@ -8,7 +8,7 @@ import { text as wholeOf } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { readArgs } from '../../src/cli/args.ts';
 import { command as node, parseNodeOptions } from '../../src/cli/commands/node.ts';
-import type { SingleNodeOptions } from '../../src/cluster/standalone-node.ts';
+import type { StandaloneNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { AUTHORITY, OTHER_HOST_CERT, EXPIRED, NODE } from '../support/certificates.ts';
 import { Cli, cli } from './processes.ts';
 
@@ -95,7 +95,7 @@ test.each([
 
 test('--client-ca lets a node open its client port to other machines, but not its peer port', () => {
   const tls = ['--cert', file('node.pem'), '--key', file('node.key')];
-  const plan = (addr: string, ...words: readonly string[]): SingleNodeOptions =>
+  const plan = (addr: string, ...words: readonly string[]): StandaloneNodeOptions =>
     parseNodeOptions(readArgs(node, ['--addr', addr, '--client-addr', '10.0.0.1:9001', ...tls, ...words]));
   expect(() => plan('127.0.0.1:8001')).toThrow('Refused to listen on 10.0.0.1');
   const { tls: found } = plan('127.0.0.1:8001', '--client-ca', file('ca.pem'));

@@ -1,7 +1,7 @@
 /** Tests the JSON-lines servers of real nodes, and standalone nodes that communicate over TCP. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
-import { type SingleNode, startSingleNode } from '../../src/cluster/standalone-node.ts';
+import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { LONG } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
@@ -95,8 +95,8 @@ describe('startSingleNode()', () => {
     const basePort = await findFreePorts(6);
     const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
     const clientAddresses = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
-    const start = async (id: number): Promise<SingleNode> => {
-      const node = await startSingleNode({
+    const start = async (id: number): Promise<StandaloneNode> => {
+      const node = await startStandaloneNode({
         id,
         addr: at(addresses, id - 1),
         clientAddr: at(clientAddresses, id - 1),
@@ -135,13 +135,13 @@ describe('startSingleNode()', () => {
     const dataDir = temporaryDirectory();
     const port = await findFreePorts(2);
     const options = { id: 1, clientAddr: `127.0.0.1:${port}`, peers: [], dataDir, forward: true };
-    await expect(startSingleNode({ ...options, addr: 'nowhere' })).rejects.toMatchObject({
+    await expect(startStandaloneNode({ ...options, addr: 'nowhere' })).rejects.toMatchObject({
       code: 'bad_request',
     });
-    const node = await startSingleNode({ ...options, addr: `127.0.0.1:${port + 1}` });
+    const node = await startStandaloneNode({ ...options, addr: `127.0.0.1:${port + 1}` });
     onTestFinished(() => node.stop());
     await expect(
-      startSingleNode({ ...options, addr: `127.0.0.1:${port + 1}`, dataDir: `${dataDir}/2` }),
+      startStandaloneNode({ ...options, addr: `127.0.0.1:${port + 1}`, dataDir: `${dataDir}/2` }),
     ).rejects.toMatchObject({ name: 'StartError', code: 'EADDRINUSE' });
   });
 });

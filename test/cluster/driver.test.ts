@@ -21,21 +21,21 @@ test('a node that always has work gets one turn per event loop iteration, even a
     },
     stop: () => undefined,
   };
-  const { port1: reports } = new MessageChannel();
+  const { port1: reportPort } = new MessageChannel();
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- a node has far more than a driver asks for here
   const given = node as unknown as Node;
   const options = {
     node: given,
-    network: { reach: [] },
-    freeze: new Int32Array(1),
+    network: { reachability: [] },
+    freezeFlag: new Int32Array(1),
     clock: new NodeClock(),
     hardware: new SharedHardware(),
-    reports,
+    reportPort,
   };
   const driver: Driver = new Driver(options);
   onTestFinished(() => {
     driver.stop();
-    reports.close();
+    reportPort.close();
   });
   const ROUNDS = 50;
   for (let round = 0; round < ROUNDS; round++) await nextRound();

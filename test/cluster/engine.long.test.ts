@@ -1,7 +1,7 @@
 /** Further tests that a data directory remembers its engine. The basic one is in engine.test.ts. */
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { startSingleNode } from '../../src/cluster/standalone-node.ts';
+import { startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { startCluster, temporaryDirectory } from './support.ts';
 
@@ -17,11 +17,11 @@ test('a standalone node remembers its engine too', async () => {
     dataDir,
     forward: true,
   };
-  await (await startSingleNode({ ...options, engine: 'lsm' })).stop();
-  await expect(startSingleNode({ ...options, engine: 'memory' })).rejects.toThrow(
+  await (await startStandaloneNode({ ...options, engine: 'lsm' })).stop();
+  await expect(startStandaloneNode({ ...options, engine: 'memory' })).rejects.toThrow(
     'its data were written by the engine "lsm", not "memory"',
   );
-  await (await startSingleNode(options)).stop();
+  await (await startStandaloneNode(options)).stop();
 });
 
 test('a data directory of the memory engine cannot be opened with the LSM engine', async () => {

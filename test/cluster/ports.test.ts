@@ -21,7 +21,7 @@ test('ClientPorts.reserve() gives each of many clusters a block of its own', asy
     [6, 7, 8],
     [9, 10, 11],
   ]);
-  expect(all.filter(({ note }) => note === '')).toHaveLength(1);
+  expect(all.filter(({ notice }) => notice === '')).toHaveLength(1);
 });
 
 test('ClientPorts.reserve() without a base port reserves distinct free ports', async () => {

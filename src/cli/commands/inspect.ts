@@ -1,6 +1,6 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
-import { type Holder, findLockHolder } from '../../cluster/directory-lock.ts';
+import { type LockHolder, findLockHolder } from '../../cluster/directory-lock.ts';
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
 import type { NodeReport } from '../offline/report.ts';
@@ -94,7 +94,7 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
 
 interface Inspection {
   readonly report: NodeReport;
-  readonly lockHolder: Holder | undefined;
+  readonly lockHolder: LockHolder | undefined;
 }
 
 /** Inspects one directory, and prints the report unless `--json` is given. */

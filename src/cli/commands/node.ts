@@ -1,6 +1,6 @@
 /** `oxide-kv node`: runs one node of a cluster whose nodes are separate processes, on one machine or several. */
 import { resolve } from 'node:path';
-import type { SingleNodeOptions } from '../../cluster/standalone-node.ts';
+import type { StandaloneNodeOptions } from '../../cluster/standalone-node.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { type Address, formatAddress } from '../../net/address.ts';
 import {
@@ -108,7 +108,7 @@ export const command: CliCommand = {
 };
 
 /** Parses the options of a node. Throws a {@link UsageError}. */
-export function parseNodeOptions(args: Args): SingleNodeOptions {
+export function parseNodeOptions(args: Args): StandaloneNodeOptions {
   const { addr, client, listen, clientListen } = readAddresses(args);
   const id = args.integer('id', { min: 1, max: 0x7fff_ffff }, undefined);
   const electionMs = args.integer('election-ms', { min: 10, max: 60_000 }, 250);
@@ -224,15 +224,15 @@ function readClusterName(args: Args): string | undefined {
 }
 
 /** Returns the commands that add a node which was started with `--join`. */
-function formatAddCommands({ id, addr, wasFounder }: SingleNodeOptions): string {
+function formatAddCommands({ id, addr, wasInitialMember }: StandaloneNodeOptions): string {
   const addCommand = `oxide-kv member add ${id} ${addr}`;
-  return wasFounder === true
+  return wasInitialMember === true
     ? `oxide-kv member remove ${id}, then ${addCommand}, if it has lost its data`
     : `${addCommand}, unless it is a member already`;
 }
 
 async function runNode(
-  nodeOptions: SingleNodeOptions,
+  nodeOptions: StandaloneNodeOptions,
   args: Args,
   context: Context,
   stopped: Promise<void>,
@@ -254,9 +254,9 @@ async function runNode(
   warnAboutCertExpiry(nodeOptions.tls, err);
   for (const address of [listen, clientListen])
     if (!(await waitUntilResolvable(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;
-  const { startSingleNode } = await import('../../cluster/standalone-node.ts');
+  const { startStandaloneNode } = await import('../../cluster/standalone-node.ts');
   const startedMs = Date.now();
-  const node = await awaitStart(startSingleNode(nodeOptions));
+  const node = await awaitStart(startStandaloneNode(nodeOptions));
   try {
     printWarnings(node, startedMs, err);
     if (args.has('json')) {

@@ -33,7 +33,7 @@ export function createMemoryData({ nodes, engine, name }: DataOptions): ClusterD
   const identity = ClusterIdentity.open(new CrashFileSystem(), 'cluster', nodes, engine, name);
   return {
     identity,
-    run: identity.countRun(),
+    run: identity.incrementRunCount(),
     getDiskMirror: () => undefined,
     lockNode: async () => undefined,
     forget: (id) => identity.markRemoved(id),

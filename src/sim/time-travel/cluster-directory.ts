@@ -7,7 +7,7 @@ import { DirectoryLock, emptyDirectory } from '../../cluster/directory-lock.ts';
 import { ClusterIdentity } from '../../cluster/identity.ts';
 import { DiskDirectory } from './disk-directory.ts';
 import type { ClusterData, DataOptions } from './cluster-data.ts';
-import { sweepLeftovers } from '../../cluster/leftovers.ts';
+import { removeAbandonedDirectories } from '../../cluster/leftovers.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/temporary-directory.ts';
 import { rejectWitnesses } from '../../cluster/witness-check.ts';
 
@@ -22,7 +22,7 @@ export class ClusterDirectory implements ClusterData {
 
   private constructor(lock: DirectoryLock, identity: ClusterIdentity) {
     this.identity = identity;
-    this.run = identity.countRun();
+    this.run = identity.incrementRunCount();
     this.#lock = lock;
     this.#initialIds = identity.ids;
     const idsWithData = this.#initialIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
@@ -38,7 +38,7 @@ export class ClusterDirectory implements ClusterData {
    */
   static async open(dataDir: string, options: DataOptions): Promise<ClusterDirectory> {
     const { nodes, engine, name } = options;
-    void sweepLeftovers();
+    void removeAbandonedDirectories();
     const path = absolute(dataDir);
     const lock = await DirectoryLock.take(path);
     let data: ClusterDirectory | undefined;

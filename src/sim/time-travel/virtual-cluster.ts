@@ -197,7 +197,7 @@ export class VirtualCluster implements ShownCluster {
       mutantRegistry: options.breaker,
       startOver: (why) => this.#startOver(why),
       onArrived: (kind, text) => {
-        this.#events.forgetAfter(this.time.nowMs());
+        this.#events.discardAfter(this.time.nowMs());
         this.#logAction(0, { kind }, text);
       },
       onChange: () => this.#publishView(),
@@ -281,7 +281,9 @@ export class VirtualCluster implements ShownCluster {
   }
 
   async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
-    return this.node(await this.#nodes.members.transfer(to === undefined ? 0 : this.node(to).id, options));
+    return this.node(
+      await this.#nodes.members.transferLeader(to === undefined ? 0 : this.node(to).id, options),
+    );
   }
 
   partition(groups: readonly (readonly number[])[]): void {

@@ -1,7 +1,7 @@
 /** The set of nodes of a simulated cluster. It adds and removes them, with their directories and client ports. */
 import { Members } from '../../cluster/members.ts';
 import { describeRemoval } from '../../cluster/action-texts.ts';
-import { createNoNodeError } from '../../cluster/options.ts';
+import { createUnknownNodeError } from '../../cluster/options.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { NODES_MAX } from '../../net/faults.ts';
 import type { VirtualAction } from './api.ts';
@@ -53,7 +53,7 @@ export class VirtualNodes {
   /** @throws OxideError if there is no such node */
   get(id: number): VirtualNode {
     const node = this.find(id);
-    if (node === undefined) throw createNoNodeError(id);
+    if (node === undefined) throw createUnknownNodeError(id);
     return node;
   }
 
@@ -85,7 +85,7 @@ export class VirtualNodes {
   }
 
   #createMembers(): Members {
-    const { clock, clients, shownIndex, logAction } = this.#options;
+    const { clock, clients, shownIndex: getViewConfigIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
     const guardAgainstRestart = <T>(run: () => T): T => {
       if (this.#members !== members)
@@ -94,9 +94,9 @@ export class VirtualNodes {
     };
     const members: Members = new Members({
       startNode: () => guardAgainstRestart(() => this.#startNode()),
-      forgetNode: (id, keepData) => guardAgainstRestart(() => this.#forgetNode(id, keepData)),
-      client: (timeoutMs) => guardAgainstRestart(() => clients.open({ timeoutMs }, true)),
-      shownIndex,
+      discardNode: (id, keepData) => guardAgainstRestart(() => this.#forgetNode(id, keepData)),
+      createClient: (timeoutMs) => guardAgainstRestart(() => clients.open({ timeoutMs }, true)),
+      getViewConfigIndex,
       clock,
       logAction,
     });
@@ -106,7 +106,7 @@ export class VirtualNodes {
   /** Starts a node, which then waits to become a member. */
   async #startNode(): Promise<VirtualNode> {
     const { run, clock, data } = this.#options;
-    const id = data.identity.takeId(NODES_MAX);
+    const id = data.identity.allocateId(NODES_MAX);
     run.perform({ kind: 'add', node: id });
     const node = this.get(id);
     const startPromise = node.start();

@@ -57,7 +57,7 @@ export class VirtualServers {
 
   /** See `ClientPorts.note`. */
   get note(): string {
-    return this.#ports.note;
+    return this.#ports.notice;
   }
 
   /** Opens the port of an added node, and resolves with the note from `ClientPorts.add`. */
